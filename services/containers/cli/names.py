@@ -35,9 +35,14 @@ def locators(
     *,
     stopping: bool = False,
 ) -> list[Locator]:
-    """Return each container once. `names` replaces `args.names` if that also holds other words.
+    """Return the host and name of each container that the arguments name, without repetitions.
 
-    Those of a Compose project are in start order, or in the reverse one for `stopping`.
+    `names` is for a command whose `args.names` also has words that are not containers. Such a
+    command passes only the containers here. `kinds` are the prefixes that a name may have, such as
+    `ctr` for `ctr://host1/web`, and the first is the default.
+
+    `--with FILE` adds the containers of a deployment. For a Compose file, they come in start order:
+    db, then web. With `stopping`, they come in the reverse order: web, then db.
     """
     texts = list(args.names if names is None else names)
     if args.deployment:
@@ -46,6 +51,8 @@ def locators(
         members = project_results.locators(args.deployment)
         if stopping:
             members.reverse()
+        # `members` is empty if FILE is not a deployed Compose file. It is then read as the result
+        # file of a JSON deployment.
         texts += members or result.locators(args.deployment)
     elif not texts:
         raise UsageError("no container is named", "add NAME or HOST/NAME")

@@ -85,10 +85,12 @@ class Client:
             upload: the body, for a route with `upload=True`.
 
         Raises:
-            StrakeError: the handler's error. From another process it arrives as the `ApiError`
-                with the same `http_status`, and from another host it starts with the host's name.
+            StrakeError: the handler's error. If the handler ran in another process, the error is
+                the `ApiError` with the same `http_status`. If it ran on another host, the message
+                also starts with that host's name.
         """
-        # A request in this process may have held back Ctrl-C. The next step must not begin.
+        # The previous request may have run in this process, and postponed a Ctrl-C until its change
+        # was complete. That Ctrl-C takes effect here, before another request begins.
         interrupts.resume()
         prefix = "" if host.is_local else f"{host}: "
         request = Request(
@@ -140,10 +142,12 @@ class Client:
             except BaseException as error:  # noqa: BLE001 - the calling thread raises it
                 crashes.append(error)
 
-        # This machine's items stay in the calling thread, so that Ctrl-C reaches a change.
+        # The first host is served by the calling thread, and each other host by a new thread. This
+        # machine comes first, because its requests may run in this process, and Python delivers
+        # Ctrl-C only to the main thread.
         hosts = sorted(groups, key=lambda host: not host.is_local)
         threads = [
-            threading.Thread(target=work_in_thread, args=[h], daemon=True) for h in hosts[1:]
+            threading.Thread(target=work_in_thread, args=[host], daemon=True) for host in hosts[1:]
         ]
         for thread in threads:
             thread.start()

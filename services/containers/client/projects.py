@@ -20,7 +20,11 @@ from services.containers.model.container import NAME_LABEL
 
 
 def records(client: Client, host: Host) -> dict[str, Any]:
-    """Return the stored records of a host's deployments, unless a container has the same name."""
+    """Return the records of a host's deployments, by name.
+
+    If the host has both a deployment and a container called shop, the name means the container, and
+    the deployment is left out.
+    """
     survey = _survey(client, host)
     found = survey["Deployments"].items()
     return {name: record for name, record in found if name not in survey["Containers"]}
@@ -29,7 +33,8 @@ def records(client: Client, host: Host) -> dict[str, Any]:
 def is_project(record: Any, *, or_removed: bool = False) -> bool:
     """Return whether a stored record is that of a Compose project.
 
-    The record of a removed deployment no longer says so. For that, the result is `or_removed`.
+    After a deployment has been removed, its record has no `Current` version, and so does not tell
+    what kind it was. The function then returns the value of `or_removed`.
     """
     if current := record.get("Current"):
         return bool(current["Deployment"].get("OneHost"))
@@ -44,6 +49,7 @@ def members(client: Client, target: Locator, *, services: bool = False) -> list[
     """
     survey = _survey(client, target.host)
     is_candidate = services or target.name in survey["Deployments"]
+    # A container's own name wins over a project or a service of the same name.
     if target.name in survey["Containers"] or not is_candidate:
         return []
     names = containers_named(target.name, survey["Deployments"].values())
@@ -57,9 +63,16 @@ def of_working_directory(client: Client) -> list[str]:
 
 
 def first_of_service(client: Client, target: Locator) -> Locator:
-    """Return a service's first container, even if its project has that name. Raises Invalid."""
+    """Return the first container of a service, or `target` itself if the name matches nothing.
+
+    The name may also be that of a project. If the project shop has only the service web, `shop`
+    gives shop-web-1. If it has several services, `shop` works only if one of them is called shop
+    too, and gives shop-shop-1. Otherwise, this raises Invalid.
+    """
     found = members(client, target, services=True)
-    if len({member.name.rpartition("-")[0] for member in found}) < 2:
+    # Without its number, a container's name is that of its service: shop-web-1 gives shop-web.
+    found_services = {member.name.rpartition("-")[0] for member in found}
+    if len(found_services) < 2:
         return (found or [target])[0]
     project = _survey(client, target.host)["Deployments"].get(target.name)
     for instance, names in _instances(project["Current"]["Deployment"]) if project else ():
@@ -72,11 +85,14 @@ def first_of_service(client: Client, target: Locator) -> Locator:
 def containers_named(name: str, documents: Iterable[Any]) -> list[str]:
     """Return the containers of a project, or of `SERVICE`, `PROJECT-SERVICE` or a `container_name`.
 
-    Of several projects that have the service, that of the working directory wins. Raises Invalid.
+    `documents` are a host's records. If the projects shop and blog both have a service web, `web`
+    means the service of the project whose file is in the working directory. If neither file is
+    there, this raises Invalid.
     """
     by_project: dict[str, list[str]] = {}
     local_match: list[str] = []
     for document in documents:
+        # This skips the records that are damaged, removed, or not those of Compose projects.
         with suppress(LookupError, TypeError, OSError):
             instances = list(_instances(document["Current"]["Deployment"]))
             if document["Name"] == name:
@@ -92,6 +108,7 @@ def containers_named(name: str, documents: Iterable[Any]) -> list[str]:
 
 
 def _is_here(record: Any) -> bool:
+    """Return whether the file that was last deployed is in the working directory."""
     with suppress(OSError):  # The working directory may have been removed.
         return bool(os.path.dirname(record.get("Origin", "")) == os.getcwd())
     return False

@@ -18,7 +18,10 @@ _CHUNK_BYTES = 256 * 1024
 
 
 def run(client: Client, host: Host, image: str, build: Build, say: Progress) -> str:
-    """Build an image, and return its ID. The host's cache keeps the ID of an unchanged one."""
+    """Build an image on a host, and return its ID.
+
+    If the sources are unchanged, podman's build cache on that host gives the same ID as before.
+    """
     say(f"build {image} on {host}")
     query = {"tag": image, "file": build.containerfile, "target": build.target}
     query |= {f"arg.{name}": value for name, value in build.arguments}
@@ -29,7 +32,11 @@ def run(client: Client, host: Host, image: str, build: Build, say: Progress) -> 
 
 
 def archive(directory: Path) -> Iterator[bytes]:
-    """Return a directory's files as a tar archive with a checksum. Raises Invalid."""
+    """Return a directory's files as a tar archive with a checksum. Raises Invalid.
+
+    `.git` and device files are left out. The whole archive is first written to a temporary file, so
+    a file that cannot be read is reported before the upload begins.
+    """
 
     def source_only(entry: tarfile.TarInfo) -> tarfile.TarInfo | None:
         return None if entry.name.endswith("/.git") or entry.isdev() else entry

@@ -39,9 +39,10 @@ class Transfer(NamedTuple):
     volume: str
     source: SurveyedHost
     is_tracked: bool = True
-    """Whether the record follows the volume to its new host.
+    """Whether the record names the new host as the one with the volume's current data.
 
-    It does not for a volume that the deployment only reads. Each host may have one of its own.
+    This is false for a volume that the deployment only reads. Such a volume is simply duplicated,
+    and the source does not become an outdated copy.
     """
 
 
@@ -53,15 +54,22 @@ class _VolumeUser(NamedTuple):
 
 
 class _TiedGroup(NamedTuple):
-    """Instances that must share a host, all that they could share, and one thing that they do."""
+    """Instances that must run on one host, because they share a volume, a network or a project."""
 
     members: list[Instance]
     ties: set[str]
+    """Everything that a member uses, such as `the volume pgdata` or `the network back`."""
     reason: str
+    """One of the `ties` that two members share, for error messages. It is "" for a single member.
+    """
 
 
 def may_use(wanted: Description, deployed: Description, volume: str) -> bool:
-    """Return whether a description can mount a volume, before its instances are chosen."""
+    """Return whether a description can mount a volume, before its instances are chosen.
+
+    That is so if a component names the volume. It is also so if gear has named the volume after an
+    instance, such as web-2, and that instance is listed, deployed, or within the count of web.
+    """
     owner = volume_owner(volume)
     number = owner.rpartition("-")[2]
     known = {instance.id for instance in (*wanted.instances, *deployed.instances)}
@@ -87,12 +95,20 @@ class Data:
     """The flags with which the user overrides refusals, such as `--use-outdated`."""
 
     def volumes_of(self, instance: Instance) -> list[str]:
-        """Return an instance's volumes, including its own that only another version mounts."""
+        """Return the volumes that an instance mounts, and all that gear has named after it.
+
+        For an unnamed volume, gear derives a name from the instance and the path. Such a volume is
+        included even if only an earlier version of the instance has mounted it.
+        """
         mounted = (mount.source for mount in self._mounts(instance) if not mount.is_host_path)
         return sorted({*mounted, *self._by_owner.get(instance.id, ())})
 
     def is_written(self, volume: str) -> bool:
-        """Return whether a volume holds data, as opposed to files that are only read."""
+        """Return whether a volume holds data, as opposed to files that are only read.
+
+        A volume has data if gear has named it after a container, if the record lists it in
+        `current_hosts`, or if a wanted instance mounts it writable.
+        """
         return bool(volume_owner(volume)) or volume in self._written
 
     @cached_property
@@ -105,6 +121,7 @@ class Data:
 
     @cached_property
     def _by_owner(self) -> dict[str, set[str]]:
+        """The hosts' volumes, by the container after which gear has named them."""
         found: dict[str, set[str]] = {}
         for name in (name for machine in self.machines.values() for name in machine.volumes):
             found.setdefault(volume_owner(name), set()).add(name)
@@ -113,15 +130,22 @@ class Data:
     def hosts_with(self, volume: str) -> list[str]:
         """Return the machines that have a volume's current data.
 
-        There are several if hosts have different volumes of this name, and none is known to be the
-        current one.
+        Of the machines that have a volume of this name, the first nonempty choice is returned:
+
+        1. Those that the record names in `current_hosts`.
+        2. Those on which a running container of the deployment mounts the volume.
+        3. Those on which a deployed instance mounts it, unless it is an outdated copy there.
+        4. Those on which it is not an outdated copy.
+        5. All of them, if the user has passed `--use-outdated`.
+
+        For example, host1 and host2 each have a pgdata that no deployment has used. Both are
+        returned, because gear cannot tell which is current.
         """
         holders = [key for key, machine in self.machines.items() if volume in machine.volumes]
         if recorded := [key for key in holders if (key, volume) in self.record.current_hosts]:
             return recorded
         not_outdated = [key for key in holders if (key, volume) not in self.record.copies]
         placed = {(instance.on, instance.id) for instance in self.record.deployed.instances}
-        # A container of the deployment is better evidence than the name of a volume.
         running = [
             key for key in holders if any(user.is_running for user in self._users(key, volume))
         ]
@@ -134,7 +158,12 @@ class Data:
         return running or installed or not_outdated or (holders if accepts_copy else [])
 
     def groups(self, sites: Collection[str], moves: Mapping[str, str]) -> list[Group]:
-        """Return the instances that must share a host, and the host that has their data."""
+        """Return the instances that must share a host, and the host that has their data.
+
+        `moves` has the machine that `--move` names for each instance. A group *is placed* if a
+        member has a host already, or is in `moves`. A group that is not placed goes where its data
+        is. If several hosts have a volume of the name that it needs, this raises Conflict.
+        """
         found, claimed = [], set[tuple[str, str]]()
         for members, _, reason in self._tied():
             volumes = {name for member in members for name in self.volumes_of(member)}
@@ -153,6 +182,7 @@ class Data:
                 )
             candidates = [key for keys in current_hosts.values() for key in keys if key in sites]
             if not is_placed:
+                # A directory cannot be copied, so its host comes before the hosts of volumes.
                 candidates[:0] = self._directory_host(members, sites, claimed)
             member_hosts = {moves.get(member.id, member.on) for member in members} - {""}
             is_split = bool(ambiguous) and len(member_hosts) > 1
@@ -181,12 +211,15 @@ class Data:
                     )
                 continue
             if not self.is_written(volume):
+                # A volume that is only read is copied from the instance's previous host, unless the
+                # new host has a volume of that name already.
                 sources = [
                     key for key in was_on if key in current_hosts and volume not in target.volumes
                 ]
                 found += (Transfer(volume, self.machines[key], is_tracked=False) for key in sources)
                 continue
             if len(current_hosts) > 1:
+                # Several hosts have such a volume. The instance keeps the one that it has used.
                 current_hosts = [key for key in was_on if key in current_hosts] or current_hosts
             if not current_hosts and volume in target.volumes:
                 # Only an outdated copy is left, and the instance would start on it.
@@ -204,7 +237,13 @@ class Data:
         return found
 
     def renamed_volumes(self) -> Iterator[Facts]:
-        """Yield the facts about each new volume that replaces one of a container that goes away."""
+        """Yield the facts about each container that seems to lose its data by being renamed.
+
+        For example, the file renames db to postgres. db-1 goes away, and has its data in a volume
+        at /data. The new postgres-1 would get an empty volume at /data, and no instance would mount
+        the old volume any more. `data_rules` refuses such `Facts` unless the user passes
+        `--allow-empty`.
+        """
         staying = {instance.id for instance in self.wanted.instances}
         kept = {name for instance in self.wanted.instances for name in self.volumes_of(instance)}
         deployed = self.record.deployed
@@ -242,7 +281,13 @@ class Data:
                 yield from self._volume_warnings(volume, self.machines[instance.on])
 
     def settled(self) -> Record:
-        """Return the record, corrected to say where the hosts really have the data."""
+        """Return the record, corrected to say where the hosts really have the data.
+
+        The record may be out of date, for example because the user has removed a volume by hand. If
+        one host has a volume's current data, the result names that host. If several may have it,
+        the result names those on which a container mounts the volume, or is about to. Entries for
+        volumes that no longer exist are dropped. Directories are only ever added.
+        """
         current_hosts = set(self.record.current_hosts)
         names = {name for instance in self.wanted.instances for name in self.volumes_of(instance)}
         for key, mount in self._written_mounts():
@@ -332,10 +377,15 @@ class Data:
     def _directory_host(
         self, members: Sequence[Instance], sites: Collection[str], claimed: set[tuple[str, str]]
     ) -> list[str]:
-        """Return the host on which a container has left data in a directory of these new instances.
+        """Return the host on which a directory of a group's new instances has data already.
 
-        The list has at most one element. Its (machine ID, directory) is added to `claimed`, so that
-        no other group gets the same data.
+        For example, db-1 has written to /srv/db on host2, and the file renames db to postgres. The
+        new postgres-1 mounts /srv/db too, so it must go to host2. If host2 is not among the
+        `sites`, this raises Conflict. A directory that another instance on host2 still mounts does
+        not count.
+
+        The list has one machine ID, or is empty. The pair (machine ID, directory) is added to
+        `claimed`, so that no other group is sent to the same data.
         """
         used = {
             (instance.on, mount.source)

@@ -70,7 +70,10 @@ class MountedFile(NamedTuple):
     source: str
     path: str
     is_secret: bool = False
-    """Whether the file is a secret or a config, whose copy every user can read."""
+    """Whether the file is one of Compose's `secrets` or `configs`, and not one of its `volumes`.
+
+    The copy of such a file is readable by every user in the container, whatever its mode here.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +90,7 @@ class Component:
     fleet_options: tuple[str, ...] = ()
     """Lines for the section `[X-Fleet]` of each instance's unit."""
     states_isolation: bool = False
-    """Whether the file has the field `Isolate`."""
+    """Whether the file sets `Isolate`, to either value. If not, the deployed setting stays."""
     depends_on: tuple[str, ...] = ()
     """The components that start first, besides those that it links to."""
     is_job: bool = False
@@ -96,7 +99,7 @@ class Component:
     """Whether each deployment asks the registry for the image's tag."""
     environment_files: tuple[str, ...] = ()
     file_variables: Variables = field(default_factory=dict)
-    """The variables from those files."""
+    """The variables from `environment_files`, or all variables of a Compose service."""
     secret_files: Mapping[str, str] = field(default_factory=dict)
     """The file from which each secret was read, by its path in the container."""
 
@@ -110,7 +113,10 @@ class Component:
     filled_paths: tuple[str, ...] = ()
     """The project's directories that have files on the machine that runs the command."""
     port_ranges: Mapping[int, range] = field(default_factory=dict)
-    """The external ports from which each instance gets one, by internal port."""
+    """For an internal port, the range from which each instance gets its external port.
+
+    Compose's `8000-8010:80` gives the internal port 80 the range from 8000 to 8010.
+    """
 
     @property
     def name(self) -> str:
@@ -123,7 +129,11 @@ class Component:
 
     @property
     def mapped_ports(self) -> list[Port]:
-        """The ports that gear can choose and link to: the first TCP port for each internal one."""
+        """The ports for which gear chooses an external port, and to which links can lead.
+
+        These are TCP ports. If an internal port is published twice, only its first entry is
+        included.
+        """
         first: dict[int, Port] = {}
         for port in self.template.ports:
             if port.protocol == "tcp":
@@ -146,7 +156,10 @@ class Instance:
     variables: Variables = field(default_factory=dict)
     """Variables besides those of the component."""
     image: str = ""
-    """The image that a file names for the instance. The component's image is the one that runs."""
+    """The `Image` of the instance's entry in a result file, if any.
+
+    It never decides what runs. It only gives a warning if the user has edited it.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,7 +185,8 @@ class Description:
         """Return an instance's name, such as `shop-web-1`. A name that is too long is shortened."""
         ending = f"-{suffix}"
         stem = shortened(self.id_prefix + component, MAX_LENGTH - len(ending))
-        # Instances are recognized by the prefix, so a name that loses it must stay invalid.
+        # gear recognizes a deployment's instances by their prefix. If shortening would cut into the
+        # prefix, the name is returned at its full length, and the caller refuses it as too long.
         return (stem if stem.startswith(self.id_prefix) else self.id_prefix + component) + ending
 
     def fixed_addresses(self, network: str) -> set[str]:
@@ -205,7 +219,8 @@ class Description:
     def start_order(self) -> list[str]:
         """Return the components, each after those that it links to. Raises Invalid for a cycle.
 
-        Links among the instances of one component are how geard forms a cluster, and are no cycle.
+        A component may link to itself, which is no cycle. geard, gear's predecessor, forms clusters
+        in this way: db-1 and db-2 each get a link to the other.
         """
         graph = {name: component.needs for name, component in self.components.items()}
         try:
@@ -220,7 +235,9 @@ class Description:
             raise Invalid(
                 message, "remove one of them, so that one container can start first"
             ) from None
-        # Release steps, such as migrations, run before every container that they do not need.
+        # A release step, such as a migration, should run before other containers change. So the
+        # components with a release step come first, together with all that they need. If migrate
+        # needs db, and cache is unrelated, the order is db, migrate, cache.
         early = {
             component.name
             for component in self.components.values()

@@ -1,7 +1,8 @@
 """A fleet cluster in which a unit can also be awaited without being rolled back.
 
-fleet rolls back an update that is not healthy in time. That would cut a migration short, so gear
-replaces a unit that can write data with `put`, and judges the result itself.
+`Cluster.start` rolls an update back if the unit is not healthy in time. For a database, that could
+cut a migration short. So if a unit can write data, gear calls `Cluster.put`, which stores the new
+unit file without waiting. gear then waits with `await_healthy`, which never rolls back.
 """
 
 from __future__ import annotations
@@ -47,6 +48,8 @@ class FleetCluster(Cluster):
                     waiting.for_goals(client, waiting.Wait(max(attempts, 1)), {name: goal})
                     return
                 except FleetError as error:
+                    # `for_goals` fails both for a unit that has exited and for one that is not
+                    # healthy yet. Only the second kind is worth more waiting.
                     if not _is_starting(client, name, text):
                         raise
                     if time.monotonic() >= deadline:
@@ -57,7 +60,10 @@ class FleetCluster(Cluster):
 
 
 def _is_starting(client: Client, name: str, text: str) -> bool:
-    """Return whether a version runs without restarts, and has a `health` other than OK."""
+    """Return whether a version is active, has never restarted, and is not healthy.
+
+    fleet reports `health` only for a unit that is not healthy. `hash` identifies the unit file.
+    """
     return any(
         state.get("systemdActiveState") == "active" and not state.get("restarts")
         for state in client.states(name)

@@ -29,7 +29,8 @@ from services.fleet.client import dns_label
 FIRST_UIDS = range(0x78000000, 0x7FFE0000, UID_COUNT)
 """The host's UIDs at which the user namespace of an isolated unit can start.
 
-They are the upper half of the range whose lowest free part `gear install --isolate` takes.
+`gear install --isolate` allocates from a range about twice as large, and starts at its low end.
+fleet units use only its upper half, so that the two kinds of container do not get the same UIDs.
 """
 SINGLE_WRITER = "SingleWriter=true"
 _RECORD_UNIT = re.compile(r"gear-deployment-(.+)\.target")
@@ -42,7 +43,11 @@ def name_of(instance: str) -> str:
 
 
 def service_record(target: Instance, port: PortMapping, domain: str) -> str:
-    """Return the SRV name of a port. It gives the right port with and without flannel."""
+    """Return the DNS name of the SRV record with which a link finds a port of an instance.
+
+    For port 5432 of db-1, it is `_port5432._tcp.db-1.DOMAIN`. The record has the right port number
+    both with and without flannel.
+    """
     return f"_port{port.internal}._tcp.{dns_label(target.id)}.{domain}"
 
 
@@ -94,7 +99,7 @@ def can_write_data(unit: str) -> bool:
 
 
 def first_uid(unit: str) -> int:
-    """Return the host's ID for root in a unit's user namespace, or 0."""
+    """Return the host's UID for root in a unit's container, or 0 if the unit is not isolated."""
     match = re.search(r"--uidmap=0:([0-9]+):", unit)
     return int(match[1]) if match else 0
 
@@ -104,7 +109,10 @@ def record_name(deployment: str) -> str:
 
 
 def record_text(record: Record) -> str:
-    """Return a unit that is never loaded. fleet has no other place for a client's data."""
+    """Return the unit file that stores a record, as compressed JSON in base64.
+
+    fleet has no other place for a client's data. The unit is never loaded on a machine.
+    """
     data = base64.b64encode(zlib.compress(json.dumps(records.to_json(record)).encode())).decode()
     chunks = (data[at : at + _CHUNK_CHARS] for at in range(0, len(data), _CHUNK_CHARS))
     head = f"[Unit]\nDescription=The record of the deployment {record.name}\n\n[X-Gear]\n"
@@ -128,6 +136,7 @@ def read_record(unit_name: str, unit: str) -> Record:
 
 
 def _unsupported(component: Component) -> Iterator[str]:
+    """Yield the name of each feature that a component uses, and that `--fleet` lacks."""
     template = component.template
     refused = (
         "Release",
@@ -173,6 +182,7 @@ def _options(container: Container, variables: Variables) -> Iterator[str]:
 
 
 def _fleet_options(container: Container) -> Iterator[str]:
+    """Yield the `[X-Fleet]` options for a container's ports, its data and its health check."""
     if container.ports:
         yield f"Ports={' '.join(str(port.external) for port in container.ports)}"
         names = (f"port{port.internal}:{port.internal}" for port in container.ports)
@@ -192,6 +202,11 @@ def _fleet_options(container: Container) -> Iterator[str]:
 
 
 def _own_options(component: Component) -> Iterator[str]:
+    """Yield the `[X-Fleet]` options from the field `Fleet` of the file. Raises Invalid.
+
+    Each must be one line of the form `Name=value`. It must not end in a backslash, which would join
+    it to the next line of the unit.
+    """
     for option in component.fleet_options:
         if not re.fullmatch(r"[A-Za-z]+=.*[^\\]", option) or not option.isprintable():
             message = f"container {component.name}: {option!r} is not an option of [X-Fleet]"

@@ -25,11 +25,11 @@ class ImageSource(NamedTuple):
     machine: SurveyedHost
     name: str
     id: str = ""
-    """The image's ID. It is empty if the image has to be pulled."""
+    """The image's ID. It is empty if none of the deployment's hosts has the image."""
     source: Host | None = None
-    """The host to copy it from."""
+    """The host to copy the image from, or None if it is in place or has to be pulled."""
     built: bool = False
-    """Whether it was built there, so that a registry's image of that name is another one."""
+    """Whether the image was built on a host. It then cannot be pulled in place of the copy."""
     fresh: bool = False
     """Whether the registry is asked even if the machine has the image."""
 
@@ -41,9 +41,17 @@ class ImageSource(NamedTuple):
 def supply(
     machine: SurveyedHost, name: str, machines: Iterable[SurveyedHost], pull: bool = False
 ) -> ImageSource:
-    """Choose the image for a name. Of those that were built on the hosts, the newest wins.
+    """Choose which image a name means for a machine, and where the machine gets it.
 
-    With `pull`, the registry has the last word on a name that no host has built.
+    The first case that applies decides:
+
+    1. A host has built an image of this name. The newest such build is used.
+    2. `pull` is set, and the name is not in `localhost/`. The image is pulled again.
+    3. The machine has an image of this name, and keeps it.
+    4. Another host has one. The newest is copied.
+    5. No host has one. The result has no ID, and `deliver` must find the image.
+
+    Only hosts of the same architecture count. A name with a digest (`@`) is never copied from them.
     """
     own = machine.images.get(name)
     candidates = [
@@ -72,7 +80,7 @@ def deliver(
     """Copy and pull images, and return the supplies with their IDs.
 
     Args:
-        exact: whether the names are IDs of images that have run before.
+        exact: whether this is a rollback. The names are then image IDs, and nothing is pulled.
     """
 
     def pull(item: ImageSource) -> ImageSource:
@@ -89,24 +97,31 @@ def deliver(
             try:
                 copy_image(client, source, item.host, item.name)
             except Forbidden:
-                # A host with a signature policy takes a signed image only from its registry.
+                # The target's signature policy has refused the copy, because it accepts a signed
+                # image only from its registry. The pull below is then tried instead. That cannot
+                # help in a rollback, for an image that no registry has, or if the target has
+                # another image of this name, which it would keep.
                 is_built = item.built or not item.source
                 if exact or is_built or item.name in item.machine.images:
                     raise
             queries.forget("image")
         if exact and not item.id:
             raise NotFound(f"no host has the image {item.name[:12]} of the previous version")
-        # For an image that the host has, this only applies its signature policy.
+        # If the host has the image by now, `pull` only applies the host's signature policy to it.
         return item if exact else pull(item)
 
-    # An unknown image must be found before any other is copied.
+    # The images that no host has come first. If one of their names is wrong, the command then fails
+    # before it has spent time on copying the others.
     unknown = [item for item in supplies if not item.id]
     brought = dict(zip(unknown, each(client, unknown, bring), strict=True))
     return each(client, supplies, lambda item: brought.get(item) or bring(item))
 
 
 def _own_build(client: Client, item: ImageSource) -> Host | None:
-    """Return this machine if it has built the image, which may be anywhere gear runs."""
+    """Return `LOCAL` if the image was built on the machine that runs the command, or else None.
+
+    That machine may be a laptop without podman, so an error only means that it lacks the image.
+    """
     try:
         found = client.request(LOCAL, "GET", "/image", query={"name": item.name}).data
     except StrakeError:

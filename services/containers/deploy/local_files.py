@@ -28,16 +28,22 @@ def with_copies(component: Component, deployed: Component | None, *, is_remote: 
     A file such as ./nginx.conf exists only on the machine that runs the command. For another host,
     its content is sent along, and is mounted as a podman secret.
 
+    On this machine, a file is normally mounted as it is. There is one exception. A Compose secret
+    such as ./db_password may have the mode 0600, while the deployed version has a copy of it that
+    every user in the container can read. The service may depend on that, so it gets a copy again.
+
     Args:
         deployed: the component as it runs now, if it does.
         is_remote: whether its host is another machine than this one.
     """
-    had = {secret.path for secret in deployed.template.settings.secrets} if deployed else set()
+    copied_before = (
+        {secret.path for secret in deployed.template.settings.secrets} if deployed else set()
+    )
     copied = [
         file
         for file in component.mounted_files
-        # A service that has had a readable copy of a private secret may depend on that.
-        if is_remote or (file.is_secret and file.path in had and not _is_public(file.source))
+        if is_remote
+        or (file.is_secret and file.path in copied_before and not _is_public(file.source))
     ]
     if not copied:
         return component
@@ -51,7 +57,12 @@ def with_copies(component: Component, deployed: Component | None, *, is_remote: 
 
 
 def _copy(file: MountedFile) -> dict[str, Any]:
-    """Return the JSON of a secret with a file's content. An ordinary file keeps its readers."""
+    """Return the JSON of a podman secret with a file's content.
+
+    A Compose secret or config gets the default mode. Any other file stays readable by the same
+    users as here: a world-readable file gets 0444 or 0555, and a private one keeps its mode and
+    owner.
+    """
     data = _read_bytes(Path(file.source), MAX_SECRET_BYTES, "put it into a volume")
     secret = {"Name": file.path, "Data": base64.b64encode(data).decode()}
     status = os.stat(file.source)
@@ -82,7 +93,7 @@ class LocalFiles:
     """Reads files by paths that are relative to a deployment file."""
 
     directory: Path | None
-    """The deployment file's directory. One from a URL has none, and may read no local file."""
+    """The deployment file's directory, or None for a file from a URL, which may read no files."""
     warnings: list[str] = field(default_factory=list)
 
     def path(self, name: str) -> Path:
@@ -109,7 +120,11 @@ class LocalFiles:
 
 
 class Unread:
-    """Takes the place of the files for a command that needs only a deployment's instances."""
+    """A replacement for `LocalFiles` that reads nothing, and returns placeholders.
+
+    A command with `--with` needs only the instances in a deployment file, and must work even if its
+    secrets and environment files are missing.
+    """
 
     def variables(self, path: str) -> tuple[str, Variables]:
         return path, {}

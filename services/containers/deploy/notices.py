@@ -64,7 +64,9 @@ def about_changes(
     for step in steps:
         # The machine that has the container now.
         holder = step.source or step.machine
-        # A newer host warns when it makes the change, and knows the volumes of the new image.
+        # From level 2 on, a host itself warns of dropped volumes when it updates a container. It
+        # does that better, because it can see which volumes the new image declares. So the command
+        # warns only in a dry run, in a move, and for an older host.
         host_does_not_warn = order.dry_run or step.source or holder.level < 2
         if host_does_not_warn and step.action in (Action.UPDATE, Action.MOVE):
             old = holder.containers[step.name].container
@@ -81,15 +83,23 @@ def about_changes(
 
 
 def former_project(order: DeployRequest, scope: Scope) -> Record | None:
-    """Return the project that a new one may be under another name, unless `--name` has chosen it.
+    """Return the record of a project that may be this new one under an earlier name, or None.
 
-    Its file was the same one, or is gone and had the same services. A removed project counts only
-    if it has left volumes.
+    For example, the user renames the directory shop to store. The Compose project is then called
+    store, and would start with empty volumes. Another project is a candidate in two cases:
+
+    - It was deployed from the same path as this one.
+    - Its file no longer exists, it had the same services, and this project is named after its
+      directory.
+
+    A project that has been removed is a candidate only if it has left volumes. Nothing is looked
+    for if this project is deployed already, or if the user has passed `--name`.
     """
     if scope.stored.current or order.has_chosen_name or not scope.wanted.one_host:
         return None
     for machine in scope.survey.machines.values():
         for other in readable_records(machine):
+            # The record of a removed project lists its services in `former`, as in shop-db.
             removed = {name.removeprefix(f"{other.name}-") for name in other.former}
             services = set(other.deployed.components) or removed
             is_gone = other.origin.startswith("/") and not os.path.exists(other.origin)

@@ -7,7 +7,8 @@ such as those of a run that was killed. The rules are:
 
 1. New units are claimed before they are created, so that the next run can clean up.
 2. Units are created or replaced in start order, and each must become healthy before the next.
-3. Unwanted units are deleted last, unless a new one needs their ports or may get their data.
+3. Unwanted units are deleted last. But one is deleted first if a wanted unit needs its port, or if
+   both it and a new unit have writable volumes, which may be the same data.
 4. If a step fails, all steps that have begun are undone.
 5. But a unit that can write data is not stopped just because it is slow: it may be migrating a
    database. Nothing is undone then, and the error is `Slow`.
@@ -98,6 +99,7 @@ def _find_record(order: DeployRequest, units: Mapping[str, Unit]) -> Record:
             stored.append(Record(name))
             with suppress(ApiError):  # A damaged record must not block other deployments.
                 stored[-1] = fleet_unit.read_record(unit_name, unit.text)
+    # These are the deployments that still have at least one unit in the cluster.
     alive = {
         record.name
         for record in stored
@@ -112,7 +114,12 @@ def _find_record(order: DeployRequest, units: Mapping[str, Unit]) -> Record:
 def _placed(
     wanted: Description, record: Record, units: Mapping[str, Unit], machines: int
 ) -> Description:
-    """Choose ports that no other unit reserves, so that they keep no unit off a machine."""
+    """Return the description with its instances, their external ports and their link addresses.
+
+    fleet never puts two units with the same external port on one machine. So where gear chooses a
+    port, it takes one that no unit in the cluster has. A port that the file fixes may be shared,
+    but by no more units than there are `machines`. Otherwise, this raises Conflict.
+    """
     if elsewhere := [instance for instance in wanted.instances if instance.on not in ("", FLEET)]:
         message = f"the file puts {elsewhere[0].id} on {elsewhere[0].on}, but fleet places units"
         raise Invalid(message, "remove its Instances")
@@ -136,7 +143,11 @@ def _placed(
 
 
 def _check_size(wanted: Description, record: Record) -> None:
-    """Refuse a version that the cluster could not store, now or at its next update."""
+    """Refuse a version that the cluster could not store, now or at its next update.
+
+    A record has two versions. Now they are the deployed and the new one. At the next update, they
+    are the new one and its successor, which is assumed to be as large.
+    """
     new = Revision(wanted)
     for previous in (record.current, new):
         text = fleet_unit.record_text(replace(record, current=new, previous=previous))
@@ -149,12 +160,15 @@ def _check_size(wanted: Description, record: Record) -> None:
 
 
 def _renamed_volumes(wanted: Description, deployed: Description) -> Iterator[Facts]:
-    """Yield the facts about each new instance that has a volume's path of one that goes away.
+    """Yield the facts about each instance that seems to lose its data by being renamed.
 
-    fleet may put the new unit on any machine, away from the data of the one that it replaces.
+    For example, db-1 goes away and postgres-1 is new, and both have a writable volume at /data.
+    fleet may put postgres-1 on any machine, away from the data of db-1. `data_rules` refuses such
+    `Facts` unless the user passes `--allow-empty`.
     """
 
     def written(description: Description, others: Description) -> dict[str, str]:
+        """Map each writable path to its instance, for the instances that `others` lacks."""
         ids = {instance.id for instance in others.instances}
         return {
             volume.path: instance.id
@@ -188,12 +202,14 @@ def _steps(
             if old and instance.id not in owned:
                 message = f"the cluster has a unit {unit_name} that is not in the deployment"
                 raise Conflict(message, "destroy it, or set an IdPrefix in the file")
+            # A link leads to the name of an SRV record. Its port is 0, because the record has it.
             container, variables = plan.definition(
                 wanted,
                 instance,
                 lambda _, to, port: (fleet_unit.service_record(to, port, domain), 0),
             )
             if container.isolate:
+                # An isolated unit keeps its range of UIDs. A new one gets the first free range.
                 uid = (old and fleet_unit.first_uid(old.text)) or next(free_uids)
                 container = replace(container, first_uid=uid)
             text = fleet_unit.text(wanted, wanted.components[name], container, variables)
@@ -234,14 +250,16 @@ def _roll_out(
 
     needed_ports = {port.external for instance in wanted.instances for port in instance.ports}
     deletions = [step for step in steps if step.action is Action.DELETE]
-    # A unit that is on its way out goes first if it reserves a port that another needs.
+    # An unwanted unit is deleted first if it reserves a port that a wanted unit needs.
     early_deletions = [
         step for step in deletions if not needed_ports.isdisjoint(units[step.unit].ports)
     ]
-    # So does one whose data a new unit may get.
-    if any(
+    # `SINGLE_WRITER` marks a unit with a writable volume. A new one may get the data of an unwanted
+    # one, and both must not write at the same time. So those unwanted units are deleted first too.
+    creates_writer = any(
         step.action is Action.CREATE and fleet_unit.SINGLE_WRITER in step.text for step in steps
-    ):
+    )
+    if creates_writer:
         early_deletions += (
             step
             for step in deletions
@@ -249,6 +267,7 @@ def _roll_out(
         )
     changes = [step for step in steps if step.action not in (Action.KEEP, Action.DELETE)]
     claims = frozenset((FLEET, step.id) for step in steps)
+    # The unwanted units stay claimed until they have been deleted, at the end of this function.
     after = replace(record, claims=frozenset((FLEET, step.id) for step in deletions))
     if not order.rollback:
         after = replace(after, origin=order.origin)
@@ -264,7 +283,8 @@ def _roll_out(
         if after != record:
             save(after)
     except Slow as error:
-        # The record has the version that runs, so that a rollback returns to the one before.
+        # The slow unit keeps running, so the new version is saved as the current one. `--rollback`
+        # then returns to the version from before this run.
         with uninterrupted():
             save(after)
         has_changed = any(step.action is not Action.START for step in begun)
@@ -286,7 +306,11 @@ def _roll_out(
 
 
 def _apply(cluster: FleetCluster, step: _Step, timeout: float) -> None:
-    """Carry out one step, and add the unit's own error to a failure."""
+    """Carry out one step, and add the unit's own error to a failure.
+
+    If Ctrl-C arrives while a unit that can write data is starting, this raises Slow, so that the
+    unit is not stopped.
+    """
     if step.action is Action.DELETE:
         cluster.destroy([step.unit], timeout)
         return
@@ -299,7 +323,8 @@ def _apply(cluster: FleetCluster, step: _Step, timeout: float) -> None:
                 raise Slow(f"{fact}: the command was interrupted") from None
         raise
     except FleetError as error:
-        # The rollback removes the unit, and with it fleetctl's way to its journal.
+        # The undo will destroy a new unit, and `fleetctl journal` cannot find it after that. So its
+        # last error is read now.
         lines = cluster.journal(step.unit) if step.action is Action.CREATE else ()
         if causes := [line for line in lines if line.lower().startswith("error: ")]:
             raise FleetError(f"{step.id} did not start: {causes[-1][len('error: '):]}") from error
@@ -309,7 +334,11 @@ def _apply(cluster: FleetCluster, step: _Step, timeout: float) -> None:
 
 
 def _start(cluster: FleetCluster, step: _Step, timeout: float) -> None:
-    """Run a unit until it is healthy. Raises Slow if it is late, and must not be stopped."""
+    """Run a unit, and wait until it is healthy.
+
+    `cluster.start` rolls a slow update back, so a unit that can write data is updated with `put`.
+    If such a unit still runs at the timeout but is not healthy, this raises Slow.
+    """
     deadline = time.monotonic() + timeout
     if not fleet_unit.can_write_data(step.text):
         cluster.start(step.unit, step.text, timeout)

@@ -81,7 +81,9 @@ def deploy(client: Client, order: DeployRequest, say: Progress) -> Report:
     advice = f"if this is the project {former.name} under a new name, pass --name {former.name}"
     warning = f"{scope.stored.name} is a new project; {advice}"
     order = replace(order, warnings=[*order.warnings, warning])
-    # With the file of a removed project, the new one takes its place. Anything else is a guess.
+    # `former` may be this project under an earlier name. If it has been removed, and was deployed
+    # from the same path, that is taken as certain. The new project then inherits its mounts, and
+    # must not start without their data. In any other case, the user only gets the advice.
     is_successor = not former.current and former.origin == order.origin
     inherited = [mount for mount in former.mounts if mount.machine in scope.survey.machines]
     try:
@@ -110,7 +112,7 @@ class _Deployment:
         self._machines = scope.survey.machines
         self._record = scope.record
         self._warned: set[str] = set()
-        """The keys of the warnings that are given once, and that still hold."""
+        """The keys of this run's once-only warnings, whether or not an earlier run gave them."""
         self._said = self._warn_once(order.warnings)
         self._inspect()
         self._wanted = self._with_files(_placed(scope, self._record, order))
@@ -149,7 +151,8 @@ class _Deployment:
             )
         if self._order.dry_run:
             return self._report(steps, [*warnings, *self._unknown_images(supplies)])
-        # A host refuses the lease if its record has changed since it was read.
+        # Each save raises a record's serial number. A host refuses the lease if its number is no
+        # longer the one that was read, because the plan would then be out of date.
         serials = {
             machine.host: copy.serial if (copy := machine.record(self._record.name)) else 0
             for _, machine in sorted(self._machines.items())
@@ -193,7 +196,11 @@ class _Deployment:
         return replace(wanted, components=components)
 
     def _check_levels(self) -> None:
-        """Refuse before any change if a host could not obey or store the deployment."""
+        """Refuse before any change if a host could not obey or store the deployment.
+
+        Each host stores the whole record. So it must understand the fields of the new version, and
+        also those of the current and the previous one.
+        """
         versions = [] if self._order.remove else [self._wanted, *self._record.descriptions]
         by_level = {
             2: [name for version in versions for name in file_format.newer_fields(version)],
@@ -209,7 +216,12 @@ class _Deployment:
                     raise Conflict(message, "update that host first")
 
     def _check_size(self) -> None:
-        """Refuse a version whose record the hosts could not store, now or at its next update."""
+        """Refuse a version whose record the hosts could not store, now or at its next update.
+
+        A record has two versions. Now they are the deployed and the new one. At the next update,
+        they are the new one and its successor, which is assumed to be as large. The image IDs are
+        not known yet, so placeholders of the same length are measured.
+        """
         if self._order.remove:
             return
         image_ids = {instance.id: "0" * 64 for instance in self._wanted.instances}
@@ -244,9 +256,11 @@ class _Deployment:
         )
 
     def _build(self) -> _Supplies:
-        """Build where the last version was built, whose cache gives an unchanged image again.
+        """Build the deployment's images, and return where each machine gets them.
 
-        Each image is built once for each architecture that runs it.
+        An image is built once for each architecture that runs it. If an instance moves from host1
+        to host2, its image is built on host1 and then copied. host1's build cache gives unchanged
+        sources the same image ID as before, so the move does not also become an update.
         """
         was_on = {instance.id: instance.on for instance in self._record.deployed.instances}
         built: dict[tuple[str, str], tuple[SurveyedHost, str]] = {}
@@ -300,6 +314,8 @@ class _Deployment:
             *old_addresses.values(),
             *(machine.host.name for machine in self._machines.values()),
         }
+        # Each machine resolves these names, to show which of them links between hosts can use.
+        # A deployment on a single machine has no such links.
         host_names = {
             name for name in host_names if name and not is_ipv4(name) and len(old_addresses) > 1
         }
@@ -321,19 +337,27 @@ class _Deployment:
         contacts = dict(old_contacts)
         user = max(machine.host.user for machine in self._machines.values())
         for key, machine in self._machines.items():
-            # A container of another deployment may have the name of an instance on another host.
+            # Each machine was asked for all of the deployment's names. But if web-1 is deployed on
+            # host1, a web-1 on host2 belongs to someone else, and is dropped here.
             machine.containers = {
-                n: installed for n, installed in machine.containers.items() if (key, n) in owned
+                container_name: installed
+                for container_name, installed in machine.containers.items()
+                if (key, container_name) in owned
             }
             peers = [self._machines[other] for other in self._scope.sites if other != key]
             address = link_address(machine, peers, old_addresses[key])
             locator = str(machine.host)
-            if machine.host.is_local:  # On other machines, `localhost` means something else.
+            # The record is also read on other machines, so it should not call this one `localhost`.
+            # It keeps the stored name, or else uses the address with the other hosts' ssh user.
+            if machine.host.is_local:
                 own = Host(address, user) if address else machine.host
                 locator = old_contacts[key].locator if key in old_contacts else str(own)
             contacts[key] = Contact(locator, address)
+        # The data on the machines that `--abandon` has named is forgotten.
         current_hosts = frozenset(
-            pair for pair in self._record.current_hosts if pair[0] not in self._scope.lost
+            (key, source)
+            for key, source in self._record.current_hosts
+            if key not in self._scope.lost
         )
         mounts = frozenset(
             mount for mount in self._record.mounts if mount.machine not in self._scope.lost
@@ -361,9 +385,15 @@ class _Deployment:
         return [replace(step, overrides=overrides, keeps_image=step.name in kept) for step in steps]
 
     def _kept_images(self, ids: dict[str, str]) -> dict[str, str]:
-        """Return the present image of each instance whose tag still names a rejected one.
+        """Return the present image ID of each instance whose tag names a rejected image.
 
-        An image is *rejected* once it was pulled, and then undone or rolled back.
+        For example, `--pull` has fetched a new app:latest, which failed and was undone. The record
+        then lists that image as *rejected*, but the tag on the host still names it. A plain `gear
+        deploy` must not try it again, so the instance keeps the image that it runs.
+
+        This does not apply if the user asks for the image: with `--pull`, with the component's own
+        `pull`, by building it, or by changing its name in the file. `ids` has the ID that each
+        instance's tag names now.
         """
         current = self._record.current
         if not current or self._order.pull or self._order.rollback:
@@ -384,7 +414,12 @@ class _Deployment:
         return kept
 
     def _rejected_images(self, steps: Sequence[Step], *, is_undone: bool) -> frozenset[str]:
-        """Return the pulled images that only `--pull` tries again after this run."""
+        """Return the record's rejected images for the time after this run. See `_kept_images`.
+
+        - A run with `--pull` that is undone adds the new images that it has tried.
+        - A rollback adds the images that it leaves, apart from those in `localhost/`.
+        - An image that a successful run uses is no longer rejected.
+        """
         rejected, current = self._record.rejected_images, self._record.current
         old = set(current.image_ids.values()) if current else set()
         new = {step.container.image_id for step in steps if step.action is not Action.DELETE}
@@ -403,6 +438,7 @@ class _Deployment:
         """Yield the warnings about a plan. Raises Conflict if it would lose data."""
         yield from self._scope.warnings
         requested = set(self._order.moves)
+        # A Compose project moves as a whole, so any `--move` asks for all of its containers.
         if self._wanted.one_host and requested:
             requested = {step.name for step in steps}
         yield from plan.check_moves(steps, requested)
@@ -423,6 +459,7 @@ class _Deployment:
             if step.machine is machine and step.action not in (Action.KEEP, Action.DELETE)
         ]
         if bodies:
+            # `Peers` are the deployment's own containers, whose ports and data may be taken over.
             peers = {"Peers": sorted(machine.containers)} if machine.level >= 3 else {}
             self._client.request(
                 machine.host, "POST", "/deployments/check", {"Containers": bodies, **peers}
@@ -455,6 +492,7 @@ class _Deployment:
             if transfer.is_tracked
         }
         pending = self._pending(steps, new_claims, arriving_volumes)
+        # These places have had the deployment's data, and the new version does not mount them.
         left_places = _places(pending.mounts | stored.mounts) - _places(mounts_of(steps))
         pending = replace(pending, former_places=stored.former_places | left_places)
         store.record = pending
@@ -465,7 +503,8 @@ class _Deployment:
             after = self._finished(steps, self._with_new_volumes(store.record, steps))
             store.save(after)
         except Slow as error:
-            # The record has the version that runs, so that a rollback returns to the one before.
+            # The slow container keeps running, so the new version is saved as the current one.
+            # `--rollback` then returns to the version from before this run.
             with uninterrupted():
                 after = self._finished(steps, self._with_new_volumes(store.record, steps))
                 store.save(replace(after, due_jobs=rollout.due_jobs))
@@ -473,7 +512,9 @@ class _Deployment:
             raise explain_slow(error, self._order, after, has_changed=has_changed) from None
         except BaseException as error:
             with uninterrupted():
-                # A version that has never served does not make the old places outdated.
+                # Suppose that db-1 was changed from /srv/a to /srv/b. If the new db-1 has served
+                # clients before the failure, /srv/a lacks their writes, and stays among the
+                # `former_places`. If it has never served, /srv/a is still current.
                 unserved = rollout.never_served
                 kept = _places(mount for mount in stored.mounts if mount.instance in unserved)
                 store.record = replace(
@@ -500,7 +541,9 @@ class _Deployment:
                 f"{step.name} could not be deleted, but the rest is deployed: {failure.message}"
             )
             raise ApiError(message, "run the command again")
-        # After a removal, each host remembers where the volumes are.
+        # A host that the deployment has left loses its copy of the record, unless it still has
+        # volumes or an image for a rollback. After `--remove`, no host counts as left, because the
+        # record must go on saying where the volumes are.
         former_hosts = self._machines.keys() - self._scope.sites if after.current else set()
         if after.claims or former_hosts:
             store.save(replace(after, claims=frozenset()), former_hosts)
@@ -528,14 +571,18 @@ class _Deployment:
         if description.components and not (order.rollback or order.remove):
             pending = replace(pending, warned=frozenset(self._warned) or stored.warned)
         if stored.origin and not order.overrides:
-            # The new places have the newest data if this run fails.
+            # If this run fails or is killed, its containers may have written to their new places
+            # already. So those are recorded beside the old ones, and the next run compares both. In
+            # a first deployment, or with a flag such as `--allow-empty`, the new places are
+            # recorded only at the end, by `_finished`.
             pending = replace(pending, mounts=pending.mounts | mounts_of(steps))
         return pending
 
     def _with_new_volumes(self, record: Record, steps: Sequence[Step]) -> Record:
         """Return a record that also knows the volumes which the steps have created."""
         started = [step for step in steps if step.action not in (Action.KEEP, Action.DELETE)]
-        # Only the host knows the volumes that a new image declares.
+        # The hosts are asked for their volumes, because only they can see which ones a new image
+        # declares. A step that only changes variables creates none.
         started = [step for step in started if step.reasons != ["variables"]]
         machines = list(dict.fromkeys(step.machine for step in started))
         found = each(self._client, machines, lambda machine: volumes_of(self._client, machine))
@@ -553,7 +600,11 @@ class _Deployment:
         return replace(record, current_hosts=frozenset(current_hosts))
 
     def _undone(self, record: Record, steps: Sequence[Step]) -> Record:
-        """Return the record for when a run has been undone."""
+        """Return the record for when a run has been undone.
+
+        If the first run of a deployment is undone, the record has no version. `former` then lists
+        the components, so that the next run with this file finds the record and its volumes.
+        """
         after = self._with_new_volumes(record, steps)
         for key, volume in sorted(after.current_hosts - record.current_hosts):
             self._say(f"undo: the new volume {volume} stays on {self._machines[key].host}")
@@ -574,7 +625,9 @@ class _Deployment:
             for mount in step.container.volumes
             if mount.is_host_path and not mount.read_only
         }
-        # The user who moves a container has copied its directories, or has chosen to leave them.
+        # gear does not copy directories. If db-1 has moved to host2 with /srv/db, the user has
+        # copied that directory, or has chosen to start without it. Either way, host2's /srv/db is
+        # now the current one, and the entries for /srv/db on other hosts are dropped.
         paths = {path for _, path in directories}
         current_hosts = frozenset(
             directories
@@ -600,11 +653,16 @@ class _Deployment:
         return record.advanced(Revision(self._wanted, tuple(self._scope.sites), ids))
 
     def _origin(self, record: Record) -> str:
-        """A result file and a rollback only repeat the file from which they came."""
+        """Return the path or URL that the record stores as the deployment's file.
+
+        That is normally the file of this run. But a rollback, or a run from a result file (which
+        lists instances), only repeats an earlier deployment. The stored path then stays.
+        """
         repeats = self._order.rollback or self._order.description.instances
         return record.origin if repeats and record.origin else self._order.origin
 
     def _report(self, steps: Sequence[Step], warnings: Sequence[str]) -> Report:
+        # A move also has a DELETE step on the host that it leaves, which is not reported.
         moved = {(step.source, step.name) for step in steps}
         summaries = [step.summary() for step in steps if (step.machine, step.name) not in moved]
         instances = (
@@ -625,7 +683,9 @@ def _placed(scope: Scope, record: Record, order: DeployRequest) -> Description:
         key: placement.Site(str(machines[key].host), machines[key].ports) for key in scope.sites
     }
     deployed = record.deployed
-    # A container that was deleted by hand starts afresh, unless it has left data on its host.
+    # If the user has deleted a container by hand, its instance is dropped here, and is placed like
+    # a new one. But it keeps its host if it has volumes, if it is a job (which never has a
+    # container), or if that host was not asked.
     existing = [
         instance
         for instance in deployed.instances
@@ -640,7 +700,9 @@ def _placed(scope: Scope, record: Record, order: DeployRequest) -> Description:
         ]
     wanted = placement.choose_instances(scope.wanted, existing, sites)
     moves = dict(scope.moves)
-    if wanted.one_host:  # The name of the project or of a service will do.
+    if wanted.one_host:
+        # For a Compose project, `--move shop=host2` and `--move db=host2` work too. Each name is
+        # replaced by one instance, and the rest of the project moves with that instance.
         aliases = {wanted.name: wanted.instances[0].id} if wanted.instances else {}
         aliases |= {instance.component: instance.id for instance in wanted.instances}
         moves = {aliases.get(name, name): key for name, key in moves.items()}

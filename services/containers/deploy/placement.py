@@ -35,7 +35,11 @@ from services.containers.model.names import check_name
 _EXTERNAL_PORTS = tuple(port for port in range(4000, 30000) if port not in (4001, 7001))
 """As for `gear install`, these leave out etcd's legacy ports."""
 _CLUSTER_PORTS = range(20000, 30000)
-"""fleet does not know the ports of containers on its machines, which start at the low end."""
+"""The ports that gear chooses for fleet units.
+
+fleet does not know the ports of containers that were installed directly on its machines. Those get
+ports from 4000 up, so this range starts far above them.
+"""
 
 
 class Site(NamedTuple):
@@ -45,7 +49,7 @@ class Site(NamedTuple):
     ports: Mapping[int, str]
     """The ports that are taken, each with the name of its container if it has one."""
     is_cluster: bool = False
-    """Whether it is a fleet cluster, where each machine has every port."""
+    """Whether the site is a fleet cluster, where units on different machines can share a port."""
 
 
 class Group(NamedTuple):
@@ -53,9 +57,9 @@ class Group(NamedTuple):
 
     ids: Sequence[str]
     reason: str = ""
-    """What they share."""
+    """What they share, such as `the volume pgdata`, for error messages."""
     data_host: str = ""
-    """The site that has their data."""
+    """The site that has their data, or "" if none has."""
     is_split: bool = False
     """Whether they are on several hosts already, each with data of its own."""
 
@@ -65,8 +69,9 @@ def choose_instances(
 ) -> Description:
     """Return the description with `count` instances of each component.
 
-    The file's own instances come before the deployed ones. An instance that has no place on one of
-    the `sites` gets an empty `on`.
+    Existing instances are reused: those that the file lists, as a result file does, and those that
+    are `deployed`. If both have web-1, the file's host and ports win. New instances fill up the
+    count. An instance that is new, or whose host is not among the `sites`, gets an empty `on`.
     """
     known = {
         instance.id: instance for instance in deployed if instance.id.startswith(wanted.id_prefix)
@@ -87,7 +92,8 @@ def choose_instances(
             for instance in known.values()
             if instance.component == name
         ]
-        # If there are too many, those that have a host stay, and of those the file's own.
+        # If the count has shrunk, the instances at the end of this order are dropped. Those with a
+        # host come first, then those that the file lists, and then the lower numbers.
         candidates.sort(
             key=lambda instance: (not instance.on, instance.id not in listed, _rank(instance))
         )
@@ -129,6 +135,8 @@ def assign_hosts(
             host_of |= {name: group.data_host for name in group.ids if not host_of[name]}
         else:
             host_of |= dict.fromkeys(group.ids, _host_of(group, host_of, was_on, moves))
+    # With the affinity `distribute`, an instance on a crowded host loses that host here, and the
+    # next loop gives it a new one. A component with an instance in a group is left as it is.
     for name, component in wanted.components.items():
         ids = [instance.id for instance in wanted.instances_of(name)]
         if component.affinity == DISTRIBUTE and tied.keys().isdisjoint(ids):
@@ -150,7 +158,8 @@ def assign_ports(
     Three passes assign the ports that the file fixes, then those that instances have had, and then
     the lowest free ones.
 
-    A fixed port may be taken over from a container that is `leaving`, by machine and name.
+    `leaving` has (machine, name) for each container that the deployment deletes or moves away. A
+    port that the file fixes may be taken over from such a container.
     """
     port_owners = {machine: dict(site.ports) for machine, site in sites.items()}
     chosen: dict[tuple[str, int], int] = {}
@@ -172,7 +181,9 @@ def assign_ports(
                 or (instance.on, owner) in leaving
                 or _gives_up(wanted, owner, external)
             )
-            # Only the host can tell whether a port is free at one of its addresses.
+            # A port at one address, such as 127.0.0.1:80, may be free although port 80 is taken at
+            # another. The host checks that later. In a cluster, fleet finds a machine that has the
+            # port free.
             if not (is_free or port.address or sites[instance.on].is_cluster):
                 user = f"the container {owner}" if owner else "another program"
                 message = f"port {external} on {sites[instance.on].label} is taken by {user}"
@@ -204,14 +215,21 @@ def assign_ports(
 
     def with_ports(instance: Instance) -> Instance:
         internals = (port.internal for port in wanted.components[instance.component].mapped_ports)
-        ports = (_mapping(instance, n)._replace(external=chosen[instance.id, n]) for n in internals)
+        ports = (
+            _mapping(instance, number)._replace(external=chosen[instance.id, number])
+            for number in internals
+        )
         return replace(instance, ports=tuple(ports))
 
     return replace(wanted, instances=tuple(map(with_ports, wanted.instances)))
 
 
 def _gives_up(wanted: Description, owner: str, external: int) -> bool:
-    """Return whether a port's owner is a project's service that no longer asks for it."""
+    """Return whether the container `owner` releases an external port in this run.
+
+    For example, a Compose file moves port 80 from the service web to the service proxy. shop-web-1
+    still has the port, but proxy may take it. This applies only to Compose projects.
+    """
     for instance in wanted.instances if wanted.one_host else ():
         if instance.id == owner and instance.component not in wanted.inactive:
             ports = wanted.components[instance.component].mapped_ports
@@ -236,7 +254,11 @@ def _rank(instance: Instance) -> tuple[int, str]:
 
 
 def _own_variables(instance: Instance, component: Component) -> dict[str, str]:
-    """geard's result files repeat the component's variables, which may have been edited since."""
+    """Return an instance's variables, without those that its component sets too.
+
+    The result files of geard, gear's predecessor, repeat a component's variables in each instance.
+    If the user has since edited the component's value, the instance's old value must not stay.
+    """
     return {k: v for k, v in instance.variables.items() if k not in component.variables}
 
 
@@ -249,7 +271,12 @@ def _ids(description: Description, component: str) -> Iterator[str]:
 def _surplus(
     ids: Sequence[str], on: Mapping[str, str], moves: Mapping[str, str], hosts: int
 ) -> Iterator[str]:
-    """Yield the instances that must move, so that no host has two more than another."""
+    """Yield the instances that must move, so that no host has two more than another.
+
+    For example, with five instances and two hosts, one host may keep three and the other two. If
+    host1 has all five, the last two are yielded. An instance that `--move` names is never yielded.
+    `on` has each instance's host, and `hosts` is the number of hosts.
+    """
     per_host, hosts_with_one_more = divmod(len(ids), hosts)
     load = Counter[str]()
     for identifier in sorted(
@@ -257,11 +284,8 @@ def _surplus(
         key=lambda instance_id: instance_id not in moves,
     ):
         host = on[identifier]
-        if (
-            load[host] < per_host
-            or (load[host] == per_host and hosts_with_one_more > 0)
-            or identifier in moves
-        ):
+        may_have_one_more = load[host] == per_host and hosts_with_one_more > 0
+        if load[host] < per_host or may_have_one_more or identifier in moves:
             if load[host] >= per_host:
                 hosts_with_one_more -= 1
             load[host] += 1
@@ -272,7 +296,14 @@ def _surplus(
 def _host_of(
     group: Group, on: Mapping[str, str], was_on: Mapping[str, str], moves: Mapping[str, str]
 ) -> str:
-    """Return the host of a group, or "" if any will do. One that moves takes the others along."""
+    """Return the host for all instances of a group, or "" if any will do.
+
+    If the user moves one member, the others move with it. If the user sends two members to
+    different hosts, this raises Conflict. A group without a host, or one whose members are on
+    several hosts already, goes to the host with its data.
+
+    `on` has the host of each instance so far, and `was_on` has its host in the last deployment.
+    """
     chosen = {moves[name]: name for name in group.ids if name in moves}
     placed = {on[name]: name for name in group.ids if on[name]}
     edited = {on[name]: name for name in group.ids if on[name] not in ("", was_on.get(name))}
@@ -312,10 +343,15 @@ def _check_ports_of_groups(wanted: Description, tied: Mapping[str, Group]) -> No
 def _best_host(
     wanted: Description, ids: Sequence[str], on: Mapping[str, str], sites: Mapping[str, Site]
 ) -> str:
-    """Return the host with the fewest instances of the same component, and then of any."""
+    """Return the host for the instances `ids`, which are one instance or a whole group.
 
-    def fixed_ports(it: Instance) -> set[int]:
-        ports = wanted.components[it.component].mapped_ports
+    A host is ruled out if another instance there has a fixed port that these need. Of the others,
+    the one with the fewest instances of the same component wins, and then the one with the fewest
+    instances in all.
+    """
+
+    def fixed_ports(member: Instance) -> set[int]:
+        ports = wanted.components[member.component].mapped_ports
         return {port.external for port in ports if not port.address} - {0}
 
     members = [instance for instance in wanted.instances if instance.id in ids]

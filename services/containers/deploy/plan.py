@@ -105,8 +105,10 @@ class Step:
     def upcoming(self) -> Container:
         """The container as it will be installed, as far as that is known.
 
-        It has the directories to which its data paths lead through symbolic links, and the volumes
-        that its image has declared so far.
+        Two fields are added to `container`. `data_places` says where its directories lead through
+        symbolic links, such as /srv/db to /var/mnt/disk/db. `image_volumes` are the paths that the
+        image declares as volumes. They are taken from the installed version, because only the host
+        can look into the new image.
         """
         old = self.before or (self.source and self.source.containers[self.name])
         places = tuple(
@@ -121,14 +123,17 @@ class Step:
 
     @property
     def is_new_version(self) -> bool:
+        """Whether the step creates a container, or gives one another image or other settings."""
         return self.action is Action.CREATE or (
             not self.is_job and bool(self.reasons) and self.action is not Action.DELETE
         )
 
     def body(self, exact: bool) -> dict[str, Any]:
-        """Return the request that installs or runs the container."""
+        """Return the request that installs or runs the container. `exact` names its image by ID."""
         body = request(self.upcoming, self.variables, exact or self.keeps_image)
-        # An older host cannot say whether a directory that moves has been copied.
+        # `CreatePaths` are directories that the host creates if they are missing. A host below
+        # level 3 cannot report whether the user has copied a directory for a move. So in a move it
+        # creates none, and a missing directory is an error instead of an empty start.
         if self.create_paths and (self.machine.level >= 3 or not self.source):
             body["CreatePaths"] = list(self.create_paths)
         for flag, name in (("--allow-shared", "AllowShared"), ("--allow-empty", "AllowEmpty")):
@@ -173,7 +178,12 @@ def ports_of(description: Description, instance: Instance) -> tuple[Port, ...]:
 def definition(
     description: Description, instance: Instance, locate: wiring.Locate
 ) -> tuple[Container, Variables]:
-    """Return the container and the variables that a description gives an instance."""
+    """Return the container and the variables that a description gives an instance.
+
+    In each of its networks, the container gets the aliases web and web-1 for its component and
+    itself. `reserved` lists the addresses that the file gives to other containers there. `locate`
+    returns the host and the port of a link's target.
+    """
     component = description.components[instance.component]
     process = component.template.settings
     names = (component.name, instance.id)
@@ -254,6 +264,7 @@ def steps(
                 machines[on] for on, name in owned if name == instance.id and not component.is_job
             ]
             step = _compared(step, _holder(step, holders, record), network)
+            # A Compose service whose profile is not active is left as it is, unless it moves.
             if component_name in wanted.inactive and step.before and not step.source:
                 step = replace(
                     step, action=Action.KEEP, container=step.before.container, reasons=()
@@ -277,7 +288,12 @@ def steps(
 
 
 def _with_renamed_peers(step: Step, earlier: Sequence[Step]) -> Step:
-    """Update a container whose unit has another one's former `container_name`."""
+    """Turn KEEP into UPDATE if a container's unit refers to another by an outdated name.
+
+    For example, web depends on db, and the file changes the `container_name` of db. web's settings
+    are the same, but its unit has db's podman name, and must be written again. `earlier` are the
+    steps before this one in start order.
+    """
     if step.action is Action.KEEP and step.before and not step.before.container.has_finished:
         old = step.before.container
         for other in earlier:
@@ -317,7 +333,11 @@ def _must_restart(step: Step, restarts_with: Collection[str], earlier: Sequence[
 
 
 def ambiguous_names(found: Sequence[Step], machine: SurveyedHost) -> Iterator[str]:
-    """Warn of each name that a container finds both inside and outside of the deployment."""
+    """Warn of each name that a container finds both inside and outside of the deployment.
+
+    For example, a proxy is in the networks of the projects shop and blog, and both have a service
+    web. In the proxy, the name web then resolves to the containers of both.
+    """
     own = [
         NetworkMember(step.name, network.name, network.aliases)
         for step in found
@@ -341,7 +361,11 @@ def ambiguous_names(found: Sequence[Step], machine: SurveyedHost) -> Iterator[st
 
 
 def check_moves(found: Sequence[Step], requested: Collection[str]) -> Iterator[str]:
-    """Refuse a move that would lose data, and yield warnings about the others."""
+    """Refuse a move that would lose data, and yield warnings about the others.
+
+    gear does not copy directories of the host. If a container that writes to one moves, the move is
+    refused, unless the user has asked for it with `--move`. `requested` names those containers.
+    """
     for step in found:
         if not step.source:
             continue
@@ -354,7 +378,12 @@ def check_moves(found: Sequence[Step], requested: Collection[str]) -> Iterator[s
 
 
 def lost_variables(found: Sequence[Step], record: Record) -> Iterator[str]:
-    """Warn of the variables from `gear set-env` that a new instance lacks."""
+    """Warn of the variables from `gear set-env` that a new instance lacks.
+
+    For example, the user has given web-1 a TOKEN with `gear set-env`. If the count rises, the new
+    web-2 has no TOKEN. If web-1 goes away, every new instance is checked, because any of them may
+    be web-1 under a new name.
+    """
     created = [step for step in found if step.action is Action.CREATE]
     machines = {step.machine.id: step.machine for step in found} if created else {}
     staying = {step.name for step in found if step.action is not Action.DELETE}
@@ -371,7 +400,11 @@ def lost_variables(found: Sequence[Step], record: Record) -> Iterator[str]:
 
 
 def _definition_of(record: Record, name: str) -> tuple[Container | None, Variables]:
-    """Return what the last deployment has given an instance, with links that lead nowhere."""
+    """Return the container and the variables that the last deployment has given an instance.
+
+    The links have their local addresses, but no targets. An instance that the last deployment did
+    not have gives (None, {}).
+    """
     for instance in record.deployed.instances:
         if instance.id == name:
             return definition(record.deployed, instance, lambda *_: ("", 0))
@@ -379,7 +412,10 @@ def _definition_of(record: Record, name: str) -> tuple[Container | None, Variabl
 
 
 def _has_run(job: Step, record: Record) -> bool:
-    """Return whether the last deployment had the same release step, and has got as far as that."""
+    """Return whether a job has run already, with the same image, settings and variables.
+
+    The record's `due_jobs` are those that the last run did not reach. Links are not compared.
+    """
     old, variables = _definition_of(record, job.name)
     if not (old and record.current) or job.name in record.due_jobs:
         return False
@@ -390,7 +426,11 @@ def _has_run(job: Step, record: Record) -> bool:
 
 
 def _holder(step: Step, holders: Sequence[SurveyedHost], record: Record) -> SurveyedHost | None:
-    """Return the machine with an instance's data. An unfinished move leaves two containers."""
+    """Return the machine with an instance's container and data, or None if the instance is new.
+
+    `holders` are the machines that have a container of this name. After an unfinished move, there
+    are two. The one on which it runs wins, and then the one that the record names.
+    """
     recorded = {instance.on for instance in record.deployed.instances if instance.id == step.name}
 
     def rank(machine: SurveyedHost) -> tuple[bool, bool]:
@@ -409,7 +449,9 @@ def _compared(step: Step, holder: SurveyedHost | None, network: Network) -> Step
     new = step.container
     # The host chooses the backend ports of socket activation, so they are no difference.
     old = replace(old, ports=tuple(port._replace(backend=0) for port in old.ports))
-    if old.has_finished:  # It does not start at boot, so a new order is no reason to run it.
+    # `after` is the start order at boot. A container that has finished its work does not start at
+    # boot, so a change of `after` alone must not make it run again.
+    if old.has_finished:
         old = replace(old, after=new.after)
     reasons = [label for key, label in _SETTINGS.items() if getattr(old, key) != getattr(new, key)]
     if old.image != new.image or old.image_id != new.image_id:
@@ -417,10 +459,12 @@ def _compared(step: Step, holder: SurveyedHost | None, network: Network) -> Step
         before, after = names if len(set(names)) == 2 else (old.image_id[:12], new.image_id[:12])
         reasons.insert(0, f"image {before} -> {after or new.image}")
     reasons += settings.differences(old.settings, new.settings)
+    # An older gear left a container's addresses to podman. One update makes them stable.
     if holder.level >= 3 and old.settings.networks and not old.has_identity:
         reasons.append("stable address")
     if installed.variables != step.variables:
         reasons.append("variables")
+    # The host reports further reasons for a restart, such as an unfinished change.
     reasons += (reason for reason in installed.pending if running and reason not in reasons)
     relinked = set(old.links) != set(new.links)
     if holder is not step.machine:
@@ -447,7 +491,8 @@ def _with_additions(step: Step, holder: SurveyedHost, network: Network) -> Step:
     }
     added = (link for link in old.links if link[:2] not in own_addresses)
     kept_links = (network.followed(link, holder.id, step.machine.id) for link in added)
-    # If the last run ended at a slow container, this one may still have the previous version.
+    # If the last run has ended early at a slow container, the containers after it still have the
+    # variables of the previous version. Those must not be mistaken for additions by the user.
     previous_variables = _definition_of(
         replace(network.record, current=network.record.previous), step.name
     )[1]

@@ -24,7 +24,11 @@ from services.containers.model.names import repository_of
 from services.lib.errors import StrakeError
 
 FORMAT = 3
-"""A record has the lowest format that has its settings, so that an older gear cannot drop them."""
+"""The highest format that this gear reads.
+
+A record is written in the lowest format that can express its settings. An older gear can thus read
+a simple record, and refuses one whose settings it would drop.
+"""
 
 
 class Contact(NamedTuple):
@@ -79,10 +83,14 @@ class Record:
     current_hosts: frozenset[tuple[str, str]] = frozenset()
     """Where the current data is, as (machine, volume or directory), even after `--remove`.
 
-    An older gear drops this field. The volumes that containers mount then take its place.
+    An older gear drops this field when it saves the record. The next run then fills it in again
+    from the volumes that the deployment's containers mount.
     """
     former: frozenset[str] = frozenset()
-    """If the deployment has no containers any more, the components whose data is left."""
+    """The components that a deployment had before it was removed, or its first run was undone.
+
+    By these names, a later run of the same file finds this record, and with it the data.
+    """
     origin: str = ""
     """The file that was last deployed."""
     mounts: frozenset[DataMount] = frozenset()
@@ -97,7 +105,7 @@ class Record:
     rejected_images: frozenset[str] = frozenset()
     """The IDs of pulled images that were undone or rolled back. Their tags may still name them."""
     warned: frozenset[str] = frozenset()
-    """The keys of the warnings about the file that have been given."""
+    """Checksums of the warnings about the file that have been given, so that none is repeated."""
     due_jobs: frozenset[str] = frozenset()
     """The release steps of `current` that a run has not reached, because a container was slow."""
 
@@ -121,7 +129,10 @@ class Record:
         return machine in hosts or any(on == machine for on, _ in self.claims)
 
     def is_needed_on(self, machine: str) -> bool:
-        """Return whether a machine has volumes of the deployment, or an image for a rollback."""
+        """Return whether a machine has volumes of the deployment, or an image for a rollback.
+
+        A machine that the deployment has left keeps its copy of the record in that case.
+        """
         if any(on == machine for on, _ in self.current_hosts | self.copies):
             return True
         if not (self.current and self.previous):
@@ -203,8 +214,17 @@ def from_json(document: Any) -> Record:
 
 
 def newest(copies: Mapping[str, Record]) -> Record:
-    """Merge the copies of one deployment, by machine. A host that was away may have an old one."""
-    # A host that a deployment has left may outlive it, and meet another of the same name.
+    """Merge the copies of a record, which are given by machine. Raises Conflict.
+
+    The copy with the highest serial wins, because a host that was unreachable may have an old one.
+    Only the contacts are collected from all copies.
+
+    Copies with different `id`s belong to different deployments of the same name. For example, shop
+    has moved away from host1, which has kept a copy. Later, shop is removed, and a new shop is
+    deployed on host2. host1's copy does not list host1 as one of its hosts, so it is ignored. But
+    if both deployments are still on their hosts, that is a conflict.
+    """
+    # A deployment is live if some machine's copy says that the deployment is on that machine.
     live_ids = {copy.id for machine, copy in copies.items() if copy.is_on(machine)}
     relevant = (copy for copy in copies.values() if copy.id in live_ids or not live_ids)
     latest, *others = sorted(relevant, key=lambda record: -record.serial)
@@ -228,7 +248,12 @@ def find_name(
 
     A file name alone says little: many files are called `app.json`, and a new version may be called
     `app-2.json`. So a file without `Name` belongs to the deployment whose containers it has.
-    `alive` has the names of the deployments whose containers have not all been deleted.
+    For example, `app-2.json` has the components web and db. It belongs to the deployment app if
+    that has a web or a db. If no deployment has, it is a new one called app-2, or app-2.2 if that
+    name is taken.
+
+    `stored` are all records on the hosts, and `origin` is the file's path or URL. `alive` has the
+    names of the deployments whose containers have not all been deleted.
     """
     if wanted.name:
         return wanted.name
@@ -239,7 +264,8 @@ def find_name(
         for record in stored
         if components & _stored_components(record)
     }
-    # Of the deployments that share a component, one that is named after the file comes first.
+    # Several deployments may share a component with the file. One that is named after the file
+    # comes first, then one that still has containers, and then one that has left data.
     named_alike = [
         name for name in related if re.fullmatch(rf"{re.escape(file_name)}(\.\d+)?", name)
     ]
@@ -255,11 +281,16 @@ def find_name(
 
 
 def check_same(wanted: Description, record: Record, origin: str, *, is_only: bool = True) -> None:
-    """Raise Conflict unless a file that names no deployment is a version of this one.
+    """Raise Conflict unless a file that names no deployment is a version of the one in `record`.
 
-    The file that was deployed last always is. Another one must have all of the deployment's
-    components and, if it is in another directory, the same images apart from their versions.
-    `is_only` says that the file could belong to no other deployment.
+    This keeps an unrelated file, which happens to have a web too, from replacing a deployment.
+    `origin` is the file's path or URL.
+
+    - If the file could also belong to another deployment (`is_only` is false), it is refused.
+    - A file at the path that was deployed last is accepted.
+    - Any other file must have all of the deployment's components.
+    - A file in another directory must also have the same images, apart from their registries and
+      versions. nginx:1.27 may follow nginx:1.26, but httpd may not.
     """
     if origin and origin == record.origin and is_only:
         return
@@ -288,7 +319,7 @@ def component_names(description: Description) -> set[str]:
 
 
 def _stored_components(record: Record) -> set[str]:
-    """Include those of a run that did not finish."""
+    """Return a record's components, including those of an unfinished run or before a removal."""
     claimed = {name.rpartition("-")[0] for _, name in record.claims}
     return component_names(record.deployed) | claimed | record.former
 
@@ -301,7 +332,8 @@ def _revision_json(revision: Revision) -> dict[str, Any]:
         if component.restarts_with
     }
     return {
-        # An older gear passes over this field here, but would refuse it in the deployment.
+        # This field is kept outside of `Deployment`, where an older gear would refuse it as
+        # unknown. Here, an older gear ignores it.
         **({"RestartsWith": restarts} if restarts else {}),
         "Deployment": file_format.to_json(revision.description, stored=True),
         "Machines": sorted(revision.machines),

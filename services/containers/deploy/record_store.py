@@ -25,7 +25,12 @@ class RecordStore:
     """What the hosts were last told. After an error, some of them may have missed it."""
 
     def save(self, record: Record, leaving: Collection[str] = ()) -> None:
-        """Give each machine its copy. Those that are `leaving` lose theirs, if they can."""
+        """Send the record to each machine, or delete the machine's copy if none is needed there.
+
+        `leaving` are the machines that are no longer hosts of the deployment. Such a machine keeps
+        a copy only if it still has the deployment's data, or an image for a rollback. A record
+        with neither containers nor data is deleted from all machines.
+        """
         self.record = record = replace(record, serial=self.record.serial + 1)
         document, path = records.to_json(record), f"/deployment/{record.name}"
         is_empty = not (record.current or record.claims or record.current_hosts or record.copies)

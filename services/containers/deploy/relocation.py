@@ -55,7 +55,12 @@ def mounts_of(steps: Iterable[Step]) -> frozenset[DataMount]:
 def updated_mounts(
     recorded: frozenset[DataMount], machines: Iterable[SurveyedHost]
 ) -> frozenset[DataMount]:
-    """Return a record's mounts, with the places to which other commands have taken containers."""
+    """Return a record's mounts, corrected by what the installed containers really mount.
+
+    A command such as `gear restart` can change a container's place without updating the record. For
+    example, the record has /mnt/a for /data of db-1, but db-1 now mounts /mnt/b there. The entry
+    then gets /mnt/b.
+    """
     present = (
         DataMount(name, mount.path, machine.id, machine.resolved_path(mount.source))
         for machine in machines
@@ -98,7 +103,11 @@ class Relocations:
             yield from data_rules.enforce(facts, self.order.overrides)
 
     def copies_for(self, step: Step) -> list[tuple[Volume, DataPlace]]:
-        """Return the copies that are compared again when their originals' writers have ended."""
+        """Return each writable mount of a step with the earlier place of its data, if it has one.
+
+        The user is expected to have copied the data from there. But the old container may write
+        until it stops. So the rollout stops it, and then calls `check_copy` for each pair.
+        """
         return [
             (mount, place)
             for mount in step.upcoming.mounts
@@ -122,23 +131,28 @@ class Relocations:
         if is_new:
             yield from self._of_new_mount(step, mount)
         is_stopped = not (step.before and step.before.running)
+        # podman does not see the volumes of Docker Engine. If Docker has one of the same name, the
+        # project has probably run there, and the two volumes are compared.
         if mount.source in machine.docker_volumes and not step.transfers and (is_new or is_stopped):
             original = DataPlace(machine.id, f"{paths.DOCKER}/volumes/{mount.source}/_data")
-            # If gear has used the volume before, the project has gone back to Docker Engine.
+            # If gear has used its volume before, and Docker's is newer, the user has gone back to
+            # Docker Engine in between. gear's volume is then an outdated copy.
             was_used = (machine.id, mount.source) in self.data.record.current_hosts
             yield replace(self._compared(step, mount, original), is_left_behind=was_used)
 
     def _of_new_mount(self, step: Step, mount: Volume) -> Iterator[Facts]:
         """Yield the facts about a mount that the container has not had before."""
         own = Facts(container=step.name, place=f"{mount.source} on {step.host}")
-        # A directory of the project has files here, but may be empty on the other host.
+        # A project's directory such as ./html has files on the machine that runs the command. gear
+        # does not copy it, so it must not be empty on the remote host.
         is_filled = mount.source in self.data.wanted.components[step.component].filled_paths
         if is_filled and not step.host.is_local:
             found = self.ask(step.machine, mount.source)
             if found and not found.files:
                 yield replace(own, contents=found, earlier_place=f"{mount.source} on this machine")
         holder = step.source or step.machine
-        # A read-only directory may have been replaced by an empty one.
+        # The file may change a read-only mount from /srv/a to /srv/b. Only an empty /srv/b is a
+        # problem then. Older or fewer files are not, because the container writes nothing there.
         if mount.read_only and mount.is_host_path and step.name in holder.containers:
             for old_mount in holder.containers[step.name].container.mounts:
                 if old_mount.path == mount.path:
@@ -163,7 +177,10 @@ class Relocations:
                 yield replace(own, place=mount.source, second_server=name, remedy=remedy)
 
     def _is_copy_of(self, step: Step, other: str) -> bool:
-        """Return whether a service has no data apart from a container's, as after a renaming."""
+        """Return whether a Compose service writes only to mounts that `other` has too.
+
+        That suggests that the container `other` is the same service, under another project's name.
+        """
         theirs = {mount.volume for mount in step.machine.mounts if mount.container == other}
         is_same = all(mount.read_only or mount in theirs for mount in step.container.volumes)
         return self.data.wanted.one_host and is_same
@@ -179,6 +196,7 @@ class Relocations:
         ]
         for (one, mount), (other, other_mount) in combinations(servers, 2):
             is_pair = one.machine is other.machine and one is not other
+            # Two servers that both run already, and keep their volumes, are not refused now.
             is_new = not all(step.before and step.before.running for step in (one, other))
             is_new |= any("volumes" in step.reasons for step in (one, other))
             if is_pair and is_new and mount.shares_writes(other_mount):
@@ -207,7 +225,11 @@ class Relocations:
         )
 
     def _hidden_files(self, step: Step, mount: Volume) -> Iterator[str]:
-        """Warn if a new mount covers files of a directory that the container has had."""
+        """Warn if a new mount covers files of a directory that the container has had.
+
+        For example, a container has /srv/app at /app, and now also gets a volume at /app/uploads.
+        It can then no longer see the files in /srv/app/uploads.
+        """
         old_mounts = step.before.container.mounts if step.before else ()
         for old_mount in old_mounts:
             is_inside = old_mount.is_host_path and mount.path.startswith(f"{old_mount.path}/")
@@ -218,14 +240,20 @@ class Relocations:
                     yield f"{mount.source} hides the files of {covered} from {step.name}"
 
     def _earlier_places(self, step: Step, mount: Volume) -> list[DataPlace]:
-        """Return where the data of a mount has been, unless it is in place or gear brings it.
+        """Return the other places that have had the data of a mount.
 
-        A running container is the best evidence. Without one, the record counts too.
+        For example, db-1 has had /srv/a at /data, and the mount is now /srv/b. The result has
+        /srv/a. It is empty if the data has always been in this place, or if gear itself copies the
+        data.
+
+        If the container runs, the place that it mounts is the only candidate. If it is stopped or
+        missing, the places in the record are candidates too.
         """
         record, holder = self.data.record, step.source or step.machine
         is_installed = step.name in holder.containers
         here = self._place(step.machine.id, mount.source)
         places = self._mounted_places(step, mount)
+        # If one of several predecessors has used this very place, the others are irrelevant.
         if here in places:
             places = {here}
         is_running_there = is_installed and places and holder.containers[step.name].running
@@ -241,11 +269,15 @@ class Relocations:
                 if source in sources
             }
         places.discard(here)
-        if not is_installed:  # Another instance may go on with that data.
+        # A place that any container of the plan still mounts has not been left behind. So a new
+        # container is not expected to have its data.
+        if not is_installed:
             places -= {DataPlace(other.machine, other.source) for other in mounts_of(self.steps)}
         if not mount.is_host_path:
-            # gear itself copies a volume of the same name. And a running deployment from a JSON
-            # file may change to another volume, with a warning.
+            # The mount is a volume. An earlier directory is always compared with it. An earlier
+            # volume of the same name never is, because gear copies that itself. An earlier volume
+            # of another name is compared for a Compose project, and after a removal. A running
+            # deployment from a JSON file may change volumes, and only gets a warning elsewhere.
             is_strict = self.data.wanted.one_host or not record.current
             places = {
                 place
@@ -257,7 +289,8 @@ class Relocations:
     def _mounted_places(self, step: Step, mount: Volume) -> set[DataPlace]:
         """Return what the container's installed version writes to at a mount's path.
 
-        A new container may be a renamed one, so for that, all containers that go away count.
+        A new container has no installed version, but it may be an old one under a new name. So the
+        mounts of all containers that the plan deletes are searched instead.
         """
         holder = step.source or step.machine
         if step.name in holder.containers:
@@ -277,7 +310,9 @@ class Relocations:
         recorded = self.data.record.mounts or self.inherited
         at_path = [entry for entry in recorded if entry.path == mount.path]
         own = [entry for entry in at_path if entry.instance == step.name]
-        if not (own or self.data.record.current):  # It may have been renamed since its removal.
+        # The user may have removed the deployment, and then renamed db to postgres in the file. So
+        # an instance without entries gets those of the instances that no longer exist.
+        if not (own or self.data.record.current):
             names = {instance.id for instance in self.data.wanted.instances}
             own = [entry for entry in at_path if entry.instance not in names]
         return {self._place(entry.machine, entry.source) for entry in own}
@@ -287,7 +322,11 @@ class Relocations:
         return DataPlace(machine_id, machine.resolved_path(source) if machine else source)
 
     def _in_last_checkout(self, source: str) -> str:
-        """Return the path that has the same place relative to the file that was deployed last."""
+        """Return the path that a directory had in the checkout that was deployed last.
+
+        If that file was /srv/v1/compose.yaml, and this one is /srv/v2/compose.yaml, /srv/v2/data
+        gives /srv/v1/data. If either file is not a local one, `source` is returned as it is.
+        """
         now, last = map(posixpath.dirname, (self.order.origin, self.data.record.origin))
         if not (now.startswith("/") and last.startswith("/")):
             return source

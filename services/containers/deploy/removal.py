@@ -36,6 +36,8 @@ def choose_volumes(
         foreign_containers = {
             mount.container for mount in machine.mounts
         } - machine.containers.keys()
+        # These are the volumes on this machine that the record lists, as current or outdated, and
+        # those that the deployment's containers mount.
         known = {volume for on, volume in record.current_hosts | record.copies if on == key}
         known.update(
             mount.source for mount in machine.mounts if mount.container not in foreign_containers
@@ -56,7 +58,11 @@ def choose_volumes(
 
 
 def remove_volumes(store: RecordStore, volumes: _Volumes, say: Progress) -> None:
-    """Remove volumes, and take them out of the record. Raises StrakeError."""
+    """Remove volumes, and take them out of the record. Raises StrakeError.
+
+    A volume that a host refuses to remove, because it is in use, only gives a warning. The record
+    is saved even after an error, so that it no longer lists the volumes that are gone.
+    """
     removed = set()
     try:
         for machine, volume in volumes:
@@ -67,6 +73,7 @@ def remove_volumes(store: RecordStore, volumes: _Volumes, say: Progress) -> None
                 say(f"warning: {error.message}")
                 continue
             except ApiError as error:
+                # An older gear lacks this route, and responds with one of these statuses.
                 if error.http_status not in (404, 405):
                     raise
                 message = f"gear on {machine.host} is too old to remove volumes"

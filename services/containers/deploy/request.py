@@ -36,7 +36,7 @@ class DeployRequest:
     dry_run: bool = False
     remove_volumes: bool = False
     timeout: int = 0
-    """How long to wait for each container, if the user has said so."""
+    """How many seconds to wait for each container, or 0 if the user has passed no `--timeout`."""
     origin: str = ""
     """The file's full path or URL."""
     has_derived_name: bool = False
@@ -49,13 +49,17 @@ class DeployRequest:
     warnings: Sequence[str] = ()
     """The warnings that reading the file has given."""
     rollback_command: str = ""
+    """The command line that rolls this deployment back, for hints."""
 
     def target(self, record: Record, installed: Collection[str] = ()) -> Description:
         """Return the description to deploy. Raises ApiError if there is nothing to go back to.
 
         Args:
-            installed: the hosts' containers. A service of an inactive profile stays if it has one.
+            installed: the names of the hosts' containers. A Compose service whose profile is not
+                active stays in the description if one of these containers belongs to it.
         """
+        # `--remove --volumes` also works after an earlier `--remove`, as long as the hosts still
+        # store a record. A record that has never been stored has the serial 0.
         has_volumes = self.remove_volumes and record.serial
         if (self.rollback or self.remove) and not (record.current or record.claims or has_volumes):
             raise records.unknown(record.name)
@@ -63,7 +67,8 @@ class DeployRequest:
             return Description(name=record.name)
         if self.rollback:
             return record.rollback_target().description
-        # Forgetting the flag on a later run must not take a container out of its user namespace.
+        # A component that was deployed with `--isolate` stays isolated if a later run lacks that
+        # flag. Only an explicit `Isolate` in the file turns its user namespace off again.
         old = record.deployed.components
         isolated = (
             name
@@ -87,7 +92,12 @@ class DeployRequest:
         return replace(wanted, components=components, name=record.name)
 
     def ignored_images(self, record: Record) -> Iterator[str]:
-        """Yield a warning for each instance whose `Image` seems to have been edited."""
+        """Yield a warning for each instance whose `Image` seems to have been edited.
+
+        A result file repeats a component's `Image` in each instance, where changing it has no
+        effect. An instance's image counts as edited if it is neither the new nor the deployed one
+        of its component.
+        """
         if self.rollback or self.remove:
             return
         old = record.deployed.components
@@ -112,7 +122,12 @@ class Report(NamedTuple):
 
 
 def explain_slow(error: Slow, order: DeployRequest, after: Record, *, has_changed: bool) -> Slow:
-    """Return an error that says how to go on, and how to go back."""
+    """Return an error that says how to go on, and how to go back.
+
+    `after` is the record that has been saved. `has_changed` is false if the run has only started
+    existing containers, so that there is nothing to go back from. A first deployment has no
+    previous version, so its way back is `--remove`.
+    """
     hint = "when it is healthy, deploy again to finish, perhaps with --timeout"
     way_back = order.rollback_command if has_changed else ""
     if not after.previous:

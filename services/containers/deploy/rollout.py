@@ -17,13 +17,17 @@ volume, starts it on host2, and replaces web-1. If the new web-1 exits, `undo` d
 host2, copies the volume back with all new writes, and restores db-1 and then web-1.
 
 A *release step* is a command that runs once before a new version starts, such as a migration. It
-cannot be undone. The code calls one that is a component of its own a job.
+cannot be undone. It is either a setting of a container, or a component of its own, called a *job*.
 
-A step's `before` is the installed container, `upcoming` the new one, `links_to` the components that
-it needs, and `transfers` the volumes to copy first. `one_host` marks a Compose project, and a
-machine's `level` is the version of its gear's API. An *endpoint* is a port, an address or a name.
-A container's `after` names those that must start before it, and its `placed_mounts` are its mounts
-with the sources that podman gets. RELINK changes only a container's links to others.
+The code uses these names from other modules:
+
+- A step's `before` is the installed container, and `upcoming` is the new one. `links_to` are the
+  components that it needs, and `transfers` are the volumes to copy first. A RELINK step changes
+  only a container's links to others, without a restart.
+- A container's `after` names the containers that start before it. Its `placed_mounts` are its
+  mounts with their symbolic links resolved. `may_finish` says that it may be meant to do some work
+  and exit, because it has no port, no health check, and not the restart policy `always`.
+- `one_host` marks a Compose project, and a machine's `level` is the version of its gear's API.
 """
 
 from __future__ import annotations
@@ -79,7 +83,7 @@ class Rollout:
     timeout: int = 0
     """How long to wait for each container, if the user has said so."""
     _compared: set[tuple[str, DataPlace]] = field(default_factory=set, init=False)
-    """The copies that were current after the last write to their originals."""
+    """The user's copies that `_check_copies` has compared, each as (copy, original)."""
     _created: list[Step] = field(default_factory=list, init=False)
     _touched: dict[_Place, None] = field(default_factory=dict, init=False)
     """The existing containers that may have been changed, in order."""
@@ -110,7 +114,10 @@ class Rollout:
 
     @property
     def never_served(self) -> set[str]:
-        """The containers that the plan changes, but that have failed or were not reached."""
+        """The containers that the plan changes, but that have failed or were not reached.
+
+        An unattended container counts as having served, because clients may have reached it.
+        """
         served = [
             step for step in self._changed if step not in self._starting or step in self._unattended
         ]
@@ -193,7 +200,13 @@ class Rollout:
         return warnings + self._verify_rest(changes)
 
     def _verify_rest(self, changes: Sequence[Step]) -> list[str]:
-        """Wait for the containers that the changes affect, and check the others once."""
+        """Check the containers once more after the last change, and return warnings.
+
+        If db-1 was replaced, the unchanged web-1 that links to it is *affected*, and must become
+        healthy again. So must a container whose links have changed. The others are checked once,
+        and a problem is only a warning. One that is known to be healthy and has no links is
+        skipped.
+        """
         changed = {step.component for step in changes if step.action is not Action.RELINK}
         affected, others = list[Step](), list[Step]()
         for step in self.steps:
@@ -219,7 +232,8 @@ class Rollout:
             self._call(step.machine, "DELETE", step.name)
 
         leaving = [step for step in self.steps if step.action is Action.DELETE]
-        # `after` includes indirect dependencies, so clients come before what they depend on.
+        # A client is deleted before what it depends on. `after` includes indirect dependencies, so
+        # a client's list is always longer than that of its dependency.
         leaving.sort(key=lambda step: -len(step.container.after))
         outcomes = self.client.each(leaving, delete)
         return [(outcome.item, outcome.error) for outcome in outcomes if outcome.error]
@@ -227,9 +241,11 @@ class Rollout:
     def undo(self) -> list[StrakeError]:
         """Restore every host as far as possible, and return what failed.
 
-        The new containers go first, then the volumes return with what was written to them, and
-        then the old containers come back in start order. One whose data is still elsewhere, or
-        still in use, stays stopped.
+        First, the new containers are deleted or stopped. Next, each moved volume is copied back,
+        with all that was written to it. Last, the old containers are restored in start order.
+
+        An old container is not restored if its volume could not be copied back, or if a new
+        container that could not be stopped still writes to its data.
         """
         errors: list[StrakeError] = []
         self._end_creations()
@@ -242,11 +258,13 @@ class Rollout:
                 return False
             return True
 
+        # This deletes or stops the new containers, and keeps the steps for which that has failed.
         still_running = [
             step
             for step in reversed(self._changed)
             if (clear := self._undo_action(step)) and not attempt(clear, step)
         ]
+        # This copies the moved volumes back, and keeps those for which that has failed.
         stranded_volumes = {
             (transfer.source, volume)
             for (target, volume), transfer in self._copied_volumes.items()
@@ -288,9 +306,16 @@ class Rollout:
     def _next_component(
         self, pending: Mapping[str, Sequence[Step]], needs: Mapping[str, set[str]]
     ) -> str:
-        """Choose a component. As in Compose, a project's services that can start at once do so."""
+        """Choose the component that changes next.
+
+        That is normally the first pending one, in start order. In a Compose project, a service may
+        go ahead if none of its containers runs on its host yet, and if all that it depends on has
+        been checked. As in Compose, it then does not wait for unrelated services.
+        """
         busy = {*pending, *(step.component for step in self._unattended)}
-        # A new container may stop one that goes away, which must wait for the release steps.
+        # A new container may take the port or the data of an unwanted one, which is then stopped
+        # early. That must not happen before the jobs have succeeded. So while a plan with deletions
+        # has a pending job, no service goes ahead.
         must_keep_order = any(step.action is Action.DELETE for step in self.steps) and any(
             steps[0].is_job for steps in pending.values()
         )
@@ -301,7 +326,12 @@ class Rollout:
         return next(iter(pending))
 
     def _is_checked_later(self, step: Step, *, may_need_others: bool) -> bool:
-        """Return whether a service may exit: until a peer is up, or because its work is done."""
+        """Return whether a step's container is started unattended.
+
+        This is done for a Compose service that may exit without having failed. On its first start,
+        it may exit because a peer is not up yet (`may_need_others`). On a first start or an update,
+        it may exit because its work is done (`may_finish`).
+        """
         if not self.wanted.one_host or step.machine.level < _LEVEL_WITH_NO_WAIT:
             return False
         if _is_first_start(step):
@@ -351,7 +381,11 @@ class Rollout:
                     self._verify_started([step])
 
     def _warn_of_writes_to_copies(self, step: Step) -> None:
-        """Say where an undone container may have written to a copy that the user has made."""
+        """Say where an undone container may have written to a copy that the user has made.
+
+        For example, the user has copied /srv/a to /srv/b, and db-1 has run on /srv/b. After the
+        undo, db-1 is back on /srv/a, and gear does not copy the new writes there.
+        """
         old_host = step.source or step.machine
         old = old_host.containers.get(step.name)
         old_mounts = old.container.placed_mounts if old else ()
@@ -377,8 +411,18 @@ class Rollout:
                 raise
 
     def _make_way(self, step: Step) -> None:
-        """Stop the containers whose ports or data a step takes over, and bring its volumes."""
-        # Each change is noted before it is made, because its answer may get lost.
+        """Clear the way for a step: free the ports and data that it needs, and copy its volumes.
+
+        This concerns the deployment's other containers:
+
+        - One that has a port, an address or a name that the step needs is deleted now, if the plan
+          deletes it anyway or has yet to update it.
+        - One that writes to the step's data is stopped if the plan deletes it, or if its new
+          version no longer shares that data. It is also stopped if the step is a job, and the
+          container has yet to be updated.
+        """
+        # Each change is noted for the undo before its request is sent. The host may carry out the
+        # request even if the response gets lost.
         for other in self.steps:
             if not other.before or (other.machine, other.name) == (step.machine, step.name):
                 continue
@@ -479,6 +523,7 @@ class Rollout:
             if is_due:
                 self._release_steps_begun.add(step.component)
         self._call(step.machine, "PUT", step.name, body)
+        # The host has waited for this health check before it responded, so it is not repeated.
         is_awaited = step.is_new_version and step not in self._unattended
         if is_awaited and step.container.has_health_check and self.wanted.one_host:
             self._healthy.add(step.name)
@@ -487,7 +532,8 @@ class Rollout:
         """Stop an existing container once, and note it for the undo."""
         if (machine, name) in self._out_of_use:
             return
-        # Its clients need it for their last writes, so those that are to be deleted stop first.
+        # If db-1 is to stop, and the plan deletes its client web-1, web-1 stops first, so that it
+        # can finish its writes. If each lists the other in `after`, neither has to stop first.
         for step in self.steps:
             is_leaving = step.action is Action.DELETE and step.machine is machine
             if is_leaving and name in step.container.after:
@@ -505,11 +551,15 @@ class Rollout:
         return name not in listed
 
     def _verify_started(self, steps: Sequence[Step], **more_roles: Sequence[Step]) -> list[str]:
-        """Wait until the containers of these steps are healthy, and return warnings."""
+        """Wait until the containers of these steps are healthy, and return warnings.
+
+        `more_roles` are passed on to `_verify`.
+        """
         still_starting = [step for step in self._starting if step not in steps]
         steps = [step for step in steps if step.name not in self._healthy]
         needed = {name for step in self.steps for name in step.links_to}
-        # In a network, others connect to ports that are not published.
+        # In a network, a client may connect to a port that is not published. So a container there
+        # that others depend on gets the role `Needed`, which gives it time to open any port.
         awaited = [
             step for step in steps if step.component in needed and step.container.settings.networks
         ]
@@ -547,7 +597,12 @@ class Rollout:
         return {"timeout": str(self.timeout)} if self.timeout else {}
 
     def _undo_action(self, step: Step) -> Callable[[Step], None] | None:
-        """Return the function that deletes or stops a new container for the undo, if any must."""
+        """Return the function that gets a step's new container out of the way, or None.
+
+        The container is deleted if this run has created it, or if it has a port, an address or a
+        name that another old container needs back. It is stopped if it uses data that must go back.
+        Otherwise, nothing is needed, because `_restore` replaces it with its old version.
+        """
         if step in self._created or any(
             _takes_endpoint(step, machine, machine.containers[name].container)
             for machine, name in self._touched
@@ -557,7 +612,11 @@ class Rollout:
         return self._stop_new if self._has_taken_data(step) else None
 
     def _has_taken_data(self, step: Step) -> bool:
-        """Return whether a changed container uses data that must go back to another one."""
+        """Return whether a changed container uses data that must go back to another one.
+
+        That is a volume which this run has copied to the container's host. It is also a mount that
+        the container has not written to before, and that another changed container has had.
+        """
         if any(
             (step.machine, volume) in self._copied_volumes for volume in step.upcoming.named_volumes
         ):
@@ -573,7 +632,7 @@ class Rollout:
         )
 
     def _remove(self, step: Step) -> None:
-        """The volumes stay, because a client may have written to them."""
+        """Delete a new container. Its volumes stay, because a client may have written to them."""
         self.say(f"undo: delete {step.name} on {step.host}")
         self._call(step.machine, "DELETE", step.name)
 
@@ -617,6 +676,8 @@ class Rollout:
         body["Started"] = running and container.started
         if unmounted:
             body["AllowEmpty"] = True
+        # `History` gives the container back its earlier previous version. Without that, the failed
+        # version would become the one to which `gear rollback` returns.
         if history:
             body |= {"History": history, "SkipRelease": True}
         elif was_replaced:
@@ -625,7 +686,8 @@ class Rollout:
                 " the version of this run"
             )
         self.client.request(machine.host, "PUT", f"/container/{name}", body, progress=_quiet)
-        # It was enabled, but did not run. Start it as before, without expecting it to be healthy.
+        # The container was meant to run, but was down before this run. It is started again, and is
+        # not required to become healthy.
         if container.started and not running:
             self._call(machine, "PUT", f"{name}/started")
         if running and container.started:
@@ -652,7 +714,10 @@ def _has_check(step: Step) -> bool:
 
 
 def _takes_endpoint(step: Step, machine: SurveyedHost, other: Container) -> bool:
-    """Return whether a step needs a port, address or name that another keeps until it is gone."""
+    """Return whether a step needs a port, an address or a name that `other` has on `machine`.
+
+    `other` keeps those even while it is stopped, so it has to be deleted first.
+    """
     has_port = any(taken.collides(port) for taken in other.ports for port in step.container.ports)
     has_address = any(
         not set(network.addresses).isdisjoint(attachment.addresses)
@@ -664,7 +729,11 @@ def _takes_endpoint(step: Step, machine: SurveyedHost, other: Container) -> bool
 
 
 def _shares_data(step: Step, machine: SurveyedHost, other: Container) -> bool:
-    """A directory may be on storage that several hosts share, while a volume is on one."""
+    """Return whether a step's container can write to the same files as `other` on `machine`.
+
+    A volume is shared only on the same machine. A directory such as /srv/db counts on any machine,
+    because it may be on shared storage such as NFS.
+    """
     return any(
         mount.shares_writes(other_mount) and (mount.is_host_path or machine is step.machine)
         for mount in {*step.upcoming.mounts, *step.upcoming.placed_mounts}

@@ -58,7 +58,9 @@ _LEASES = PurePosixPath("/run/gear-deployments")
 
 def survey(request: Request) -> Response:
     """Report the host's identity, the names and ports that are taken, and its deployments."""
-    # Resolvers have port 53 only at addresses of their own, so `check` decides about it.
+    # Each taken port maps to its container, or to "" for another program. Port 53 is left out: a
+    # local resolver has it only at an address such as 127.0.0.53, so a container may still be able
+    # to publish it. `check` tests that later.
     ports = {port: "" for port in network.host_ports() if port != DNS_PORT}
     for container, *_ in store.records():
         tcp_ports = (port for port in container.ports if port.protocol == "tcp")
@@ -81,8 +83,9 @@ def survey(request: Request) -> Response:
 def inspect(request: Request) -> Response:
     """Describe containers and images, and resolve host names. This changes nothing.
 
-    `Contents` counts the files of volumes and directories. `Places` says where paths lead through
-    symbolic links, and `Losses` which of those are on a disk that is not mounted.
+    In the response, `Contents` counts the files of volumes and directories. `Places` says where
+    paths lead through symbolic links. `Losses` has a sentence for each path whose disk is not
+    mounted, and "" for the others.
     """
     fields = _lists(request, "Containers", "Images", "Names", "Contents", "Places")
     found_records = {name: store.get(name) for name in fields["Containers"]}
@@ -92,7 +95,9 @@ def inspect(request: Request) -> Response:
         for container in containers
     }
     running = set(
-        systemd.running([u for own_units in units.values() for u in own_units]) if units else ()
+        systemd.running([unit for own_units in units.values() for unit in own_units])
+        if units
+        else ()
     )
     sources = set(fields["Places"]).union(*map(storage.data_directories, containers))
     sources.update(
@@ -126,12 +131,14 @@ def inspect(request: Request) -> Response:
                 for container, *_ in store.records()
                 for joined in container.settings.networks
             ],
-            # The zeros and the empty list fill fields that only an earlier release reads.
+            # The command of an earlier release expects a list of this shape. The zeros and the
+            # empty list stand for values that are no longer collected, or are sent elsewhere.
             "Contents": {
                 source: [found.files, 0, found.identity, 0, [], storage.loss(source)]
                 for source, found in contents.items()
             },
-            # The times are separate, so that such a release does not compare those zeros.
+            # The time of the last write was the list's second element. It has a key of its own, so
+            # that the command of an earlier release draws no conclusion from a partial list.
             "LastWrites": {source: found.modified for source, found in contents.items()},
             "Places": places,
             "Losses": {place: storage.loss(place) for place in {*places, *places.values()}},
@@ -160,7 +167,8 @@ def check(request: Request) -> Response:
         known.add(podman_name(wanted.container.name))
         if wanted.container.links:
             links.check_host()
-        # An older command does not say whose ports and data may be taken over.
+        # An older command sends no `Peers`. The deployment's own containers would then look like
+        # conflicts, so this check is skipped.
         if "Peers" in fields:
             _check_start(wanted, peers)
     addressing.check_capacity(containers, [record.container for record in store.records()])
@@ -168,6 +176,11 @@ def check(request: Request) -> Response:
 
 
 def _check_network_owner(container: Container, known: Collection[str]) -> None:
+    """Raise Conflict if a container joins the network of another that does not exist.
+
+    `known` are the podman names of gear's containers, and of those that this deployment starts
+    earlier. Any other name is looked up in podman.
+    """
     owner = container.settings.network_owner
     if not owner or owner in known:
         return
@@ -252,7 +265,12 @@ def remove_volume(request: Request) -> Response:
 
 
 def take_lease(request: Request) -> Response:
-    """Take or renew the right to change a deployment, if its record is the one the caller saw."""
+    """Take or renew the lease for a deployment. Raises Conflict.
+
+    `Token` identifies the calling command, and the same token renews the lease. A new token is
+    refused while another lease is valid. It is also refused if `Serial` differs from that of the
+    stored record, because the caller has then planned with an outdated record.
+    """
     fields = known_fields(request.json(), "the request", Token=str, Serial=int)
     name, path = request.params["name"], _lease_path(request)
     paths.make_directory(_LEASES)
@@ -282,8 +300,9 @@ def release_lease(request: Request) -> Response:
 def _maintaining_holds(request: Request, path: Path, document: object) -> Iterator[None]:
     """After the block changes a record, keep `podman image prune` away from the record's images.
 
-    That needs the lock for containers, which another change may hold for minutes. So it is taken
-    only if the record's images change.
+    `path` has the old record, and `document` is the new one, or None if the block deletes it.
+    Protecting images needs the lock for containers, which another change may hold for minutes. So
+    that lock is taken only if the two records have different images.
     """
     if deployments.deployed_images(_document(path)) == deployments.deployed_images(document):
         yield
@@ -295,6 +314,8 @@ def _maintaining_holds(request: Request, path: Path, document: object) -> Iterat
 def _pending(container: Container) -> Iterator[str]:
     """Yield the reasons why a container needs a restart, even if its settings stay the same."""
     variables = store.find_variables(container.environment_id) or {}
+    # A canary is the temporary copy that serves while a container is replaced. If one still runs,
+    # that replacement has not ended.
     if is_unfinished(container, variables) or network.process_of(canary_name(container.name)):
         yield "unfinished change"
     if has_newer_variables(container.name):
@@ -302,6 +323,7 @@ def _pending(container: Container) -> Iterator[str]:
     is_unmounted = any(storage.loss(mount.source) for mount in storage.directories(container))
     if is_unmounted or storage.relinked(container) or storage.missing_directories(container):
         yield "volumes"
+    # A mounted file that an editor has replaced reaches the container only after a restart.
     yield from (f"new {source}" for source in storage.replaced(container))
 
 
@@ -311,6 +333,7 @@ def _leases_locked() -> AbstractContextManager[int]:
 
 
 def _lease(path: Path) -> tuple[str, float]:
+    """Return a lease's token and the monotonic time of its last renewal, or ("", 0) for none."""
     token, renewed = _document(path) or ("", 0.0)
     return token, renewed
 
@@ -369,5 +392,6 @@ def _unix_ns(timestamp: str) -> int:
     """Return a Unix time in nanoseconds. `datetime` alone would cut it to microseconds."""
     if not (match := re.fullmatch(r"(.{19})\.?([0-9]{0,9})(.+)", timestamp)):
         return 0
-    seconds = int(datetime.fromisoformat(match[1] + match[3]).timestamp())
-    return seconds * 10**9 + int(match[2].ljust(9, "0"))
+    date_and_time, fraction, zone = match.groups()  # Such as 2024-01-31T12:00:00, 123456789 and Z.
+    seconds = int(datetime.fromisoformat(date_and_time + zone).timestamp())
+    return seconds * 10**9 + int(fraction.ljust(9, "0"))

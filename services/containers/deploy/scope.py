@@ -68,6 +68,8 @@ def find_scope(client: Client, order: DeployRequest) -> Scope:
     found, alive = _all_records(survey)
     name = records.find_name(order.description, order.file_name, found, alive, order.origin)
     stored, lost = _follow_record(survey, name, order)
+    # A Compose project that is only named after its directory may meet an unrelated one from
+    # another directory of the same name. It must not replace that one.
     if order.has_derived_name and name in alive:
         records.check_same(order.description, stored, order.origin)
     sites = _sites(order, stored, named, lost, has_hosts=bool(order.hosts or listed))
@@ -100,7 +102,12 @@ def _sites(
     *,
     has_hosts: bool,
 ) -> list[str]:
-    """Return the machines on which instances may run. `has_hosts` says if the user named any."""
+    """Return the machines on which instances may run.
+
+    If the user has named hosts (`has_hosts`), or the deployment is new, these are the `named`
+    machines. Otherwise, the deployment keeps its hosts, without the abandoned ones in `lost`. A
+    rollback always returns to the hosts of the previous version. A removal has no sites.
+    """
     revision = stored.rollback_target() if order.rollback and stored.current else stored.current
     if order.remove:
         return []
@@ -128,7 +135,10 @@ def _abandoned(stored: Record, lost: Collection[str]) -> list[str]:
 
 
 def _all_records(survey: Survey) -> tuple[list[Record], set[str]]:
-    """Return the records that can be read, and the names of those that still have a container."""
+    """Return the records that can be read, and the names of those that still have a container.
+
+    A container on a machine that has not been contacted is assumed to exist.
+    """
     found, living = list[Record](), set[str]()
     machines = survey.machines
     for machine in machines.values():
@@ -168,6 +178,9 @@ def _follow_record(survey: Survey, name: str, order: DeployRequest) -> tuple[Rec
         wanted = (
             record.previous.description if order.rollback and record.previous else order.description
         )
+        # A machine that has only data, and no container, is contacted if the request may mount or
+        # remove one of its volumes. A directory is never a reason, because gear does not copy or
+        # remove directories.
         for machine, volume in record.current_hosts:
             is_needed = (
                 order.remove_volumes
@@ -205,9 +218,11 @@ def _reach_other(survey: Survey, host: Host) -> str:
 def _listed_machines(
     survey: Survey, listed: Mapping[str, Host], record: Record, order: DeployRequest
 ) -> dict[str, str]:
-    """Return the machine of each instance in the file.
+    """Return the machine ID of each instance that the file lists with a host.
 
-    A host that the record no longer has is not contacted, so that an old result file still works.
+    For example, an old result file lists web-2 on host2, which the deployment has since left. If
+    the user names only host1, host2 is not contacted, because it may be gone. web-2 is then missing
+    from the result, and is placed as if the file named no host for it.
     """
     known = {parse_host(contact.locator): key for key, contact in record.contacts.items()}
     found = {}
@@ -219,15 +234,18 @@ def _listed_machines(
 
 
 def _taken_over(survey: Survey, name: str, listed: Mapping[str, str]) -> set[tuple[str, str]]:
-    """Return the containers that the file lists, or that a host's outdated record has.
+    """Return the existing containers that the deployment takes over, as (machine ID, name).
 
-    Each is a `place`: a machine ID and a container's name.
+    There are two kinds. Some are in any host's copy of the record, which may be older than the
+    newest copy. The others are `listed` in the file, and exist on the host that it names. If one of
+    the second kind belongs to another deployment, this raises Conflict.
     """
     copies = (machine.record(name) for machine in survey.machines.values())
     recorded = {
         place for copy in copies if copy for place in copy.containers if place[0] in survey.machines
     }
-    # A host that a deployment has left keeps its record, while the names may go to another one.
+    # An old copy may list a web-1 that has long been deleted, while another deployment now has a
+    # web-1 on that host. That container is not taken over.
     recorded -= {
         place
         for key, machine in survey.machines.items()

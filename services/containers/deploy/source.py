@@ -68,7 +68,7 @@ def read(
         return Source(replace(wanted, name=name or wanted.name), origin, files.warnings)
     from services.containers.deploy.compose import project  # YAML is slow to load.
 
-    # A file from elsewhere must not read the secrets in the user's environment.
+    # A file from a URL gets none of the shell's variables, which may include the user's secrets.
     found = project.read(
         text, where, files, os.environ if path else {}, env_files, name, host_access=host_access
     )
@@ -120,7 +120,14 @@ def has_compose_name(source: str) -> bool:
 
 
 def _is_compose(source: str, text: str) -> bool:
-    if text.lstrip().startswith("{"):  # JSON is YAML too, and generated Compose files use it.
+    """Return whether a file is a Compose file, as opposed to a JSON deployment file.
+
+    A text that starts with `{` is normally a deployment file. But tools also generate Compose files
+    as JSON, so it is a Compose file if its name ends in .yaml or .yml and it has an object
+    `services`. For any other text, either such a name or a line that starts with `services:` is
+    enough.
+    """
+    if text.lstrip().startswith("{"):
         return has_compose_name(source) and bool(re.search(r'[{,]\s*"?services"?\s*:\s*{', text))
     return has_compose_name(source) or bool(re.search("(?m)^services:", text))
 
@@ -138,7 +145,7 @@ def _from_json(text: str, where: str, files: file_format.Files) -> Description:
 
 
 def base_name(source: str) -> str:
-    """Return the file's name without the time that a result file has at its end."""
+    """Return the file's name. A result file such as app.json.20240131-120000 gives app.json."""
     return re.sub(r"\.\d{8}-\d{6}\Z", "", _path(source).name) or "deployment.json"
 
 
@@ -153,6 +160,7 @@ def _path(source: str) -> Path:
 
 
 def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    """Build a JSON object, and refuse two keys that are equal or differ only in case."""
     seen = set()
     for key, _ in pairs:
         if key.lower() in seen:
@@ -171,6 +179,7 @@ def _download(url: str, timeout: float, insecure: bool) -> bytes:
     try:
         return client.read(url, _MAX_BYTES, headers={"Accept": "application/json"})
     except HttpError as error:
+        # Only an error about the server's certificate has the attribute `verify_message`.
         is_untrusted = hasattr(error.__cause__, "verify_message")
         hint = f"{error.hint}; or pass --insecure to accept it" if is_untrusted else error.hint
         raise Invalid(f"cannot download {error.message}", hint) from None

@@ -33,9 +33,12 @@ class Installed(NamedTuple):
     variables: Variables
     running: bool
     history: Mapping[str, Any] | None = None
-    """Its previous version, in the form that an install takes back. An older host reports none."""
+    """The container's previous version, or None from an older host.
+
+    An undo sends it back unchanged, so that `gear rollback` has the same target as before the run.
+    """
     pending: tuple[str, ...] = ()
-    """Why it differs from its saved settings, such as `variables` or `unfinished change`."""
+    """Why it needs a restart even if its settings stay, such as `unfinished change`."""
 
 
 class Mount(NamedTuple):
@@ -69,6 +72,7 @@ class NetworkMember(NamedTuple):
 class Image(NamedTuple):
     id: str
     created: int = 0
+    """The Unix time in nanoseconds."""
     built: bool = False
     """Whether the name is one in `localhost/`, which no registry has."""
 
@@ -103,7 +107,7 @@ class SurveyedHost:
     places: Mapping[str, str] = field(default_factory=dict)
     """Where the deployment's paths lead on this host, through their symbolic links."""
     unmounted: frozenset[str] = frozenset()
-    """Those paths and places whose disk is not mounted."""
+    """The paths among the keys and values of `places` whose disk is not mounted."""
 
     def resolved_path(self, source: str) -> str:
         return self.places.get(source, source)
@@ -195,7 +199,8 @@ def contents_of(client: Client, machine: SurveyedHost, source: str) -> Contents 
     if machine.level < 3:
         return None
     found = client.request(machine.host, "POST", "/deployments/inspect", {"Contents": [source]})
-    # The list has two unused fields after the identity, and then perhaps the host's complaint.
+    # The list is [files, last write, identity, unused, unused, complaint], where the complaint may
+    # be missing. A current host sends 0 as the last write, and has the real time in `LastWrites`.
     files, modified, identity, *rest = found.data["Contents"][source]
     modified = found.data.get("LastWrites", {}).get(source, modified)
     complaint = str(rest[2]) if len(rest) > 2 else ""
@@ -205,7 +210,8 @@ def contents_of(client: Client, machine: SurveyedHost, source: str) -> Contents 
 def _is_unmounted(loss: str) -> bool:
     """Return whether a host's complaint about a directory is that its disk is not mounted.
 
-    An earlier release also reports directories that are gone, or that look smaller.
+    A complaint is a sentence such as "the disk of /srv/db is not mounted", or "". A host with an
+    earlier release also complains of directories that are gone or look smaller, which is ignored.
     """
     return loss.endswith("is not mounted")
 
@@ -213,7 +219,8 @@ def _is_unmounted(loss: str) -> bool:
 def each(client: Client, items: Iterable[Item], function: Callable[[Item], Value]) -> list[Value]:
     """Call a function as `Client.each` does. When all calls have ended, raise the first error.
 
-    `Slow` comes before the others, which would undo the deployment.
+    If one of the errors is `Slow`, that one is raised. It means that a container may be migrating
+    its data, and any other error would make the caller undo the deployment and stop that container.
     """
     values: list[Any] = []
     outcomes = client.each(items, function)

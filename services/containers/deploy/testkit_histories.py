@@ -1,11 +1,16 @@
-"""Random histories of a Compose project on two hosts, against the rules that always hold.
+"""Test `gear deploy` with random sequences of operations on a Compose project and two mock hosts.
 
-The owner deploys from two checkouts, switches between a directory and a volume, moves the project,
-and copies its data by hand, properly or not. A running database adds a row before every request.
+Such a sequence is a *history*. In it, the project's owner deploys from two checkouts, switches
+between a directory and a volume, moves the project, and copies its data by hand. A copy is *proper*
+if the database was stopped first, and *stale* if it kept running. A running database adds a row
+before every request that gear sends.
 
-- The database never runs on an empty place, or on one that a move has left behind. It lacks rows
-  only on a copy that the owner has made too early, and then gear has warned.
-- Deploying again, and moving to a proper copy of a directory, are never refused.
+These rules are checked:
+
+- The database never runs on an empty directory or volume, or on one that a move has left behind. It
+  lacks rows only on a stale copy, and then gear has warned.
+- *Ordinary* work is never refused. That is deploying again, or moving to a proper copy of a
+  directory.
 """
 
 from __future__ import annotations
@@ -97,7 +102,9 @@ class _History:
         self.is_ordinary = True
         """Whether the owner has done nothing since the last deployment that justifies a refusal."""
         self.longest = 0
+        """The greatest length that the content has had. The mocks use length as write time."""
         self.last_place = ("", "")
+        """The host's address and the source of the mount to which the database last wrote."""
         self.log = [f"seed {seed}"]
         self.broken: list[str] = []
 
@@ -107,7 +114,8 @@ class _History:
         if operation == "relocate":
             if kind := self.random.choice(("", "copy", "stale copy")):
                 self._copy(kind, place)
-            self.is_ordinary &= kind == "copy" and place[2] == "./data"
+            _, _, source = place
+            self.is_ordinary &= kind == "copy" and source == "./data"
         self.run(
             operation, place, self.random.choice(("", "", "", "unhealthy", "interrupt", "kill"))
         )
@@ -153,7 +161,12 @@ class _History:
         self._write()
 
     def _inject(self, fault: str) -> None:
-        """Let the database write before each request, and let a random request meet the fault."""
+        """Let the database write before each request, and let a random request meet the fault.
+
+        `fault` is "interrupt" for one Ctrl-C, or "kill", after which no further request succeeds.
+        Other values inject nothing here. Requests to /deployments are spared, apart from the health
+        checks.
+        """
         requests = itertools.count(1)
         at = self.random.randint(1, 10)
 
@@ -186,6 +199,8 @@ class _History:
             if (database := host.containers.get(_DATABASE)) and database.running:
                 source = database.container.mounts[0].source
                 rows = host.storage(source).get(source, "")
+                # The database has started on a stale copy. That is allowed after a warning, and the
+                # copy's rows are the expected ones from now on.
                 if rows and rows != self.confirmed and (host.address, source) in self.copies:
                     has_warned = any(line.endswith("is older") for line in self.log)
                     self._check("warned", has_warned, "db gets an older copy without a warning")
@@ -194,7 +209,8 @@ class _History:
                 self.last_place = (host.address, source)
                 self.copies.discard(self.last_place)
                 self._check("row", rows == self.confirmed, f"db lacks confirmed rows in {source}")
-                # A longer text counts as written later, also than the rows that were given up.
+                # The new content must look like the latest write. So it is made longer than any
+                # before it, including content that was given up for a stale copy.
                 self.longest = max(self.longest, len(rows)) + 1
                 host.storage(source)[source] = self.confirmed = rows.ljust(self.longest, ".")
 

@@ -35,10 +35,10 @@ from services.containers.model.names import canary_name
 LISTEN_WAIT_S = 10.0
 """How long a container without a health check gets to open its ports. It need not open them."""
 NEEDED_WAIT_S = 20.0
-"""The same for one that others depend on, and whose image exposes a port."""
+"""How long a `Needed` container gets to open any port, if its image exposes one."""
 _INTERVAL_S = 0.05
 _LOG_AGE_S = 600
-"""How long ago a container that was not awaited may have printed why it exits."""
+"""How far back the journal is searched for the last output of a container that may restart."""
 
 
 def verify(request: Request) -> Response:
@@ -59,6 +59,8 @@ def verify(request: Request) -> Response:
 
     def warnings(name: str) -> list[str]:
         container, role = store.get(name).container, roles[name]
+        # A container that has done its work, or waits for its first connection, has no process that
+        # could be checked.
         if container.has_finished or (container.socket_activated and not network.process_of(name)):
             return []
         try:
@@ -87,7 +89,9 @@ def verify(request: Request) -> Response:
 
 def _require_stoppable(name: str, progress: Progress) -> None:
     """Raise Slow if a container, or the temporary copy of its new version, may be migrating."""
-    with store.locked(progress):  # An interrupted client's change goes on, on a server.
+    # After Ctrl-C in the client, the API server goes on with the change that it has begun. Taking
+    # the lock waits for the end of that change.
+    with store.locked(progress):
         record = store.find(name)
     if record:
         systemd.await_job(record.container.service)
@@ -96,6 +100,11 @@ def _require_stoppable(name: str, progress: Progress) -> None:
 
 
 def _may_be_migrating(container: Container) -> bool:
+    """Return whether a container can write data, and is not ready yet.
+
+    It is ready when it passes its health check. Without a check, it is ready when it listens on at
+    least one port, and on all of its published TCP ports.
+    """
     if not health.can_write_data(container):
         return False
     if container.has_health_check:
@@ -119,7 +128,13 @@ def _problems(container: Container, role: str, *, is_unattended: bool) -> list[s
 
 
 def _has_succeeded(container: Container, deadline: float) -> bool:
-    """Wait for what may be a job, and return whether it has exited with status 0."""
+    """Wait for a container that may be meant to exit, and return whether it has succeeded.
+
+    With the restart policy `no`, the wait lasts until the deadline. With `on-failure`, the
+    container may just as well be a worker that runs for ever, so the wait ends once it has run for
+    `health.SETTLE_S`. But if it fails and systemd restarts it, it gets until the deadline too. The
+    wait always ends when the container listens on a port, because it is then a server.
+    """
     limit = deadline
     if container.settings.restart != "no":
         limit = time.monotonic() + _time_to_settle(container)
@@ -134,6 +149,7 @@ def _has_succeeded(container: Container, deadline: float) -> bool:
 
 def _await(container: Container, timeout: float, role: str, *, is_unattended: bool) -> bool:
     """Wait until a container is healthy or has finished, and return whether it has finished."""
+    # `await_job` waits for systemd's own start job, which may still be queued.
     if is_unattended:
         systemd.await_job(container.service)
     deadline = time.monotonic() + (timeout or container.health.timeout)

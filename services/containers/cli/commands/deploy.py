@@ -117,7 +117,10 @@ def _default_file() -> str:
 def change_project(
     args: Namespace, client: Client, project: Locator, document: Any, *, remove: bool
 ) -> None:
-    """Remove a project, or deploy its stored version with new images, without its file."""
+    """Remove a project, or deploy its stored version with new images, without its file.
+
+    `document` is the JSON record that the project's host stores about it.
+    """
     stored = record.from_json(document)
     hosts = [] if project.host.is_local else [project.host]
     description = (
@@ -148,10 +151,15 @@ def change_project(
 
 
 def _run(args: Namespace, client: Client, request: DeployRequest, *, is_compose: bool) -> None:
-    """Carry out a request, write its result file, and print what has happened."""
+    """Carry out a request, write its result file, and print what has happened.
+
+    Both kinds of file get a result file, which lists the containers for `--with`. That of a Compose
+    project goes into the user's state directory, so its path is printed only with `--json`.
+    """
     said = set()
 
     def say(line: str) -> None:
+        # Several stages may give the same warning, and the user sees it only once.
         if line.startswith("warning: ") and line in said:
             return
         said.add(line)
@@ -193,7 +201,8 @@ def _run(args: Namespace, client: Client, request: DeployRequest, *, is_compose:
 
 def _request(args: Namespace, client: Client) -> tuple[DeployRequest, source.Source]:
     """Check the flags, and return the request with the file that it was read from."""
-    if sum((args.rollback, args.remove, bool(args.move or args.isolate))) > 1:
+    exclusive_modes = (args.rollback, args.remove, bool(args.move or args.isolate))
+    if sum(exclusive_modes) > 1:
         raise UsageError("--rollback and --remove go neither together nor with --move or --isolate")
     if args.pull and (args.rollback or args.remove or args.fleet):
         raise UsageError("--pull goes with none of --rollback, --remove and --fleet")
@@ -211,7 +220,9 @@ def _request(args: Namespace, client: Client) -> tuple[DeployRequest, source.Sou
     name = args.name and check_name(args.name, "deployment name")
     file = _read(args, name)
     if file.written_name and _is_deployed(client, hosts, file.written_name):
-        # An earlier release did not normalize the name, so the project's volumes have this one.
+        # A Compose file with `name: My.Shop` is the project myshop. But an earlier release of gear
+        # deployed it as My.Shop. If the hosts have such a deployment, it keeps that name, because
+        # the names of its volumes start with it.
         file = _read(args, file.written_name)
     rollback_words = ["gear", "deploy", "--rollback", shown_location(args.source), *args.hosts]
     if args.fleet:
@@ -250,7 +261,12 @@ def _is_deployed(client: Client, hosts: Sequence[Host], name: str) -> bool:
 
 
 def _read(args: Namespace, name: str) -> source.Source:
-    """Read the file. A rollback and a removal need only its name, so `--name` can stand in."""
+    """Read the deployment file. `name` is the deployment's name, or "" if the file decides it.
+
+    A rollback and a removal work from the hosts' record, and take only the deployment's name from
+    the file. With `--name`, they therefore go on even if the file is missing or invalid. They also
+    need no `--allow-host-access`, and drop the warnings about the file's contents.
+    """
     uses_record = args.rollback or args.remove
     try:
         file = source.read(
@@ -290,6 +306,7 @@ def _warn(text: str) -> None:
 
 
 def _print(request: DeployRequest, report: Report, path: str) -> None:
+    """Print the outcome. `path` is the result file, or "" to print the deployment's name."""
     changes = [step for step in report.steps if step["Action"] != plan.Action.KEEP.value]
     for step in changes if request.dry_run else ():
         print(f"==> would {plan.describe(step)}")

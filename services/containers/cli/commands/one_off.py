@@ -72,6 +72,7 @@ def run(args: Namespace, client: Client) -> int:
     container = replace(container, settings=settings)
     stored = store.find_variables(container.environment_id) or {}
     variables = {**stored, **dict(pair.split("=", 1) for pair in args.env)}
+    # The empty name lets `prepared` choose a random one for the temporary container.
     with one_off.prepared(container, variables, command, "", *_streams(args)) as argv:
         return _wait(argv, podman.system_environment())
 
@@ -95,6 +96,7 @@ def execute(args: Namespace, client: Client) -> int:
 
 
 def _container(client: Client, target: Locator) -> Container:
+    """Return the container with this name, or else the first one of a Compose service."""
     if not store.find(target.name):
         target = projects.first_of_service(client, target)
     return store.get(target.name).container
@@ -124,13 +126,14 @@ def _has_terminal(args: Namespace) -> bool:
 
 
 def _streams(args: Namespace) -> list[str]:
+    """Return podman's options for input and the terminal. No key sequence detaches."""
     return ["--interactive", "--detach-keys=", *(["--tty"] if _has_terminal(args) else [])]
 
 
 def _elsewhere(verb: str, args: Namespace, target: Locator, command: Sequence[str]) -> list[str]:
-    """Return the command line that runs this command as root on the container's host.
+    """Return the sudo or ssh command that repeats this gear command as root on the right host.
 
-    It is empty if this process is root on that host already.
+    The list is empty if this process is already root on the container's host.
     """
     host = target.host
     words = [
@@ -143,7 +146,8 @@ def _elsewhere(verb: str, args: Namespace, target: Locator, command: Sequence[st
     ]
     if host.is_local:
         return ["sudo", *gear_command(), *words] if os.geteuid() else []
-    if (host.scheme or ("https" if host.port == TLS_PORT else args.transport)) != "ssh":
+    transport = host.scheme or ("https" if host.port == TLS_PORT else args.transport)
+    if transport != "ssh":
         raise Invalid(
             f"gear {verb} reaches other hosts only over ssh",
             f"write ssh://{host.name}/{target.name}",
@@ -163,4 +167,5 @@ def _wait(argv: Sequence[str], environment: Mapping[str, str] | None = None) -> 
     except KeyboardInterrupt:
         process.send_signal(signal.SIGTERM)
         raise
+    # Python reports death by signal 15 as -15, and a shell reports it as 128 + 15.
     return status if status >= 0 else 128 - status
