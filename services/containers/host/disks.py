@@ -20,7 +20,10 @@ from services.lib import files
 
 
 def remember(place: str) -> None:
-    """Note where a path is now. A full disk must not keep a container from starting."""
+    """Store the mount point of the disk that has a path, and whether the path is a directory.
+
+    An error in writing is ignored, because a full disk must not keep a container from starting.
+    """
     path = _target(place)
     if not path.exists():
         return
@@ -38,12 +41,18 @@ def remember(place: str) -> None:
 def was_directory(place: str) -> bool:
     """Return whether a path was a directory when a container last started with it."""
     document = _read(place)
-    # A release that did not note the kind counted bytes only where a container writes.
+    # An earlier release did not store `is_directory`. It stored `size` or `is_volatile`, but only
+    # for a path to which a container writes. Such a path is taken to be a directory.
     return bool(document.get("is_directory", document.get("size") or document.get("is_volatile")))
 
 
 def is_unmounted(place: str) -> bool:
-    """Return whether a path leads below the mount point of its disk, which is not mounted."""
+    """Return whether the disk that had a path when it was last used is not mounted now.
+
+    For example, the stored mount point is /var/mnt/data. If the path is still below that, but now
+    belongs to a mount above it, such as /var, the disk is missing. A path that `remember` has never
+    seen gives False.
+    """
     if not (mount_point := _read(place).get("mount_point")):
         return False
     path, disk = _target(place), Path(mount_point)

@@ -42,7 +42,11 @@ class Image(NamedTuple):
         return _pin_name(self.id) in self.tags
 
     def is_built_as(self, name: str) -> bool:
-        """Return whether a name means it as an image from this host, and not from a registry."""
+        """Return whether `name` refers to this image as a local build.
+
+        podman tags local builds in `localhost/`. So `app` does if the tags have
+        `localhost/app:latest`.
+        """
         return f"localhost/{with_tag(name).removeprefix('localhost/')}" in self.tags
 
 
@@ -67,7 +71,11 @@ def find_image(name: str) -> Image | None:
 
 
 def _check_seconds(check: dict[str, int]) -> float:
-    """The times are in nanoseconds, and 0 stands for Docker's default."""
+    """Return the seconds after which Docker would give up on an image's health check.
+
+    The check's times are in nanoseconds. A missing value or 0 means Docker's default, which is 30
+    seconds for the interval and the timeout, and 3 for the retries.
+    """
     attempt = sum(check.get(key) or 30 * 10**9 for key in ("Interval", "Timeout"))
     return (check.get("StartPeriod", 0) + (check.get("Retries") or 3) * attempt) / 10**9
 
@@ -83,7 +91,10 @@ def lacks_path(image_id: str, path: str) -> bool:
 
 
 def _exists_below(root: str, path: PurePosixPath) -> bool:
-    """Follow symbolic links as a process would whose root directory is `root`."""
+    """Return whether a path exists, as seen by a process whose root directory is `root`.
+
+    A symbolic link to /data thus leads to ROOT/data, and not to the host's /data.
+    """
     for _ in range(_MAX_LINKS):
         parts = (*reversed(path.parents), path)
         if not (link := next((part for part in parts if os.path.islink(f"{root}{part}")), None)):
@@ -94,7 +105,7 @@ def _exists_below(root: str, path: PurePosixPath) -> bool:
 
 
 def is_built(name: str) -> bool:
-    """Return whether a name means an image from this host. A registry's would be another one."""
+    """Return whether a name refers to an image that was built locally, and cannot be pulled."""
     image = find_image(name)
     return bool(image and image.is_built_as(name))
 
@@ -104,6 +115,8 @@ def obtain_image(name: str, progress: Progress, *, pull: bool = False) -> Image:
 
     The host's signature policy applies. Raises NotFound and Forbidden.
     """
+    # `admit` returns true if it has pulled the image to check its signature. The tag may then have
+    # moved, so the cached responses are dropped.
     if admission.admit(check_image(name)):
         queries.forget("image")
     if not pull and (image := find_image(name)):
@@ -112,7 +125,8 @@ def obtain_image(name: str, progress: Progress, *, pull: bool = False) -> Image:
         raise NotFound(f"this host has no image with the ID {name}")
     done = podman.run("pull", "--quiet", f"docker://{name}", check=False, timeout=None)
     if done.returncode and b"short-name" in done.stderr:
-        # The host names no registry for short names. They then mean what they mean to Docker.
+        # podman has refused a name without a registry, such as `nginx`, because the host has no
+        # default registry. As in Docker, such a name then means an image of docker.io.
         done = podman.run(
             "pull", "--quiet", f"docker://docker.io/{name}", check=False, timeout=None
         )
@@ -124,12 +138,13 @@ def obtain_image(name: str, progress: Progress, *, pull: bool = False) -> Image:
 
 
 def pin(image_id: str) -> None:
+    """Give an image a tag in `PINNED`, which protects it from `podman image prune`."""
     queries.ask("tag", image_id, _pin_name(image_id), check=True)
 
 
 @contextmanager
 def pinning(image: Image, progress: Progress) -> Iterator[None]:
-    """Pin an image while the block runs, which saves the time of one podman command."""
+    """Pin an image in a thread while the block runs, so that pinning adds no delay."""
 
     def work() -> None:
         try:

@@ -14,8 +14,9 @@ _WITHOUT_ID_MAPPING = frozenset({"overlayfs", "nfs", "cifs", "smb2", "fuse", "fu
 
 class KernelMount(NamedTuple):
     device: str
+    """The file system's device number, such as `8:1`."""
     root: PurePosixPath
-    """What is mounted, as a path in its file system."""
+    """The part of the file system that is mounted: `/` for all, or a bind mount's source."""
     point: PurePosixPath
     is_writable: bool
 
@@ -30,7 +31,10 @@ def mount_points() -> list[PurePosixPath]:
 
 
 def mount_point_of(path: Path) -> Path:
-    """Return the mount that has a path. The path has no links, and need not exist."""
+    """Return the mount point of the file system that contains a path.
+
+    The path must have no symbolic links. It need not exist.
+    """
     points = set(map(Path, mount_points()))
     return next((above for above in (path, *path.parents) if above in points), Path("/"))
 
@@ -39,12 +43,14 @@ def of_process(process: Path) -> list[KernelMount]:
     """Return the mounts that a process sees, given its directory in /proc."""
 
     def path(text: str) -> PurePosixPath:
+        """Undo the kernel's octal escapes, such as that for a space in a path."""
         return PurePosixPath(re.sub(r"\\([0-7]{3})", lambda match: chr(int(match[1], 8)), text))
 
     lines = (process / "mountinfo").read_bytes().split(b"\n")
     rows = (os.fsdecode(line).split(" ") for line in lines if line)
     return [
-        KernelMount(row[2], path(row[3]), path(row[4]), row[5].startswith("rw")) for row in rows
+        KernelMount(device, path(root), path(point), is_writable=options.startswith("rw"))
+        for _mount_id, _parent_id, device, root, point, options, *_ in rows
     ]
 
 

@@ -20,6 +20,7 @@ from services.lib import proc
 from services.lib.machine import podman
 
 _LISTEN = "0A"
+"""The state LISTEN, as /proc/net/tcp writes it."""
 _IN_USE = frozenset({"01", "03", "04", "08", "09"})
 """ESTABLISHED, SYN_RECV, FIN_WAIT1, CLOSE_WAIT and LAST_ACK: the server may have more to send."""
 
@@ -28,7 +29,7 @@ class PodmanNetwork(NamedTuple):
     """A network that exists on the host."""
 
     bridge: str
-    """It is empty for another driver, such as macvlan."""
+    """The name of its bridge interface, or "" if it has another driver, such as macvlan."""
     subnets: tuple[Subnet, ...]
     mtu: int = 0
     is_internal: bool = False
@@ -42,6 +43,7 @@ def is_port_free(port: int, address: str = "", protocol: str = "tcp") -> bool:
     """Return whether nothing listens on a port, at an address of the host or at any."""
     families = [socket.AF_INET6] if ":" in address else [socket.AF_INET, socket.AF_INET6]
     kind = socket.SOCK_STREAM if protocol == "tcp" else socket.SOCK_DGRAM
+    # A given address is tried in its own family. Without one, both IPv4 and IPv6 are tried.
     for family in families[:1] if address else families:
         try:
             with socket.socket(family, kind) as probe:
@@ -54,7 +56,12 @@ def is_port_free(port: int, address: str = "", protocol: str = "tcp") -> bool:
 
 
 def port_probe(container: Container) -> Callable[[int, str, str], bool]:
-    """Return `is_port_free` for the addresses at which a container's unit publishes its ports."""
+    """Return `is_port_free` for the addresses at which a container's unit publishes its ports.
+
+    There is one special case. In a named network, podman's resolver has port 53 at the gateway's
+    address, so a container cannot publish port 53 on all addresses at once. Its unit publishes it
+    on each of the host's own addresses instead, and only those are tested.
+    """
 
     def is_free(port: int, address: str, protocol: str) -> bool:
         addresses = [address]
@@ -82,6 +89,7 @@ def process_of(name: str) -> int:
         state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
     except (OSError, ValueError):
         return 0
+    # `state` is the field after the program's name in parentheses. Z is a zombie, and X is dead.
     return 0 if state in "ZX" else pid
 
 
@@ -95,6 +103,7 @@ def age_of(name: str) -> float:
 
 def listening_ports(pid: int) -> set[int]:
     """Return the TCP ports that are open to other hosts in a process's network namespace."""
+    # These are 127.0.0.1 and ::1, as /proc/net/tcp and tcp6 write them.
     loopback = ("0100007F", "00000000000000000000000001000000")
     return {
         port for host, port, state in _sockets(pid) if state == _LISTEN and host not in loopback
@@ -112,6 +121,7 @@ def busy_ports(pid: int) -> set[int]:
 
 
 def _sockets(pid: int) -> Iterator[tuple[str, int, str]]:
+    """Yield (local address in hex, local port, state) for each TCP socket that a process sees."""
     for table in ("tcp", "tcp6"):
         try:
             lines = Path(f"/proc/{pid}/net/{table}").read_text().splitlines()[1:]

@@ -1,4 +1,8 @@
-"""Where gear keeps its files. Units name the paths as they are; gear opens them with `real`."""
+"""Where gear keeps its files.
+
+The paths here are those of the host, as they are written into unit files. To open one, gear passes
+it through `real`, which puts it below `ROOT`. Tests set `ROOT` to a temporary directory.
+"""
 
 from __future__ import annotations
 
@@ -32,12 +36,19 @@ def port_options(name: str) -> PurePosixPath:
 
 
 def handover_lock(name: str) -> PurePosixPath:
-    """Return the file that is locked while a container restarts behind its running proxies."""
+    """Return the file that is locked while gear replaces a socket-activated container.
+
+    The container's proxies normally stop when it stops. While this file is locked, they keep
+    running.
+    """
     return PurePosixPath(f"/run/ctr-{name}.lock")
 
 
 def rejected_image(name: str) -> PurePosixPath:
-    """Return the file with the ID of an image that has failed as a container's scheduled update."""
+    """Return the file with the ID of the last image that `gear update` has tried in vain.
+
+    A scheduled update does not try that image again.
+    """
     return PurePosixPath(f"/run/ctr-{name}.rejected")
 
 

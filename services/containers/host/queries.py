@@ -26,9 +26,10 @@ def remembering() -> Iterator[None]:
 
 
 def ask(*words: str, check: bool = False) -> proc.Completed:
-    """Run a podman command that changes nothing, or nothing the second time.
+    """Run a podman command, or return its cached result if it has succeeded before.
 
-    A failure is not remembered.
+    Use this only for a command that need not be repeated: one that reads, such as `image inspect`,
+    or one that has no further effect the second time, such as `tag`.
     """
     cache = _caches[-1] if _caches else {}
     done = cache.get(words) or podman.run(*words, check=check)
@@ -38,7 +39,10 @@ def ask(*words: str, check: bool = False) -> proc.Completed:
 
 
 def forget(*kinds: str) -> None:
-    """Drop the responses to the commands that start with these words, after a change."""
+    """Drop the cached results of the commands that start with one of these words.
+
+    For example, after pulling an image, call `forget("image")`.
+    """
     for cache in _caches:
         for words in [words for words in cache if words[0] in kinds]:
             cache.pop(words, None)

@@ -26,8 +26,10 @@ _PLACEHOLDER = re.compile(r"\.git(keep|ignore)|\.keep|\.DS_Store|README(\.\w+)?"
 """Files that only keep a directory in a repository."""
 _SYSTEM_TREES = ("/dev", "/proc", "/run", "/sys", "/usr", "/var/run", "/lib")
 _OWNERS_TREES = ("/usr/local/", "/run/media/", "/run/mnt/", "/var/run/media/")
+"""These are inside `_SYSTEM_TREES`, but have the user's own files and disks."""
 _RUNTIME_TREES = ("/run/", "/var/run/", "/dev/shm/")
 _SYSTEM_PATHS = ("/", "/etc", "/etc/localtime", "/etc/timezone", "/tmp", "/var", "/var/log")
+"""Only these exact paths belong to the system. A path below one, such as /var/db, may be data."""
 
 
 def is_system_path(source: str) -> bool:
@@ -45,7 +47,8 @@ def locate(source: str) -> Path | None:
         return None
     if not source.startswith("/"):
         shown = queries.ask("volume", "inspect", "--format={{.Name}} {{.Mountpoint}}", source)
-        # podman also finds a volume by the start of its name.
+        # podman also accepts the start of a name, so asking for `db` may show the volume `db2`.
+        # Such a response must not stay in the cache, because `db` may be created later.
         if not shown.text.startswith(f"{source} /"):
             if shown.text:
                 queries.forget("volume")
@@ -90,9 +93,13 @@ def real_path(source: str) -> str:
 
 
 def resolved(source: str) -> str:
-    """Return a host's path without the symbolic links to its directories.
+    """Return the place of a host's path, which is what a container's unit mounts.
 
-    A link to a file stays, because tools such as certbot renew a file by changing that.
+    Symbolic links to directories are resolved. A link to a file is kept, because a tool such as
+    certbot renews cert.pem by pointing that link to a new file.
+
+    `source` is returned unchanged if the place is a path of the system, or has a colon or a control
+    character, which podman's `--volume` cannot express.
     """
     path = paths.real(PurePosixPath(source))
     if path.exists() and not path.is_dir():
@@ -135,22 +142,26 @@ def replaced(container: Container) -> list[str]:
     for mount in directories(container):
         with suppress(OSError):
             ours = paths.real(PurePosixPath(mount.source))
-            # Any other path has a symbolic link, which must not be followed from outside.
+            # If the path in the container is not a mount point itself, it goes through a symbolic
+            # link. From the host, that link would lead elsewhere, so it is skipped.
             if mount.path in points and not ours.samefile(f"{process}/root{mount.path}"):
                 found.append(mount.source)
     return found
 
 
 def relinked(container: Container) -> dict[str, str]:
-    """Return the former place of each directory whose symbolic links have changed."""
+    """Return the sources whose symbolic links have changed, each with the place that is mounted."""
     return {source: place for source, place in container.data_places if resolved(source) != place}
 
 
 def contents(source: str) -> Contents:
     """Return the number of files in a volume or a path, and the time of the last write.
 
-    Placeholders such as .gitkeep do not count. From `_MAX_FILES` files on, the time is 0 for
-    unknown.
+    Placeholders such as .gitkeep do not count, and neither does a source that is itself an empty
+    file. Counting stops at `_MAX_FILES`, and the time is then 0, which means unknown.
+
+    The result also has an `identity`, made of the inode number and its change time. If two hosts
+    report the same one, they see the same directory on shared storage.
     """
     if source.startswith("/") and disks.is_unmounted(source):
         return Contents(is_unmounted=True)

@@ -17,10 +17,13 @@ _POLL_S = 0.1
 
 
 class UnitState(NamedTuple):
+    """systemd's LoadState, ActiveState and SubState of a unit, such as loaded, active, running."""
+
     load: str
     active: str
     sub: str
     job: str = ""
+    """The type of the job that is queued for the unit, such as `start`, or "" if there is none."""
 
     @property
     def is_up(self) -> bool:
@@ -87,12 +90,18 @@ def states(units: Sequence[str]) -> dict[str, UnitState]:
 
     # Unlike ListUnitsByNames, this does not make systemd read the files of each stopped unit.
     (rows,) = bus.call("ListUnitsByPatterns", "asas", [], list(units))
+    # The columns used are 0 (name), 2 to 4 (the three states), and 8 (the type of the job).
     loaded = {row[0]: UnitState(row[2], row[3], row[4], row[8]) for row in rows}
+    # systemd does not list a stopped unit that it has dropped from memory.
     return {unit: loaded.get(unit, UnitState("loaded", "inactive", "dead")) for unit in units}
 
 
 def journal_matches(unit: str, container: str) -> list[str]:
-    """Return journalctl's matches for a container's output, podman's errors and unit events."""
+    """Return journalctl's matches for a container's output, podman's errors and unit events.
+
+    `+` separates alternatives. `container` is podman's name for the container. The default name,
+    which is that of the unit, is matched too, because the container may have been renamed.
+    """
     names = dict.fromkeys((unit.removesuffix(".service"), container))
     output = [f"CONTAINER_NAME={name}" for name in names]
     output += ["+", f"_SYSTEMD_UNIT={unit}", "_TRANSPORT=stdout"]

@@ -38,12 +38,13 @@ class Writer(NamedTuple):
     is_exact: bool = True
     """Whether it mounts the directory itself, as opposed to one above or below it."""
     is_running: bool = True
-    """If it is not, its engine starts it at the next boot."""
+    """False for a stopped container that Docker or podman will start at the next boot."""
     is_above: bool = False
     """Whether it mounts a parent of the directory."""
     path: str = ""
-    """Where it mounts the directory."""
+    """The path of the mount inside the container."""
     program: str = ""
+    """The name of its process, such as `postgres`, if it runs."""
 
 
 def find(directories: Collection[str], *, with_stopped: bool = False) -> list[Writer]:
@@ -59,7 +60,10 @@ def find(directories: Collection[str], *, with_stopped: bool = False) -> list[Wr
 
 
 def overlapping(directories: Collection[str], source: str, writer: Writer) -> Iterator[Writer]:
-    """Yield a writer that mounts `source` once for each directory that it can write to."""
+    """Yield a copy of `writer` for each directory that its mount of `source` can write to.
+
+    A mount of /srv/db can write to /srv/db, to a part of /srv, and to /srv/db/logs.
+    """
     for directory in directories:
         if _overlap(PurePosixPath(source), PurePosixPath(directory)):
             is_above = len(source) < len(directory)
@@ -75,10 +79,12 @@ def _running(directories: Collection[str]) -> Iterator[Writer]:
     own_mounts = cache(lambda: of_process(proc / "self"))
     for process in proc.glob("[0-9]*"):
         with suppress(OSError):  # A process may end at any moment.
+            # A process with the host's root directory is not in a container.
             if (process / "root").samefile(proc / "self/root"):
                 yield from _with_open_files(process, directories)
                 continue
-            # After chroot(2), a process sees only some mounts of its namespace.
+            # Processes that see the same mounts are examined only once. After chroot(2), a process
+            # sees only some mounts of its namespace, so its root directory is part of the key.
             view = (os.readlink(process / "ns/mnt"), (process / "root").stat().st_ino)
             if view not in seen_namespaces:
                 yield from _with_mounts(process, directories, own_mounts())
@@ -91,6 +97,7 @@ def _with_open_files(process: Path, directories: Collection[str]) -> Iterator[Wr
             target = os.readlink(link)
             for directory in directories:
                 is_inside = f"{target}/".startswith(f"{directory}/")
+                # A link in /proc/PID/fd has the owner's write bit if the file is open for writing.
                 if is_inside and link.lstat().st_mode & stat.S_IWUSR and link.is_file():
                     name, program = _process_name(process), _program(process)
                     yield Writer(directory, name, is_container=False, program=program)
@@ -101,7 +108,9 @@ def _with_mounts(
 ) -> Iterator[Writer]:
     """Yield a container's process once for each writable mount that overlaps a directory.
 
-    Both are compared as a device and a path in its file system, whatever they are mounted as.
+    The kernel does not show the host's path of a container's mount. It shows a device, and a path
+    within that device's file system. So each directory is converted to the same form. If the host
+    has the device 8:17 at /var/mnt/disk, /var/mnt/disk/db becomes the path /db on 8:17.
     """
     mounts = of_process(process)
     for directory in directories:
@@ -126,7 +135,12 @@ def _with_mounts(
 
 
 def _identity(process: Path, mounts: Collection[KernelMount]) -> tuple[str, str]:
-    """Return a container's name and image. Its cgroup and its engine's files have its ID."""
+    """Return the name and the image of the container in which a process runs.
+
+    The container's ID appears in the source of its /etc/hostname, or in the name of its cgroup. It
+    is looked up in Docker's files, and then in podman. If neither has it, the result is a
+    description of the process, and an empty image.
+    """
     texts = [str(mount.root) for mount in mounts if str(mount.point) == "/etc/hostname"]
     texts.append((process / "cgroup").read_text())
     for identifier in dict.fromkeys(_CONTAINER_ID.findall(" ".join(texts))):
@@ -151,7 +165,11 @@ def _program(process: Path) -> str:
 
 
 def _started_at_boot(directories: Collection[str]) -> Iterator[Writer]:
-    """Yield the stopped containers with the restart policy `always`, as `compose stop` leaves."""
+    """Yield the stopped containers that will write to a directory after the next boot.
+
+    Those are the containers with the restart policy `always`. `docker compose stop` leaves them
+    behind, for example.
+    """
     ids = podman.run("ps", "--quiet", "--all", "--filter=restart-policy=always").text.split()
     shown = podman.run("container", "inspect", *ids, check=False).stdout if ids else b""
     stopped = [
@@ -169,6 +187,7 @@ def _started_at_boot(directories: Collection[str]) -> Iterator[Writer]:
     for name, image, mounts in stopped:
         for mount in mounts:
             if mount["RW"] and mount["Source"]:
+                # `overlapping` fills in the directory, which is empty here.
                 writer = Writer("", name, image, is_running=False, path=mount["Destination"])
                 yield from overlapping(directories, os.path.realpath(mount["Source"]), writer)
 

@@ -24,14 +24,20 @@ from services.lib.machine import podman
 
 
 def attached(wanted: Container, old: Container | None, others: Sequence[Container]) -> Container:
-    """Return a container with its addresses, and create its networks. The caller holds the lock."""
+    """Return a container with its addresses, and create its networks. The caller holds the lock.
+
+    `old` is the container's installed version, and `others` are the host's other containers. In
+    each subnet, the container gets the address that the user has fixed, or else the one that it
+    had, or else a new one. It never gets an address that the file reserves for another container.
+    """
     attachments = []
     for network in wanted.settings.networks:
         found = host_network.podman_networks().get(network.name) or _create(network)
         if not (found and found.bridge and found.subnets):
             continue  # Another driver or a DHCP server owns the addresses.
         old_attachment = old.attachment(network.name) if old else None
-        # Nothing can have taken the addresses of a running container.
+        # If the old version runs in this network with the same settings, no other container can
+        # have its addresses. podman then need not be asked who has which address.
         is_kept = bool(
             old
             and old_attachment
@@ -54,10 +60,14 @@ def attached(wanted: Container, old: Container | None, others: Sequence[Containe
 
 
 def choose(name: str, subnet: Subnet, preferred: Sequence[str], taken: Collection[str]) -> str:
-    """Return a free address. It follows from the name, so a deleted container gets it back."""
+    """Return the first free address of `preferred` that is in the subnet, or else a new one.
+
+    The search for a new one starts at an address that is computed from the name. So a container
+    that is deleted and installed again normally gets the same address. In 10.89.0.0/24, the search
+    starts between .128 and .254, goes up to .254, and then down from its start.
+    """
     prefix = ip_network(subnet.prefix)
     pool = ip_network(subnet.dynamic_range or subnet.prefix)
-    # The search starts in the upper half, goes up to the last host address, and then down.
     last = pool.num_addresses - 2
     middle = pool.num_addresses // 2
     first = middle + zlib.crc32(name.encode()) % max(last - middle + 1, 1)
@@ -120,6 +130,7 @@ def check(
         _check_addresses(network, found.subnets if found else network.subnets)
     has_ipv6 = any(
         network.ipv6 or (network.name in existing and existing[network.name].has_ipv6)
+        # A container that names no network is in podman's default one.
         for network in wanted or [Network("podman")]
     )
     if container.socket_activated:  # systemd listens on its ports, and not podman.
@@ -136,11 +147,22 @@ def check(
 
 
 def _lasting_name(container: Container) -> str:
-    """A `container_name` outlasts a renaming of the service, and so must its address."""
+    """Return the name from which a container's address is computed.
+
+    That is Compose's `container_name` if there is one, so the address stays if the service is
+    renamed.
+    """
     return container.given_name or container.name
 
 
 def _create(network: Network) -> PodmanNetwork | None:
+    """Create a network in which podman assigns only the lower half of each subnet.
+
+    podman accepts that limit only together with an explicit subnet. If the user has named none, the
+    network is created twice: once to let podman choose a free subnet, and again with that subnet
+    and the limit.
+    """
+
     def create(subnets: Sequence[Subnet]) -> PodmanNetwork | None:
         proc.run(networks.creation(network, subnets), base=podman.system_environment())
         queries.forget("network")
@@ -148,7 +170,6 @@ def _create(network: Network) -> PodmanNetwork | None:
 
     found = create(network.subnets)
     if found and not network.subnets:
-        # Only podman knows the host's pool of subnets, but it takes a range only with a subnet.
         podman.run("network", "rm", network.name, check=False)
         return create(found.subnets)
     return found
@@ -172,6 +193,7 @@ def _require_free(network: Network, owners: Mapping[str, str]) -> None:
 
 
 def _check_existing(network: Network, found: PodmanNetwork) -> None:
+    """Raise Conflict if the existing network `found` lacks something that `network` asks for."""
     gateways = {subnet.prefix: subnet.gateway for subnet in found.subnets}
     lacking = [
         f"the subnet {subnet.prefix}" for subnet in network.subnets if subnet.prefix not in gateways
@@ -194,6 +216,7 @@ def _check_existing(network: Network, found: PodmanNetwork) -> None:
 
 
 def _check_new(network: Network, existing: Mapping[str, PodmanNetwork]) -> None:
+    """Raise Conflict if a new network's subnet overlaps that of a network or an interface."""
     used = host_network.interface_subnets()
     used |= {
         subnet.prefix: name for name, network in existing.items() for subnet in network.subnets

@@ -38,7 +38,11 @@ from services.lib.errors import StrakeError
 
 
 def definition(container: Container) -> Container:
-    """Return a container without the settings that can change while it runs."""
+    """Return a container without the settings that can change while it runs.
+
+    Two versions with equal results need no restart. `image` is cleared too, because it is only the
+    name that the user has typed, and `image_id` says what runs.
+    """
     return replace(
         container,
         image="",
@@ -72,7 +76,7 @@ class Change:
     no_wait: bool = False
     """Whether the caller checks the container later, so that it may exit at first."""
     in_background: bool = False
-    """Whether a first start may still be under way at the end, so that others start beside it."""
+    """Whether a first start is only queued with systemd, so that others can start meanwhile."""
     timeout: float = 0
     """The seconds to wait for the health check. With 0, the container's settings decide."""
 
@@ -100,6 +104,7 @@ class Change:
         old, new = self.old, self.new
         self._was_up = systemd.running([old.service, *sockets.socket_names(old)]) if old else ()
         if old and new.started and not self._was_up:
+            # Another program may have taken a port while the container was stopped.
             for port in new.ports:
                 allocation.require_free(port, network.port_probe(new))
         if old and (pid := network.process_of(old.name)):
@@ -120,6 +125,7 @@ class Change:
             error.message = f"{new.name} {outcome if old else 'was not installed'}: {error.message}"
             raise
         if cause := self._wait_ended_by:
+            # The hint's way back is a rollback only if that leads to the version that was replaced.
             verb = "rollback" if old and self.record.previous == old else "stop"
             raise health.left_running(new.name, cause, f"gear {verb} {new.name}", self.progress)
         return started
@@ -131,6 +137,7 @@ class Change:
         return (
             quadlet.text(definition(old)) != quadlet.text(definition(self.new))
             or sockets.texts(old) != sockets.texts(self.new)
+            # The symbolic links of a data directory may lead to another place now.
             or any(
                 storage.resolved(self.new.place_of(source)) != place
                 for source, place in old.data_places
@@ -159,7 +166,8 @@ class Change:
             replaces = self._release() or replaces
         if old and replaces and self._keeps_sockets(old):
             self._hand_over(old, required_ports, diversion)
-            # Connections are waiting, or the canary has shown that this version keeps running.
+            # The new version is not watched for `SETTLE_S` if its ports show that it is ready.
+            # Either connections are waiting for it, or the canary has shown that it keeps running.
             settle_s = 0 if required_ports else settle_s
         else:
             self._write_units()
@@ -184,6 +192,10 @@ class Change:
         return self._launched or any(unit not in self._was_up for unit in listeners)
 
     def _await_health(self, ports: Collection[int], settle: float) -> None:
+        """Wait for the new version. If it is late and can write data, note that and do not raise.
+
+        `apply` then saves the record as usual, and raises the noted error afterwards.
+        """
         try:
             health.wait(self.new, ports, settle, timeout=self.timeout)
         except (health.TimedOut, KeyboardInterrupt) as error:
@@ -192,7 +204,11 @@ class Change:
             self._wait_ended_by = error
 
     def _release(self) -> bool:
-        """Run the release step, and return whether the old version was stopped for it."""
+        """Run the release step, and return whether the old version was stopped for it.
+
+        The old version is stopped if both versions can write to the same mount, because it must not
+        write during a migration.
+        """
         old, new = self.old, self.new
         old_mounts = old.mounts if old and self._was_up else ()
         shares = any(
@@ -208,7 +224,11 @@ class Change:
         return shares
 
     def _hand_over(self, old: Container, ports: Collection[int], diversion: ExitStack) -> None:
-        """Write the units, and keep connections away from the container until `diversion` ends."""
+        """Write the units, and keep connections away from the container until `diversion` ends.
+
+        If the old version runs and the new one has no writable mount, a canary serves the
+        connections. Otherwise, `address` stays empty, and the connections wait.
+        """
         from services.containers.lifecycle import handover
 
         new, address = self.new, ""
@@ -220,7 +240,12 @@ class Change:
         diversion.enter_context(handover.diverted(old, new, address))
 
     def _required_ports(self) -> set[int]:
-        """Return the ports on which a replacement must listen."""
+        """Return the ports on which a replacement must listen.
+
+        Those are the published ports on which the old version has listened. A socket-activated
+        container with a single port must always listen on it, because that is where its proxy
+        connects.
+        """
         published = self.new.tcp_ports
         if self.new.socket_activated and len(published) == 1:
             return published
@@ -242,6 +267,8 @@ class Change:
         outdated = [path for path in present if read(path) != files.get(path)]
         provided = provide("slices")
         changed = self._files.replace(present, files)
+        # Files below `paths.STATE` only have variables. Any other file is a unit, so systemd must
+        # reload. It also must if `provide` has just written gear's slice units.
         if provided or any(paths.STATE not in path.parents for path in changed):
             self._reloaded = True
             systemd.stop(inventory.unit_names(outdated))
@@ -250,7 +277,8 @@ class Change:
     def _save(self) -> None:
         new = self.new
         stored = store.find_variables(new.environment_id)
-        # A container's own environment needs no file while it is empty.
+        # An *environment* is a named set of variables. By default, a container has one with its own
+        # name, and that one needs no file until it has had a variable.
         needs_file = self.variables or stored or new.environment_id != new.name
         if needs_file and self.variables != stored:
             save_variables(self._files, new.environment_id, self.variables, besides=new.name)
@@ -262,6 +290,9 @@ class Change:
         old, new = self.old, self.new
         try:
             if self._reloaded or self._launched:
+                # The socket and proxy units that both versions share keep running, so that clients
+                # stay queued. The service is stopped here only if nothing ran before. Otherwise,
+                # `_run_again` restarts it.
                 kept = sockets.texts(old).items() if old and self._was_up else ()
                 new_units = sockets.texts(new).items()
                 added = [unit for unit, text in new_units if (unit, text) not in kept]
@@ -274,13 +305,16 @@ class Change:
             try:
                 self._run_again(old)
             except StrakeError as error:
-                if self.check_health:  # Otherwise it was only restarted, and the error says so.
+                # Without `check_health`, this change was only a start or a restart of the same
+                # version. Its own error already says that the container is not running.
+                if self.check_health:
                     self.progress(f"warning: {old.name} also fails as it was: {error.message}")
 
     def _run_again(self, old: Container) -> None:
         if self._launched:
             health.launch(old)
-            # Connections that were diverted must not reach it before it listens.
+            # Diverted connections must not reach the old version before it listens again. So this
+            # waits for its ports, but not for its health checks.
             unchecked = replace(old, health=Health(), image_has_check=False, settings=DEFAULT)
             health.wait(unchecked, self._old_ports)
         elif old.links != self.new.links:
@@ -292,7 +326,11 @@ class Change:
 def save_variables(
     transaction: Transaction, identifier: str, variables: Variables, besides: str = ""
 ) -> None:
-    """Store an environment, and give its containers the variables for their next start."""
+    """Store an environment, and give its containers the variables for their next start.
+
+    An *environment* is a named set of variables that containers can share. The container `besides`
+    is skipped, because the caller writes its files.
+    """
     try:
         stored = store.find_variables(identifier) or {}
     except store.Damaged:
@@ -303,21 +341,29 @@ def save_variables(
         if container.environment_id == identifier and container.name != besides:
             before = inventory.variable_files(container.name)
             files = units.variable_files(container, variables)
-            # The unit names the variables that have line breaks.
+            # The unit file lists the variables that have line breaks, so it is written too. But if
+            # it shows an unfinished change, it is left alone, so that this change can still be
+            # detected.
             files[quadlet.path(container.name)] = quadlet.text(container, variables)
             if is_unfinished(container, stored):
                 del files[quadlet.path(container.name)]
             own_changes = transaction.replace(before, files)
             changed += own_changes
             env_file, _ = quadlet.variable_paths(container.name)
+            # `has_newer_variables` detects a change by the times of the files. A file that was
+            # removed has no time, so the main file of variables is touched in its place.
             if own_changes and env_file not in own_changes:
-                paths.real(env_file).touch()  # A removed file has no time to tell of the change.
+                paths.real(env_file).touch()
     if any(paths.STATE not in path.parents for path in changed):
         systemd.reload()
 
 
 def is_unfinished(container: Container, variables: Variables) -> bool:
-    """Return whether a container's unit is not the one of its record, as after a power cut."""
+    """Return whether a container's unit is not the one of its record, as after a power cut.
+
+    `units.forms` has the files that this gear writes, and those that an earlier release wrote for
+    the same settings. Either form is accepted.
+    """
     path = quadlet.path(container.name)
     return read(path) not in [form[path] for form in units.forms(container, variables)]
 

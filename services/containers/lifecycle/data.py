@@ -35,6 +35,7 @@ from services.containers.model.data_rules import Contents, Facts, Verdict
 from services.containers.model.names import PREFIX
 
 _TEMPORARY = ("gear-run-", "gear-release-")
+"""The prefixes of the temporary containers of `gear run` and of release steps."""
 
 
 def require_disks(container: Container, flags: Collection[str] = (), *, command: str = "") -> None:
@@ -52,7 +53,8 @@ def require_startable(container: Container) -> None:
 def admit(new: Container, flags: Collection[str], peers: Collection[str] = ()) -> Container:
     """Check that no second server writes to a container's data. Raises Conflict.
 
-    With `--allow-shared` in `flags`, the returned container remembers the present ones as allowed.
+    With `--allow-shared` in `flags`, second servers are accepted. They are added to the returned
+    container's `shared_sources`, so that later starts need no flag.
 
     Args:
         peers: containers with which it may share data, besides those of its deployment.
@@ -68,7 +70,10 @@ def admit(new: Container, flags: Collection[str], peers: Collection[str] = ()) -
         if writer.name in related_podman_names:
             continue
         if other := installed.get(writer.name):
-            # Among gear's containers, replicas may share anything but a server's own directory.
+            # The writer is another of gear's containers. Two replicas may share a directory of
+            # uploads, so only a server directory is refused. Even that is accepted if the user has
+            # allowed the pair for the other container, or if this container is started with that
+            # mount already.
             is_accepted = f"{mount.source}:{new.podman_name}" in other.shared_sources
             if is_accepted or mount in mounts_in_use or not new.is_server_directory(mount):
                 continue
@@ -81,7 +86,8 @@ def admit(new: Container, flags: Collection[str], peers: Collection[str] = ()) -
 def prepare(container: Container) -> bool:
     """Make a container's deleted directories again, as Docker does, and remember their disks.
 
-    Returns whether a running container has other directories or files than these.
+    Returns whether the container needs a restart to see the right files, if it runs. That is so if
+    a mounted path has been replaced or made again, or if its disk is not mounted any more.
     """
     has_changed = bool(storage.replaced(container))
     for mount in storage.directories(container):
@@ -102,7 +108,12 @@ def follow_links(
     *,
     is_rollback: bool = False,
 ) -> Container:
-    """Return `new` with the places to which its paths lead now. Raises Conflict."""
+    """Return `new` with the places to which its paths lead now. Raises Conflict.
+
+    If a writable mount gets another place than in `old`, the two places are compared, and an empty
+    or outdated one is refused. Only the containers of a deployment have stored places. Any other
+    container mounts its paths as they are.
+    """
     if not (new.volumes and deployments.peers_of(new.name)):
         return replace(new, data_places=())
     places = {source: storage.resolved(source) for source in storage.data_directories(new)}
@@ -170,7 +181,8 @@ def _other_writers(container: Container) -> dict[str, list[str]]:
     shared: dict[str, set[str]] = {}
     for writer in found:
         mount = places[writer.directory]
-        # A tool that sees a whole tree does not make a database's directory its own.
+        # A container such as a backup tool may mount all of /var. It is not listed as a writer of
+        # each volume and server directory below that.
         is_private = not mount.is_host_path or container.is_server_directory(mount)
         if not (writer.is_above and is_private):
             shared.setdefault(mount.source, set()).add(writer.name)
@@ -195,7 +207,11 @@ def _start_facts(container: Container) -> Iterator[Facts]:
 
 
 def _is_gears(writer: Writer, installed: Collection[str]) -> bool:
-    """Return whether gear runs a writer. One that is being installed has only a unit so far."""
+    """Return whether a writer is one of gear's containers, including the temporary ones.
+
+    `installed` has the podman names of those with a record. A container that is being installed has
+    no record yet, and is recognized by its unit file.
+    """
     has_unit = paths.real(paths.QUADLETS / f"{writer.name}.container").exists()
     is_new = writer.name.startswith(PREFIX) and has_unit
     return is_new or writer.name in installed or writer.name.startswith(_TEMPORARY)
@@ -206,11 +222,13 @@ def _second_servers(container: Container, *, with_stopped: bool) -> Iterator[tup
     places = _places(container, [mount for mount in container.mounts if not mount.read_only])
     for writer in writers.find(places, with_stopped=with_stopped):
         mount = places[writer.directory]
+        # `servers_of` gives the kinds of server that an image may be. For example, the images
+        # postgres and postgis have a kind in common, because they use the same files.
         ours = data_rules.servers_of(container.image, mount.path)
         theirs = data_rules.servers_of(writer.image or writer.program, writer.path)
         is_same_data = writer.is_exact or container.is_server_directory(mount)
         is_allowed = _allowance(mount, writer) in container.shared_sources
-        # Earlier releases allowed a writer with another image by that image.
+        # Earlier releases stored some allowed writers by their image, as `SOURCE:image NAME`.
         is_allowed |= any(
             f"{mount.source}:image {name}" in container.shared_sources for name in theirs
         )
@@ -230,7 +248,10 @@ def _places(container: Container, mounts: Collection[Volume]) -> Mapping[str, Vo
 
 
 def _allowance(mount: Volume, writer: Writer) -> str:
-    """Return what is remembered of an allowed writer. A process gets a new ID at each run."""
+    """Return the entry of `shared_sources` for an allowed writer, such as `/srv/db:shop-db-1`.
+
+    A process gets a new ID at each run. So `the process 412 (postgres)` is stored as `(postgres)`.
+    """
     return f"{mount.source}:{re.sub('^the process [0-9]+ ', '', writer.name)}"
 
 

@@ -39,7 +39,10 @@ def images() -> set[str]:
 
 
 def outdated_copies(volumes: Collection[str]) -> dict[str, str]:
-    """Return those of the volumes that have moved away, each with the host that it went to."""
+    """Return those of this host's `volumes` that are outdated copies.
+
+    Each maps to the name of the host to which a deployment has moved the data.
+    """
     found = {}
     for document in _documents() if volumes else ():
         with suppress(*_UNREADABLE):
@@ -74,7 +77,10 @@ def containers_named(name: str) -> list[str]:
 
 
 def peers_of(name: str) -> set[str]:
-    """Return the containers of the deployments that have a container of this name."""
+    """Return all containers of the deployment to which the container `name` belongs.
+
+    The result includes `name`. It is empty for a container that belongs to no deployment.
+    """
     found: set[str] = set()
     for document in _documents():
         with suppress(*_UNREADABLE):

@@ -19,8 +19,10 @@ from services.lib import proc
 def restart(names: Sequence[str], progress: Progress) -> list[Container]:
     """Restart running containers together, and return those that run again.
 
-    If any of them needs more than a restart, none is restarted. The caller restarts each container
-    that is not returned with `operations.start`, which also reports why one fails.
+    This is only a fast path. The result is empty if systemd reports a failure. It is also empty,
+    and nothing is restarted, if any container needs more than a restart, such as a new unit file.
+    For each container that is missing from the result, the caller then calls `operations.start`,
+    which also reports why it fails.
     """
     with store.locked(progress):
         containers = [store.get(name).container for name in names]
@@ -43,7 +45,8 @@ def _only_needs_restart(container: Container) -> bool:
     is_running = container.started and network.process_of(container.name)
     variables = store.find_variables(container.environment_id) or {}
     is_outdated = storage.relinked(container) or is_unfinished(container, variables)
-    # One that an older gear has installed lacks a stable host name and address.
+    # A container from an older gear lacks `has_identity`, and must first get a stable host name and
+    # address. A socket-activated one must have its connections diverted during the restart.
     is_plain = container.has_identity and not container.socket_activated
     return bool(
         is_running and is_plain and not (is_outdated or storage.missing_directories(container))

@@ -23,6 +23,7 @@ from services.lib.text.sizes import exact_size
 
 
 def removed_volumes(record: Record, new: Container, existing: Collection[str]) -> Iterator[str]:
+    """Warn of each volume that the container has used before, but that no longer exists."""
     for volume in sorted((record.used_volumes & new.named_volumes).difference(existing)):
         yield f"the volume {volume} has been removed, so {new.name} starts with an empty one"
 
@@ -30,15 +31,19 @@ def removed_volumes(record: Record, new: Container, existing: Collection[str]) -
 def check_given_name(
     container: Container, others: Sequence[Container], peers: Collection[str]
 ) -> None:
-    """Raise Conflict if another container has the name, which podman would then replace.
+    """Raise Conflict if another container already has this container's `container_name`.
 
-    The *given name* is Compose's `container_name`. It may be taken over from one of the `peers`.
+    podman would replace that other container at the start. The name may be taken over from one of
+    the `peers`, which are the containers of the same deployment. The code calls Compose's
+    `container_name` the *given name*.
     """
     if not (name := container.given_name):
         return
     owner = next((other.name for other in others if other.podman_name == name), "")
     if owner and owner not in peers:
         raise Conflict(f"the container_name {name} is taken by {owner}", "choose another")
+    # podman may also have such a container that gear has not installed. The label tells which unit
+    # has started it, and so whether it is this container itself.
     template = '--format={{.Name}} {{index .Config.Labels "PODMAN_SYSTEMD_UNIT"}}'
     shown = podman.run("container", "inspect", template, name, check=False).text
     found, _, unit = shown.partition(" ")
@@ -48,7 +53,7 @@ def check_given_name(
 
 
 def check_networks(container: Container) -> None:
-    """Raise Conflict if the host cannot keep a container's networks as closed as they should be."""
+    """Raise Conflict if the host cannot isolate a container's networks as its settings ask."""
     if container.settings.networks and not network.has_nftables():
         raise Conflict("networks need the program nft", "install the package nftables")
     for joined_network in container.settings.networks:
@@ -63,7 +68,12 @@ def check_networks(container: Container) -> None:
 def check_variables(
     new: Container, stored: Variables, variables: Variables, others: Sequence[Container]
 ) -> Iterator[str]:
-    """Warn of the variables that go. Raises Conflict if another container uses them."""
+    """Warn of the variables that an install removes from a container's environment.
+
+    An *environment* is a named set of variables, which containers can share. `stored` is its
+    content now, and `variables` its new content. If one of the `others` shares it, this raises
+    Conflict.
+    """
     if not (names := ", ".join(sorted(stored.keys() - variables.keys()))):
         return
     identifier = new.environment_id
@@ -133,6 +143,8 @@ def surprises(before: Record | None, new: Container, image: local_images.Image) 
             yield f"the slice {new.slice} limits all its containers to {exact_size(limit)}"
     if (new.settings.memory or new.settings.cpus) and not new.has_controllers:
         yield "this host lacks the cgroup controllers for memory and CPU, so limits have no effect"
+    # After a rollback, the tag may still name the image that the user has rolled back from.
+    # Installing the same tag again would then bring that image back.
     if before and before.previous and new.image == before.container.image:
         is_back = before.previous.image_id == new.image_id != before.container.image_id
         if is_back:

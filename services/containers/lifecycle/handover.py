@@ -40,7 +40,10 @@ trap 'nft delete table {_TABLE}' EXIT
 trap exit HUP INT TERM
 nft "$1" 2>&1 && echo && read -r _
 """
-"""Keeps the rules until its input is closed, so that they go away even if gear is killed."""
+"""A shell script that applies the rules in `$1`, and deletes them when its input is closed.
+
+So the rules go away even if gear is killed. It prints an empty line on success, or nft's error.
+"""
 
 
 @contextmanager
@@ -48,8 +51,9 @@ def diverted(old: Container, new: Container, address: str) -> Iterator[None]:
     """Keep connections away from a container during the block, and keep its proxies running.
 
     Args:
-        address: the canary's. If it is empty, connections wait.
+        address: the canary's IP address. If it is empty, there is no canary, and connections wait.
     """
+    # The container's unit stops its proxies when it stops, unless this file is locked.
     lock = paths.real(paths.handover_lock(new.name))
     with locks.held(lock, create=0o666), _applied(rules(new.ports, address)):
         _drain(network.process_of(old.name), old.ports)
@@ -57,7 +61,11 @@ def diverted(old: Container, new: Container, address: str) -> Iterator[None]:
 
 
 def rules(ports: Sequence[Port], address: str) -> str:
-    """Return the nftables commands that send new connections to `address`, or make them wait."""
+    """Return the nftables commands that send new connections to `address`, or make them wait.
+
+    A proxy connects to 127.0.0.1 at a port's `backend`, which podman forwards to the container. The
+    rules match those connections.
+    """
     lines = [f"add table {_TABLE}", f"flush table {_TABLE}"]
     if address:
         # The priorities put these chains before podman's.
@@ -122,6 +130,8 @@ def canary(
     try:
         with Transaction() as transaction:
             changed = transaction.replace(inventory.variable_files(copy.name), files)
+        # If the files are unchanged and the canary runs, an earlier attempt has left it running. It
+        # may be migrating, so it is awaited and not restarted.
         if changed or not network.process_of(copy.name):
             systemd.reload()
             health.launch(copy)

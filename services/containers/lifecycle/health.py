@@ -38,7 +38,11 @@ class TimedOut(Unhealthy):
 
 
 def launch(container: Container, *, may_exit: bool = False) -> None:
-    """Start or restart a container's service, and check that its process exists."""
+    """Start or restart a container's service, and check that its process exists.
+
+    With `may_exit`, neither a failed start nor a missing process is an error. The caller then
+    checks the container later.
+    """
     since = time.time()
     try:
         systemd.restart(container.service)
@@ -68,23 +72,27 @@ def wait(
         ports: internal ports on which it must also listen.
         settle: how long it must keep running, if it has no check and does not listen.
         age: how many seconds old its last output may be, to be quoted in the error.
-        timeout: how long to wait, if its settings and its image should not decide.
+        timeout: how many seconds to wait. With 0, its settings and its image decide.
     """
     began, since = time.monotonic(), time.time() - age
     pid = network.process_of(container.name)
     address = network.address_of(container.podman_name) if container.health.port else ""
     while True:
         closed = sorted(set(ports) - network.listening_ports(pid))
-        found = f"it does not listen on port {closed[0]}" if closed else problem(container, address)
+        failure = (
+            f"it does not listen on port {closed[0]}" if closed else problem(container, address)
+        )
         if not pid or network.process_of(container.name) != pid:
             raise exited(container, since)
         elapsed = time.monotonic() - began
-        if not found and (container.has_health_check or elapsed >= settle or listens(container)):
+        if not failure and (container.has_health_check or elapsed >= settle or listens(container)):
             return
+        # The image may allow more time than the settings. Asking podman for it is slow, so that is
+        # done only when the settings' time is up.
         if not timeout and elapsed >= container.health.timeout:
             timeout = _timeout_of(container)
-        if found and 0 < timeout <= elapsed:
-            raise _unhealthy(container, f"after {timeout:.0f} s, {found}", TimedOut)
+        if failure and 0 < timeout <= elapsed:
+            raise _unhealthy(container, f"after {timeout:.0f} s, {failure}", TimedOut)
         time.sleep(min(_MIN_INTERVAL_S + elapsed / 20, _MAX_INTERVAL_S))
 
 
@@ -111,13 +119,17 @@ def can_write_data(container: Container) -> bool:
     mounts = (mount for member in (container, *neighbours) for mount in member.mounts)
     if container.links or any(not mount.read_only for mount in mounts):
         return True
+    # A connection whose local port is not a listening one is an outgoing connection.
     return bool(network.busy_ports(pid) - network.listening_ports(pid))
 
 
 def left_running(
     name: str, cause: TimedOut | KeyboardInterrupt, way_back: str, progress: Progress
 ) -> Slow | KeyboardInterrupt:
-    """Return what to raise when the wait for a container has ended, and it is not stopped."""
+    """Return what to raise when the wait for a container has ended, and it is not stopped.
+
+    `way_back` is the command that undoes the change, such as `gear rollback db`.
+    """
     fact = f"{name} is not healthy yet, and keeps running"
     if isinstance(cause, KeyboardInterrupt):
         progress(f"{fact}; to go back: {way_back}")
@@ -129,7 +141,9 @@ def left_running(
 def _timeout_of(container: Container) -> float:
     """Return how many seconds to wait for a container.
 
-    The times of its image's check count too, unless the user has asked for less than the default.
+    That is normally the timeout in its settings. But its image may have a health check for which
+    Docker would wait longer, such as 180 seconds, and then that time applies. A user who has set
+    less than the default timeout wants to fail early, and the image's time is ignored.
     """
     own = container.health.timeout
     if own < DEFAULT_HEALTH_TIMEOUT_S or not container.image_has_check:

@@ -1,8 +1,8 @@
 """Keep podman's `prune` commands away from the images and volumes that containers need.
 
 A unit has a podman container only while it runs, and podman prunes what no container uses. So gear
-creates containers that are never started. They are in a pod, because `podman system prune` removes
-the stopped containers outside of pods, and only those pods that have run.
+creates containers that are never started. `podman system prune` would remove those too, as stopped
+containers. But it spares a pod that has never run, so gear puts them into such a pod.
 
 Such a container is called a *hold*. For example, when the user stops db, a hold refers to its image
 and its volume, so `podman volume prune` leaves its data alone. A *pin* is a tag in
@@ -68,6 +68,7 @@ def _update(without: Collection[str]) -> None:
         f"{POD}-{sha256(repr(hold).encode()).hexdigest()[:12]}": hold for hold in sorted(holds)
     }
     listed = podman.run("ps", "--all", f"--filter=name=^{POD}-", "--format={{.Names}}").text.split()
+    # A hold cannot be created for an image that has been removed already.
     missing = [
         name for name in wanted if name not in listed and local_images.find_image(wanted[name][0])
     ]
@@ -88,7 +89,13 @@ def _update(without: Collection[str]) -> None:
 
 
 def _wanted() -> dict[str, set[str]]:
-    """Return the images to hold, each with the volumes that are held with it."""
+    """Return the images to hold, each with the volumes that are held with it.
+
+    The current and the previous version of each container are held, and so are the images of
+    deployments. The exception is a version without volumes whose image a started container runs,
+    because podman does not prune an image that is in use. A socket-activated container does not
+    count as running, because it may stop while it is idle.
+    """
     wanted: dict[str, set[str]] = {}
     records = store.records()
     running = {

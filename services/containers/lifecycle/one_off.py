@@ -39,8 +39,9 @@ def release(
     """Run a release step to its end, and report its output. The caller holds the lock.
 
     Ctrl-C takes effect only afterwards, because half a migration is worse than a whole one.
-    The container's name is always the same, so podman refuses to run the step beside one that a
-    killed gear has left running.
+
+    If gear is killed, the step keeps running. For web, its container is always called
+    gear-release-web, so the next attempt finds it, and refuses to run a second step beside it.
     """
     last: deque[str] = deque(maxlen=1)
 
@@ -81,12 +82,14 @@ def prepared(
 ) -> Iterator[list[str]]:
     """Yield the podman command, and remove what it has needed after the block.
 
-    The temporary container has the image, variables, secrets, volumes, links and networks, but
-    neither the ports nor the names in those networks.
+    The temporary container has the image, variables, secrets, volumes, links and networks of
+    `container`. It has neither its published ports, nor its addresses and DNS names in those
+    networks. `name` is podman's name for it, or "" for a random one. `flags` go to `podman run`.
     """
     name = name or f"gear-run-{container.name}-{os.urandom(4).hex()}"
     copy = container.anonymous()
     podman_secrets = secrets.of(replace(copy, name=name), variables)
+    # `provide` writes the units that the host lacks, and returns whether there were any.
     if provide("slices"):
         systemd.reload()
     if copy.attachments and network_support.provide():
@@ -134,7 +137,11 @@ def remove_abandoned(name: str) -> None:
 
 
 def _variable_file(name: str) -> Path:
-    """The command that runs the container holds a lock on this file."""
+    """Return the file with a temporary container's variables.
+
+    The gear command that runs the container holds a lock on this file. So a file that exists but is
+    not locked shows that its command was killed.
+    """
     return paths.real(paths.LOCK.parent / f"{name}.env")
 
 

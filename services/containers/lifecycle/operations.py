@@ -92,6 +92,7 @@ def install(request: InstallRequest, progress: Progress, *, watch: bool = False)
         raise Invalid(f"{wanted.image} was built here, so it has no tag in a registry to follow")
     for host in link_runtime.unknown_hosts(wanted.links):
         progress(f"warning: the name {host} cannot be resolved, so its link is down until it can")
+    # A `simple` request without ports publishes all that the image exposes.
     if request.simple and not wanted.ports:
         wanted = replace(wanted, ports=tuple(map(Port, image.exposed_ports)))
     creates_volumes = bool(wanted.named_volumes or image.volumes) and not network.process_of(
@@ -117,6 +118,7 @@ def run(request: InstallRequest, progress: Progress) -> None:
         _create_paths(request.create_paths)
         others = [record.container for record in store.records()]
         new = _completed(replace(wanted, ports=()), image, None, others)
+        # A release step is meant to work on other containers' data, so it may share with all.
         data.admit(new, request.overrides, peers=[other.name for other in others])
         data.prepare(new)
         storage.create_volumes(new)
@@ -137,6 +139,7 @@ def update(name: str, progress: Progress, *, scheduled: bool = False) -> Result:
     failed or was rolled back.
     """
     container = store.get(name).container
+    # A name with a digest, a local build and an image ID have no tag that could move.
     if re.search(r"@|^localhost/|^(sha256:)?[0-9a-f]{12,64}$", container.image):
         raise Invalid(f"{name} runs {container.image}, which is not a tag in a registry")
     if scheduled and not container.started:
@@ -188,7 +191,8 @@ def roll_back(name: str, progress: Progress) -> Result:
             for container, *_ in store.records()
             if container.environment_id == identifier
         }
-        # Others share the environment, so the variables that were added since then stay.
+        # If other containers share these variables, they may need one that was added after the
+        # previous version. So the old values come back, but no variable is removed.
         if variables is not None and users - {name}:
             variables = {**(store.find_variables(identifier) or {}), **variables}
         request = InstallRequest(wanted, skip_release=True)
@@ -204,7 +208,10 @@ def start(
     restart: bool = False,
     overrides: Collection[str] = (),
 ) -> Result:
-    """Start a container, or its sockets, now and after every reboot."""
+    """Start a container, or its sockets, now and after every reboot.
+
+    A container that runs already is left alone, unless `restart` is set or its files are outdated.
+    """
     creates_volumes = bool(store.get(name).container.named_volumes) and not network.process_of(name)
     with _changing(progress, creates_volumes=creates_volumes):
         before = store.get(name)
@@ -224,16 +231,21 @@ def start(
             raise NotFound(f"the image of {name}, {new.image}, is gone", f"install {name} again")
         if overrides or not is_running:
             new = data.admit(new, overrides)
-        elif restart:  # Its unit would refuse only after it has stopped.
+        elif restart:
+            # The unit makes this check at each start too. But by then, the running container
+            # would have been stopped for nothing.
             data.require_startable(new)
+        # The container gets its addresses, unless it runs and has stable ones (`has_identity`).
         if launches and not (is_running and old.has_identity):
             new = addressing.attached(new, old, _others(name))
         variables = store.find_variables(new.environment_id) or {}
-        # Containers may be started before those that they need, so their health is not awaited.
-        # Only connections that were diverted must wait for it.
+        # The user may start web before the db that it needs, so a start does not wait for health.
+        # The exception is the restart of a socket-activated container. Its connections are diverted
+        # meanwhile, and must not come back before it is healthy.
         check_health = restart and new.socket_activated
         record = _with_volumes(before._replace(container=new), before.used_volumes)
-        # A unit that waits for its next try counts as up, so only a restart starts it now.
+        # After a crash, systemd waits a while before it starts the unit again. `Change` takes such
+        # a unit as running, so it must be told to restart it now.
         is_down = not (is_running or new.socket_activated)
         restart = data.prepare(new) or restart or is_down
         change = Change(
@@ -283,6 +295,7 @@ def interrupt(name: str, progress: Progress) -> Container:
 
 
 def _running_units(container: Container) -> list[str]:
+    """Return the units to stop with a container: its sockets, proxies, timers and service."""
     return [*sockets.texts(container), *updates.timer_names(container), container.service]
 
 
@@ -307,8 +320,9 @@ def set_links(name: str, links: tuple[Link, ...], progress: Progress) -> Contain
 def delete(name: str, progress: Progress, *, volumes: bool = False) -> bool:
     """Stop and remove a container, and return whether it existed. Its record may be damaged.
 
-    Its own environment goes with it, unless another container uses that. Its volumes stay, unless
-    `volumes` is set. This needs no free space.
+    The set of variables that is named after the container is deleted too, unless another container
+    uses it. With `volumes`, so are the volumes that gear has named after the container. Volumes
+    that the user has named always stay. Deleting works even on a full disk.
     """
     with store.locked(progress), uninterrupted():
         path = paths.real(store.record_path(name))
@@ -388,6 +402,8 @@ def _install(
     if old and is_new_version:
         overwrites = old.environment_id == new.environment_id and variables != stored
         record = Record(new, old, stored if overwrites else None)
+    # When a deployment is undone, its request brings back the earlier previous version. The failed
+    # version must not become the target of `gear rollback`.
     if request.history is not None:
         record = store.with_history(record, request.history)
     record = _with_volumes(record, before.used_volumes if before else ())
@@ -402,7 +418,8 @@ def _install(
             watch=watch,
             release=is_new_version and bool(new.settings.release) and not request.skip_release,
             no_wait=request.no_wait,
-            # podman creates a volume at the start, and only then can it get its hold.
+            # podman creates a missing volume when the container starts, and the volume can get its
+            # hold only after that. So the start is awaited unless all volumes exist.
             in_background=request.no_wait and new.named_volumes.issubset(existing),
             timeout=request.timeout,
         ).apply()
@@ -423,7 +440,8 @@ def _admitted(
     # A request has a `history` only when a failed deployment restores this container.
     is_undo = before and request.history is not None
     if before and is_undo and before.container.settings.networks != new.settings.networks:
-        # Peers that the failed deployment has not reached still use the earlier addresses.
+        # The container gets back the addresses of the version before the failed one. The other
+        # containers that the deployment has not reached still use those addresses.
         new = addressing.attached(new, before.previous or before.container, others)
     data.require_disks(new, request.overrides)
     runs_release_step = bool(new.settings.release) and not request.skip_release
@@ -456,7 +474,9 @@ def _cleaning_up(
         raise
     except BaseException:
         with uninterrupted():
-            # What a failed version has put into new volumes must not meet the next attempt.
+            # A failed version may have left half-initialized data in its new volumes, which would
+            # disturb the next attempt. So those that gear has named are removed, unless the new
+            # record has been saved already.
             created = set(filter(volume_owner, new.named_volumes)).difference(existing)
             if created and store.find(new.name) == before:
                 podman.run("volume", "rm", *created, check=False)
@@ -483,7 +503,13 @@ def _create_paths(sources: Sequence[str]) -> None:
 
 
 def _move_latest(old: Container, new: Container) -> None:
-    """After a rollback, let the tag `latest` of a pushed repository name what runs."""
+    """After a rollback, move the tag `latest` of a local repository back to the image that runs.
+
+    For example, a push has built localhost/app:3f2a9c1b7d4e, tagged it as `latest` too, and
+    deployed it. After the rollback, `latest` must not go on naming that image. A tag of 12 hex
+    digits marks a version from a push. `old` is the version that the rollback has left, and `new`
+    runs now.
+    """
     repository = old.image.rpartition(":")[0]
     if repository.startswith("localhost/") and new.image.startswith(f"{repository}:"):
         latest = local_images.find_image(f"{repository}:latest")
@@ -493,8 +519,12 @@ def _move_latest(old: Container, new: Container) -> None:
 
 
 def _image_for(request: InstallRequest, progress: Progress) -> local_images.Image:
+    """Return the image that a request asks for, and pull it if necessary.
+
+    A request may ask by ID for the container's current or previous image, as an undo does. That
+    image has passed the host's signature policy before, so it is not checked again.
+    """
     wanted = request.container
-    # A version that the container has had passed the signature policy then, as for a rollback.
     record = store.find(wanted.name)
     known = record.image_ids if record else ()
     if wanted.image_id in known and (own := local_images.find_image(wanted.image_id)):
@@ -529,6 +559,7 @@ def _completed(
         volume.source for volume in new.volumes if new.isolate and volume.source.startswith("/")
     ]
     new = replace(new, unmapped_sources=tuple(filterfalse(can_map_ids, sources)))
+    # /etc/subuid and /etc/subgid list the IDs of the host's users, which `assign_uids` must avoid.
     subordinate = "".join(str(read(PurePosixPath(f"/etc/sub{kind}id"))) for kind in "ug")
     new = allocation.assign_uids(new, old, others, subordinate)
     new = allocation.assign_ports(new, old, others, network.port_probe(new))
@@ -536,6 +567,11 @@ def _completed(
 
 
 def _lacks_working_directory(container: Container) -> bool:
+    """Return whether neither the image nor a mount has the container's working directory.
+
+    The unit must then provide the directory. A mount provides it if the directory is inside the
+    mount, or is one of its parents: a volume at /app/data provides both /app/data/tmp and /app.
+    """
     if not container.settings.working_directory:
         return False
     directory = PurePosixPath(normal_path(container.settings.working_directory))
@@ -603,6 +639,7 @@ def check_host(
 
 
 def _save_without_restart(before: Record, new: Container) -> None:
+    """Write the files and the record for `new`, without starting or stopping anything."""
     variables = store.find_variables(new.environment_id) or {}
     with Transaction() as transaction:
         old_files = [
