@@ -37,8 +37,12 @@ class FeatureHost:
     identity: Identity | None
     """This machine's place in a secure cluster when fleetd started, or None in an open one."""
     leadership: TaskScope[Guard]
-    """The periods in which this machine's engine leads. A leader notices late that it has been
-    replaced, so it must add the period's guard to its transactions."""
+    """The periods in which this machine's engine, the scheduler, is the cluster's leader.
+
+    A leader notices only after a while that it has been replaced. Each period therefore has a
+    `Guard`, a condition that makes a transaction fail once another machine leads. A feature must
+    add that guard to whatever it writes as the leader.
+    """
     lease: TaskScope[int]
     """The leases to which this machine's registration is attached, one after another."""
     retire: Callable[[], Awaitable[None]]
@@ -54,8 +58,11 @@ class FeatureHost:
     on_reload: list[Callable[[], object]]
     """`create` may append a function to call after the settings have been reloaded."""
     on_eviction: list[Callable[[GatewayClient, str], Awaitable[None]]]
-    """`create` may append a function that frees what the machine with an ID has held. The leader
-    calls it until it raises no StoreError. It must write through the given client."""
+    """`create` may append a function that frees the resources of an evicted machine.
+
+    The function gets an etcd client, through which it must write, and the machine's ID. The leader
+    calls it again after each StoreError.
+    """
 
 
 class Feature(Protocol):

@@ -13,7 +13,10 @@ from services.lib.runtime.retry import Backoff
 log = logging.getLogger("strake.fleet")
 
 _MEMBER = re.compile(r"^https?://.*", re.DOTALL)
-"""The failure to reach an etcd member. Each attempt may name another."""
+"""Matches the message of a failure to reach an etcd member, which begins with the member's URL.
+
+Each attempt may name another member, so all such messages count as one repeated error.
+"""
 _BACKOFF = Backoff(0.5, 5.0)
 _RECOVERED_S = 30.0
 """Work that has run for this long has recovered, so its next error is logged again."""
@@ -26,7 +29,7 @@ async def supervise(name: str, work: Callable[[], Awaitable[None]]) -> None:
         started = loop.time()
         try:
             return await work()
-        except Exception as raised:  # (it is logged)
+        except Exception as raised:  # It is logged below.
             if (task := asyncio.current_task()) and task.cancelling():
                 raise asyncio.CancelledError from raised
             if loop.time() - started > _RECOVERED_S:

@@ -58,6 +58,10 @@ async def may_fetch(store: Store, machine: str, digest: str) -> bool:
     """Return whether a machine has been ordered to apply a config of one of its groups.
 
     The target alone is not enough, because it may repeat layers that the machine claims to have.
+
+    For example, a worker outside `role=db` reports that it runs that group's layer, and the leader
+    repeats the layer in the worker's target. To keep that config secret, the layer must also be in
+    its group's history, and the machine must belong to the group.
     """
     own = [
         prefix + machine for prefix in (keys.TARGETS, keys.STATUSES, OVERRIDES, records.MACHINES)
@@ -81,31 +85,44 @@ async def set_configs(
     digests = {group: digest_of(data) for group, data in configs.items()}
 
     def edit(snapshot: Snapshot) -> list[History]:
-        # Rollouts run in the order of their times.
+        # Rollouts run in the order of their revisions' times. Those are set a millisecond apart,
+        # so that a wide group such as `all` is rolled out before a narrow one such as `role=web`.
         ordered = enumerate(sorted(configs, key=groups.precedence))
-        return [snapshot.history(g).add(digests[g], author, now + i / 1000) for i, g in ordered]
+        return [
+            snapshot.history(group).add(digests[group], author, now + position / 1000)
+            for position, group in ordered
+        ]
 
     return await _commit(store, edit, {digests[group]: configs[group] for group in configs})
 
 
 async def remove(store: Store, group: str, author: str, now: float) -> Edit:
-    """Add a revision that removes a group's config. Raises GroupError."""
+    """Add a revision that removes a group's config. Raises GroupError.
+
+    A revision with an empty digest stands for "no config". The group must have a history, unless a
+    machine still runs its config, as happens after the registry was lost.
+    """
 
     def edit(snapshot: Snapshot) -> list[History]:
-        is_kept = any(node.layer(group) for node in snapshot.nodes().values())
-        stored = snapshot.history(group) if is_kept else _require(snapshot, group)
+        is_in_use = any(node.layer(group) for node in snapshot.nodes().values())
+        stored = snapshot.history(group) if is_in_use else _require(snapshot, group)
         return [stored.add("", author, now)]
 
     return (await _commit(store, edit, {}))[0]
 
 
 async def roll_back(store: Store, group: str, number: int | None, author: str, now: float) -> Edit:
-    """Add a revision that repeats an earlier one, by default the last good. Raises GroupError."""
+    """Add a revision that repeats an earlier one, by default the last good. Raises GroupError.
+
+    `number` names the revision to repeat. If it is None and the newest revision has failed, nothing
+    is added, because the leader has undone that revision already. If it is None and no revision has
+    ever been good, the new revision removes the config.
+    """
 
     def edit(snapshot: Snapshot) -> list[History]:
         stored = _require(snapshot, group)
         if number is None and stored.revisions[-1].outcome is Outcome.FAILED:
-            return [stored]  # The leader has rolled it back.
+            return [stored]
         source = stored.previous() if number is None else stored.find(number)
         digest, restores = (source.digest, source.number) if source else ("", 0)
         return [stored.add(digest, author, now, restores)]
@@ -124,17 +141,27 @@ def _require(snapshot: Snapshot, group: str) -> History:
 async def _commit(
     store: Store, edit: Callable[[Snapshot], Sequence[History]], texts: Mapping[str, bytes]
 ) -> list[Edit]:
-    """Store the histories that `edit` returns, and delete the texts that no history has left."""
+    """Store the histories that `edit` returns, and delete the texts that no history has left.
+
+    `texts` has the new files, by digest. If another request or the leader writes in between, `edit`
+    is called again with a new snapshot. If `edit` returns a history unchanged, as when the same
+    file is set twice, the machines that have failed to apply that config try again.
+    """
     for _ in range(_MAX_ATTEMPTS):
         marker = (await store.get([keys.EDITED])).get(keys.EDITED)
         snapshot = await read(store)
         edited = edit(snapshot)
-        changed = [each for each in edited if each is not snapshot.histories.get(each.group)]
+        changed = [
+            stored for stored in edited if stored is not snapshot.histories.get(stored.group)
+        ]
         before = _digests(snapshot.histories.values())
-        after = _digests((snapshot.histories | {each.group: each for each in changed}).values())
-        puts = [(keys.GROUPS + each.group, history.encode(each)) for each in changed]
+        after = _digests(
+            (snapshot.histories | {stored.group: stored for stored in changed}).values()
+        )
+        puts = [(keys.GROUPS + stored.group, history.encode(stored)) for stored in changed]
         guards = (
-            # Every edit writes this key, so that none deletes a text that another has just used.
+            # Every edit writes this key, so two concurrent edits cannot both commit. Otherwise one
+            # could delete an unused text while the other adds a revision that names that text.
             Guard(keys.EDITED, revision=marker.revision if marker else 0),
             *snapshot.unchanged(*(key for key, _ in puts)),
         )
@@ -144,20 +171,23 @@ async def _commit(
         if not changed or (await store.commit([change]))[0]:
             return [
                 Edit(
-                    each.group,
-                    each.current.number if each.current else 0,
-                    each in changed,
-                    0 if each in changed else await _retry(store, snapshot, each),
+                    stored.group,
+                    revision=stored.current.number if stored.current else 0,
+                    changed=stored in changed,
+                    retried=0 if stored in changed else await _retry(store, snapshot, stored),
                 )
-                for each in edited
+                for stored in edited
             ]
     raise StoreError("too many concurrent changes of configs", "try again")
 
 
 async def _retry(store: Store, snapshot: Snapshot, stored: History) -> int:
-    """Make the leader order the machines again that have failed to get a group's good revision.
+    """Give the machines that have failed to get a group's config another attempt.
 
-    Deleting a machine's target makes the leader forget its failure. Return the number deleted.
+    A machine is `stuck` if it has failed with layers that work elsewhere, and `passed_over` if it
+    has postponed or not answered its order. Such a machine is retried if it has an unwanted layer
+    of this group, or lacks the wanted one. Deleting its target makes the leader forget the failure
+    and order it again. Return the number of deleted targets.
     """
     targets = [
         keys.TARGETS + node.id
@@ -170,4 +200,4 @@ async def _retry(store: Store, snapshot: Snapshot, stored: History) -> int:
 
 
 def _digests(histories: Iterable[History]) -> set[str]:
-    return {r.digest for each in histories for r in each.revisions if r.digest}
+    return {r.digest for stored in histories for r in stored.revisions if r.digest}

@@ -1,7 +1,11 @@
 """A simulated cluster for the rollout: the real state machine and store, with model machines.
 
-A model machine follows the protocol in `model`. The words in a config decide what it does there:
-`bad` fails everywhere, `bad@NAME` on one machine, and `cut` takes the machine off the network.
+The leader writes a *target* for a machine, which lists the configs (*layers*) to apply and has a
+serial number. The machine takes a target whose serial is new, applies it for some ticks, and
+reports the result in its status.
+
+The words in a config decide the result: `bad` fails on every machine, and `bad@NAME` only on the
+machine NAME. `cut` takes the machine off the network for `CUT_TICKS`, and then fails.
 """
 
 from __future__ import annotations
@@ -35,9 +39,13 @@ class ModelMachine:
     hangs: bool = False
     """Whether it keeps its lease, but does nothing else."""
     lease: int = 0
+    """The lease of its keys in the registry, or 0 while it is disconnected."""
     is_new: bool = True
+    """Whether it has not acted yet. A new machine ignores the target from before its reset."""
     target: Target | None = None
+    """The target that it is applying now."""
     remaining: int = 0
+    """The number of ticks until it has finished with `target`."""
     cut_off: bool = False
     tried: list[Layer] = field(default_factory=list)
 
@@ -203,12 +211,12 @@ class World:
 
     def configs(self, name: str) -> list[str]:
         """Return the texts of a machine's layers."""
-        return [" ".join(self.texts[each.digest]) for each in self.machines[name].status.layers]
+        return [" ".join(self.texts[layer.digest]) for layer in self.machines[name].status.layers]
 
     def tried(self, text: str) -> list[str]:
         """Return the machines that have tried a config, once for each attempt."""
         digest = digest_of(text.encode())
-        return [m.id for m in self.machines.values() for each in m.tried if each.digest == digest]
+        return [m.id for m in self.machines.values() for layer in m.tried if layer.digest == digest]
 
     def outcomes(self, group: str) -> list[str]:
         self._catch_up()

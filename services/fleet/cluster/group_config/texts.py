@@ -1,4 +1,8 @@
-"""How a machine gets the file of a layer."""
+"""How a machine downloads a group's config file from the registry.
+
+The leader orders a machine to apply configs in the machine's *target*, which names each file only
+by its digest.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,13 @@
-"""Finds second holders of an identity: clones of members, and members from before a restore.
+"""Finds clones of members, and members that still run the cluster from before a restore.
 
-They are named, but not told to stop. After a drill on spare machines, the earlier members are the
-ones in production. Only the members of a secure cluster run this.
+For example, a backup of a cluster with the member A is restored on the new machine B, while A keeps
+running. B's registry still lists A as enrolled, although A is no longer a member: A is a *former
+member*. B asks A for its etcd cluster ID, finds that it differs, and reports a problem. B also
+writes a short-lived key under `records.SUCCESSORS` into A's etcd, so that A reports the problem
+too.
+
+Neither side is told to stop, because the restore may have been a drill on spare machines, and then
+A is the one in production. Only the members of a secure cluster run this search.
 """
 
 from __future__ import annotations
@@ -63,10 +69,14 @@ class ConflictSearch:
         return _escalate_if_several([problem for problem in found if problem])
 
     def _examine(self, host: str) -> Problem | None:
-        """Return a problem if a host runs another cluster's etcd. A former member is told too."""
+        """Return a problem if a host runs another cluster's etcd, and None if not or if unknown.
+
+        A former member also gets a key in its own etcd, which tells it of this cluster.
+        """
         other = Etcd(host, self._own.paths)
         try:
             theirs = other.cluster_id()
+            # An etcd without data has the cluster ID "", which cannot be compared.
             if not theirs or Etcd(LOOPBACK, self._own.paths).cluster_id() in ("", theirs):
                 return None
         except CertificateError:
@@ -92,7 +102,11 @@ class ConflictSearch:
         return Problem(_KIND, message, hint, "critical", host)
 
     def _with_retired_ca(self, other: Etcd) -> Problem | None:
-        """An evicted member refuses all requests, but its certificate names an earlier CA."""
+        """Return a problem if a former member's certificate is from an earlier CA of this cluster.
+
+        Evicting a member rotates the CA. If the evicted member keeps running, TLS with it fails, so
+        it cannot be asked for its cluster ID. Its certificate can still be read.
+        """
         with suppress(MembershipError, ValueError):
             # `succession` has each later CA signed by the one before it, so its issuers are the
             # earlier CAs.
@@ -108,7 +122,11 @@ class ConflictSearch:
 
 
 def _escalate_if_several(found: Collection[Problem]) -> list[Problem]:
-    """One evicted member may just have missed its eviction. Several may have a quorum."""
+    """Make all problems critical if there are several.
+
+    One evicted member that still runs may just have missed its eviction. Several may have a quorum
+    of their own, and so schedule units.
+    """
     if len(found) > 1:
         return [problem._replace(severity="critical") for problem in found]
     return list(found)

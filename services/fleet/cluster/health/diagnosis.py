@@ -15,8 +15,13 @@ from services.lib.machine.problems import Problem
 from services.lib.text.sizes import megabytes_of
 
 WARN_AT, RESERVED_FROM, FULL_AT = 0.7, 0.8, 0.95
-"""Parts of etcd's quota. In a secure cluster, the last two limit the writes of workers."""
+"""Fractions of etcd's quota.
+
+From `WARN_AT`, there is a warning. In a secure cluster, etcd refuses large writes of workers from
+`RESERVED_FROM`, and all of their writes from `FULL_AT`.
+"""
 _MAX_REQUEST_BYTES = 3 << 19
+"""The largest request that etcd accepts by default, 1.5 MiB."""
 _FREE_SPACE = (
     "as the administrator, delete the keys that are not needed (`etcdctl del`), drop their history"
     " (`etcdctl compact REVISION`, with the revision from `etcdctl endpoint status -w fields`),"
@@ -29,34 +34,48 @@ _FIELDS = ("kind", "message", "hint", "severity", "subject")
 
 
 def has_quorum(members: Iterable[EtcdMember]) -> bool:
-    return any(each.state is State.HEALTHY and not each.learner for each in members)
+    return any(member.state is State.HEALTHY and not member.learner for member in members)
 
 
 def alarms(members: Sequence[EtcdMember]) -> list[str]:
-    """Return the cluster's alarms. A member whose disk fails leaves the quorum with its own."""
-    return sorted({name for each in members if each.state is State.HEALTHY for name in each.alarms})
+    """Return the cluster's alarms, as the healthy members report them.
+
+    A member whose own disk fails raises an alarm and leaves the quorum. That alarm does not affect
+    the cluster, so it is left out.
+    """
+    return sorted(
+        {name for member in members if member.state is State.HEALTHY for name in member.alarms}
+    )
 
 
 def of_etcd(members: Sequence[EtcdMember], secure: bool) -> list[Problem]:
     """Return the problems of the quorum, of single members and of space."""
     if not has_quorum(members):
         return [_no_quorum(members, secure)]
-    voters = [each for each in members if not each.learner]
-    # There is a quorum, but this client sees no majority. So its own view is incomplete, and a
-    # member that it cannot reach may well be up.
-    is_partial = 2 * sum(each.state is State.HEALTHY for each in voters) <= len(voters)
+    voters = [member for member in members if not member.learner]
+    # Suppose that only one of three voters responds, but says that it is part of a quorum. Then a
+    # second voter must be up, and merely out of this client's reach. In such a partial view, a
+    # member that seems to be down gets only a warning.
+    is_partial = 2 * sum(member.state is State.HEALTHY for member in voters) <= len(voters)
     found = [
-        problem._replace(severity="warning") if is_partial and each.state is State.DOWN else problem
-        for each in members
-        if (problem := _of_member(each, secure))
+        problem._replace(severity="warning")
+        if is_partial and member.state is State.DOWN
+        else problem
+        for member in members
+        if (problem := _of_member(member, secure))
     ]
     return [*found, *_of_space(members, secure)]
 
 
 def _no_quorum(members: Sequence[EtcdMember], secure: bool) -> Problem:
-    voters = [each for each in members if not each.learner]
-    causes = "; ".join(f"{each.host} {_cause(each)}" for each in voters)
-    running = sum(each.state is State.NO_QUORUM for each in voters)
+    """Return the problem of a cluster in which no voter is seen to be part of a quorum.
+
+    If no voter is seen to run, and one refuses this machine, the problem is this machine's access.
+    Otherwise it is the quorum, and the hint depends on how many voters run.
+    """
+    voters = [member for member in members if not member.learner]
+    causes = "; ".join(f"{member.host} {_cause(member)}" for member in voters)
+    running = sum(member.state is State.NO_QUORUM for member in voters)
     if not running and secure and "permission denied" in causes:
         message = f"the cluster has not given this machine access to etcd: {causes}"
         hint = (
@@ -64,7 +83,7 @@ def _no_quorum(members: Sequence[EtcdMember], secure: bool) -> Problem:
             " (`journalctl -u fleet`); an evicted machine has to join again"
         )
         return Problem("etcd-access", message, hint, "critical")
-    if not running and any(each.state is State.DENIED for each in voters):
+    if not running and any(member.state is State.DENIED for member in voters):
         hint = "check the clock, the certificates and `journalctl -u fleet`; an evicted machine has"
         message = f"etcd and this machine do not accept each other: {causes}"
         return Problem("etcd-access", message, f"{hint} to join again", "critical")
@@ -101,6 +120,7 @@ def _cause(member: EtcdMember) -> str:
 
 
 def _of_member(member: EtcdMember, secure: bool) -> Problem | None:
+    """Return the problem of one member of a cluster that has a quorum, or None."""
     host = member.host
     remove = f"fleetctl evict {host}" if secure else f"etcdctl member remove {member.id}"
     check = f"on {host}, check the address, the ports 2379 and 2380 and `journalctl -u etcd`"
@@ -111,6 +131,7 @@ def _of_member(member: EtcdMember, secure: bool) -> Problem | None:
         if secure:
             hint = f"a joining member is promoted once it has caught up; if this lasts, {check}"
         return Problem("etcd-learner", message, hint, subject=host)
+    # A healthy member has a `detail` only if it responds at another URL than it advertises.
     if member.state is State.HEALTHY and member.detail:
         return Problem(
             "etcd-address", f"the etcd member {host} {_cause(member)}", check, subject=host
@@ -136,6 +157,8 @@ def _of_space(members: Sequence[EtcdMember], secure: bool) -> Iterator[Problem]:
         )
     elif fullest and fullest.size >= WARN_AT * fullest.quota:
         size, quota = fullest.size, fullest.quota
+        # With a small quota, one request of the largest size can exceed `FULL_AT` even below
+        # `RESERVED_FROM`. Within 4096 bytes of `FULL_AT`, the message calls all writes refused.
         if secure and (
             size >= RESERVED_FROM * quota or size + _MAX_REQUEST_BYTES > FULL_AT * quota
         ):
@@ -149,8 +172,8 @@ def _of_space(members: Sequence[EtcdMember], secure: bool) -> Iterator[Problem]:
 
 def fullest_of(members: Iterable[EtcdMember]) -> EtcdMember | None:
     """Return the member that will reach its quota first, if any quota is known."""
-    known = [each for each in members if each.quota]
-    return max(known, key=lambda each: each.size / each.quota) if known else None
+    known = [member for member in members if member.quota]
+    return max(known, key=lambda member: member.size / member.quota) if known else None
 
 
 def describe_space(member: EtcdMember) -> str:
@@ -159,7 +182,11 @@ def describe_space(member: EtcdMember) -> str:
 
 
 def of_clocks(members: Sequence[EtcdMember]) -> Iterator[Problem]:
-    """Name the clocks that differ from those of most members."""
+    """Name the clocks that differ from those of most members.
+
+    A member's `skew` is by how many seconds its clock is ahead of this machine's. With the skews 0,
+    1 and 300, the third member is reported. With 300, 300 and 301, this machine is.
+    """
     skews = {member.host: member.skew for member in members if member.skew is not None}
     for host, skew in skews.items():
         difference = skew - _usual(skews.values())
@@ -185,7 +212,7 @@ def machine_clock(machine_id: str, label: str, skew: int) -> Problem:
 
 
 def _usual(skews: Iterable[int]) -> int:
-    """Return the median. Of two, take the one that is closer to this machine's clock."""
+    """Return the median. Of two middle values, take the one closer to this machine's clock."""
     ordered = sorted(skews)
     return min(ordered[(len(ordered) - 1) // 2], ordered[len(ordered) // 2], key=abs)
 
@@ -209,23 +236,25 @@ def of_machines(machines: Sequence[Json]) -> Iterator[Problem]:
     if not machines:
         hint = "see `journalctl -u fleet` on a machine"
         yield Problem("no-machine", "no machine is registered", hint, "critical")
-    elif all(each.get("cordoned") for each in machines):
+    elif all(machine.get("cordoned") for machine in machines):
         message = "every machine is cordoned, so no unit can be placed"
         yield Problem("all-cordoned", message, "run `fleetctl uncordon MACHINE`", "critical")
-    for each in machines:
-        label = machine_label(each["id"], each.get("primaryIP", ""))
-        if each.get("diskFull"):
+    for machine in machines:
+        label = machine_label(machine["id"], machine.get("primaryIP", ""))
+        if machine.get("diskFull"):
             message = f"the disk of {label} is full, so it gets only units that fit nowhere else"
-            yield Problem("machine-disk", message, "free space in /var there", subject=each["id"])
-        if kept := each.get("kept"):
+            yield Problem(
+                "machine-disk", message, "free space in /var there", subject=machine["id"]
+            )
+        if kept := machine.get("kept"):
             message = f"{label} keeps units that the registry has lost or changed: {_some(kept)}"
             hint = "decide about them with `fleetctl recover`"
-            yield Problem("kept-units", message, hint, subject=each["id"])
+            yield Problem("kept-units", message, hint, subject=machine["id"])
 
 
 def of_units(units: Iterable[Json], machines: Sequence[Json]) -> Iterator[Problem]:
     """Name the units that should run and have no running machine. `units` has no global ones."""
-    running = {each["id"] for each in machines}
+    running = {machine["id"] for machine in machines}
     waiting = [
         unit["name"]
         for unit in units
@@ -248,15 +277,16 @@ def of_enrolled(rows: Iterable[Json]) -> Iterator[Problem]:
             yield Problem(
                 "machine-down", message, hint, "critical" if is_member else "warning", row["id"]
             )
+        # etcd no longer has this member. "replaced" means that another has its address now.
         elif row["state"] in ("removed", "replaced"):
             message = f"the former member {label} is not evicted, so its disk controls the cluster"
             hint = f"run `sudo fleetctl member rejoin` on it, or `fleetctl evict {row['id'][:8]}`"
             yield Problem("former-member", message, hint, subject=row["id"])
         elif row["state"] == "up" and row["problem"]:
-            hint, is_over = "see `journalctl -u fleet` there", "expired" in row["problem"]
+            hint, has_expired = "see `journalctl -u fleet` there", "expired" in row["problem"]
             message = f"the certificate of {label} needs attention: {row['problem']}"
             yield Problem(
-                "certificate", message, hint, "critical" if is_over else "warning", row["id"]
+                "certificate", message, hint, "critical" if has_expired else "warning", row["id"]
             )
 
 
@@ -271,6 +301,11 @@ def of_grants(useless: Mapping[str, str]) -> Iterator[Problem]:
 
 
 def open_claims(why: str = "") -> Problem:
+    """Return the problem that workers can choose their own config groups.
+
+    Without `why`, the cluster's setting allows that. `why` says which member is too old to enforce
+    the setting.
+    """
     message = "root on a worker can claim any group in its fleet.conf, and read that group's config"
     if why:
         return Problem("group-claims", f"{message}, because {why}", "update all members")
@@ -289,9 +324,9 @@ def expiry(what: str, expires: float, notice_s: float, now: float, hint: str) ->
 
 def encode(found: Iterable[Problem]) -> list[Json]:
     """Return the API's form of the problems that are due, the critical ones first."""
-    due = (each for each in found if each.not_before <= time.time())
-    ordered = sorted(due, key=lambda each: each.severity != "critical")
-    return [{name: getattr(each, name) for name in _FIELDS} for each in ordered]
+    due = (problem for problem in found if problem.not_before <= time.time())
+    ordered = sorted(due, key=lambda problem: problem.severity != "critical")
+    return [{name: getattr(problem, name) for name in _FIELDS} for problem in ordered]
 
 
 def decode(rows: Iterable[Json]) -> list[Problem]:

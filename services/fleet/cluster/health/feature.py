@@ -46,7 +46,7 @@ _CONFIRM_S = 8.0
 _READ_S = 8.0
 _CA_NOTICE_S = 90 * 86400
 _OVERDUE = 0.25
-"""A machine renews its certificate before only this part of the lifetime is left."""
+"""A certificate with only this fraction of its lifetime left should have been renewed already."""
 _OF_THIS_MACHINE = (
     "not-registered",
     "no-member-api",
@@ -56,6 +56,7 @@ _OF_THIS_MACHINE = (
 )
 """The kinds of problems that are a member's own, so that a worker does not copy them."""
 _CUT_OFF = ("etcd-quorum", "etcd-access", "no-registry")
+"""The kinds of problems that mean that the reporting machine cannot use etcd."""
 _NOT_AT_LOGIN = ("no-backup", "group-claims", "etcd-learner", "metadata-overridden", "machine-disk")
 _POSTED_BY_ETCD = {"cluster-full": "etcd-nospace", "cluster-corrupt": "etcd-corrupt"}
 """The kinds that etcd puts into the login message itself, with its names for them."""
@@ -82,7 +83,8 @@ class Monitor:
         self._surveyor, self._checking = Surveyor(host.settings().etcd), asyncio.Lock()
         self._conflicts: ConflictSearch | None = None
         if host.identity and host.identity.is_member:
-            from services.fleet.cluster.health import conflicts  # Others save the memory.
+            # Imported late, to save memory on the machines that are not members.
+            from services.fleet.cluster.health import conflicts
 
             self._conflicts = conflicts.ConflictSearch(
                 host.identity, host.settings().etcd_key_prefix
@@ -140,16 +142,21 @@ class Monitor:
             pause = interval if is_settled else _CONFIRM_S
 
     def publish(self, found: Iterable[Problem]) -> bool:
-        """Log and post what two checks in a row have found. Return False if one is unconfirmed."""
-        now, by_key = time.time(), {(each.kind, each.subject): each for each in found}
-        due = {key: each for key, each in by_key.items() if each.not_before <= now}
-        not_yet_due = [each for each in by_key.values() if each.not_before > now]
-        confirmed = {key: each for key, each in due.items() if key in self._seen}
-        for key, each in confirmed.items():
-            told = self._logged.get(key)
-            if not told or (told.severity, told.hint) != (each.severity, each.hint):
-                log.warning("%s; %s", each.message, each.hint)
-                self._logged[key] = each
+        """Log and post the problems that two checks in a row have found.
+
+        Return False if this check has found a problem for the first time, so that the caller checks
+        again soon. A problem that is not due yet, such as a future expiry, is posted without
+        confirmation, because the login message hides it until its time.
+        """
+        now, by_key = time.time(), {(problem.kind, problem.subject): problem for problem in found}
+        due = {key: problem for key, problem in by_key.items() if problem.not_before <= now}
+        not_yet_due = [problem for problem in by_key.values() if problem.not_before > now]
+        confirmed = {key: problem for key, problem in due.items() if key in self._seen}
+        for key, problem in confirmed.items():
+            logged = self._logged.get(key)
+            if not logged or (logged.severity, logged.hint) != (problem.severity, problem.hint):
+                log.warning("%s; %s", problem.message, problem.hint)
+                self._logged[key] = problem
         # A machine that is cut off cannot tell whether the other problems have ended.
         if {kind for kind, _ in due}.isdisjoint((*_CUT_OFF, "no-member-api")):
             for key in self._logged.keys() - due.keys():
@@ -160,11 +167,12 @@ class Monitor:
 
     def _post_for_login(self, found: Iterable[Problem], now: float) -> None:
         """Store the problems for the login message, except minor ones and those that etcd shows."""
-        posted_kinds = {each.kind for each in problems.posted(now, self._directory)}
+        posted_kinds = {problem.kind for problem in problems.posted(now, self._directory)}
         posting = [
-            each
-            for each in found
-            if each.kind not in _NOT_AT_LOGIN and _POSTED_BY_ETCD.get(each.kind) not in posted_kinds
+            problem
+            for problem in found
+            if problem.kind not in _NOT_AT_LOGIN
+            and _POSTED_BY_ETCD.get(problem.kind) not in posted_kinds
         ]
         if posting != self._posted and problems.post("fleet-health", posting, self._directory):
             self._posted = posting
@@ -177,21 +185,23 @@ class Monitor:
             if diagnosis.has_quorum(report.members):
                 await self._read_registry(report)
             if self._conflicts:
-                out = (m.host for m in report.members if m.state is not State.HEALTHY)
-                report.problems += await self._conflicts.probe(out)
+                unhealthy = (m.host for m in report.members if m.state is not State.HEALTHY)
+                report.problems += await self._conflicts.probe(unhealthy)
         elif fresh:
             await until_first_error(self._survey(report, fresh), self._ask_member(report, "health"))
             if diagnosis.has_quorum(report.members):
                 await self._read_registry(report)
         else:
-            asked, read = await until_first_error(
+            has_answer, has_registry = await until_first_error(
                 self._ask_member(report, "problems"), self._read_registry(report)
             )
-            if report.doubts_clock or not (asked and read):
+            if report.doubts_clock or not (has_answer and has_registry):
                 await self._survey(report, fresh)
         if identity:
             report.problems += _of_certificates(identity, report.facts)
-        own_notice = ("machine-clock", self._host.machine_id)  # Here it is `own-clock`.
+        # A machine with a wrong clock reports `own-clock`, and tells the others, who list it as
+        # `machine-clock`. Drop that second report of the same fault on the machine itself.
+        own_notice = ("machine-clock", self._host.machine_id)
         report.problems = _without_consequences(
             [found for found in report.problems if (found.kind, found.subject) != own_notice]
         )
@@ -203,7 +213,10 @@ class Monitor:
         report.problems += diagnosis.of_clocks(report.members)
 
     async def _ask_member(self, report: Report, path: str) -> bool:
-        """Add what a member knows about the cluster. Return whether one could say."""
+        """Add the problems that a member reports. Return whether its report can be relied on.
+
+        A member of an older release responds with 404, which is no problem in itself.
+        """
         try:
             found = await self._host.members.call("GET", path)
         except StoreError as error:
@@ -218,9 +231,10 @@ class Monitor:
                 report.problems.append(Problem("no-member-api", message, hint, "critical"))
             return False
         told = decode(found["problems"])
-        if any(each.kind in _CUT_OFF for each in told):
+        if any(problem.kind in _CUT_OFF for problem in told):
             return False  # Only that member may be cut off, so this machine has to look itself.
-        report.problems += (each for each in told if each.kind not in _OF_THIS_MACHINE)
+        report.problems += (problem for problem in told if problem.kind not in _OF_THIS_MACHINE)
+        # If a member's clock is known to be wrong, a difference says nothing about this machine.
         if "time" in found and not any(problem.kind == "clock" for problem in told):
             report.doubts_clock = abs(found["time"] - time.time()) > diagnosis.MAX_SKEW_S
         report.facts |= {name: found[name] for name in ("scheduler", "backup") if name in found}
@@ -263,10 +277,13 @@ class Monitor:
             report.problems.append(Problem("not-registered", message, hint, "critical"))
             return
         own = changes.decode_machine(host.machine_id, stored, overrides)
-        # All machines can be cordoned only if this one is, so the others are seldom read.
+        # The list of machines is needed only for the problem "every machine is cordoned", which
+        # cannot apply unless this machine is cordoned.
         machines = await host.registry.machines() if own.cordoned else (own,)
         report.problems += diagnosis.of_machines(list(map(schema.machine_json, machines)))
         from_token = host.identity.metadata if host.identity else {}
+        # For example, fleet.conf says `role=web`, but `fleetctl metadata set` has stored `role=db`.
+        # The stored value wins, so editing fleet.conf has no effect, which is reported.
         for key, value in {**host.settings().metadata, **architecture.declared()}.items():
             if value not in ("", own.metadata.get(key), from_token.get(key)) and overrides:
                 message = (
@@ -297,16 +314,19 @@ class Monitor:
             from services.fleet.cluster.group_config import keys
 
             status = await self._value(keys.STATUSES + leader)
-            if await self._value(records.BOUND_GROUPS) is None:
+            if await self._value(records.BOUND_GROUPS) is None:  # The key that denies claims.
                 report.problems.append(diagnosis.open_claims())
+            # The cluster denies claims, but only a leader whose status has this field enforces
+            # that.
             elif status and keys.BINDS_GROUPS.encode() not in status:
                 report.problems.append(diagnosis.open_claims("the scheduler's fleetd is too old"))
 
     async def _check_backups(self, report: Report) -> None:
+        """Add the last good backup to the facts, and a problem if backups fail or are missing."""
         from services.fleet.cluster.backup import status
         from services.fleet.cluster.ca import records
 
-        with suppress(StoreError, ValueError):  # A full etcd is reported as such.
+        with suppress(StoreError, ValueError):  # If etcd is full, another check reports that.
             issuer = records.Trust.decode(await self._value(records.TRUST) or b"{}").issuer
             found = await status.read(self._host.registry.store)
             last = found.last_good
@@ -323,7 +343,9 @@ class Monitor:
 
 
 def _of_certificates(identity: Identity, facts: Json) -> Iterator[Problem]:
-    from services.fleet.cluster.ca import certificate, token  # An open cluster saves the memory.
+    """Yield the expiries of this machine's certificate and of the CA. Add the CA's to `facts`."""
+    # Imported late, to save memory in an open cluster.
+    from services.fleet.cluster.ca import certificate, token
 
     now, paths = time.time(), identity.paths
     try:
@@ -341,13 +363,16 @@ def _of_certificates(identity: Identity, facts: Json) -> Iterator[Problem]:
 
 
 def _without_consequences(found: Sequence[Problem]) -> list[Problem]:
-    """Drop duplicates, and the problems that only follow from one of etcd."""
-    unique = list({(each.kind, each.subject): each for each in found}.values())
-    kinds = {each.kind for each in unique}
+    """Drop duplicates, and the problems that merely follow from a failure of etcd.
+
+    For example, without a quorum there is no scheduler either, and only the quorum is reported.
+    """
+    unique = list({(problem.kind, problem.subject): problem for problem in found}.values())
+    kinds = {problem.kind for problem in unique}
     if kinds.isdisjoint(("etcd-quorum", "etcd-access", "cluster-full", "cluster-corrupt")):
         return unique
     following = ("no-registry", "not-registered", "no-scheduler")
-    return [each for each in unique if each.kind not in following]
+    return [problem for problem in unique if problem.kind not in following]
 
 
 def create(host: FeatureHost) -> Monitor:

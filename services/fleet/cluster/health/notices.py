@@ -1,7 +1,7 @@
-"""What only a machine itself can see, and the whole cluster should know.
+"""Notices, by which a machine tells the cluster of a fault that only the machine itself can see.
 
 A machine repeats its notices while they are true, and they expire soon afterwards. A worker sends
-them through a member. They hold no free text, because they reach every machine's login message.
+them through a member. A notice reaches every machine's login message, so it has no free text.
 
     conflicts/machine/ID/clock   `address`, and `skew`: by how many seconds the clock is ahead
     conflicts/machine/ID/clone   `address`: a second machine with this ID

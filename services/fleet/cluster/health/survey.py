@@ -32,6 +32,7 @@ _ALARM = re.compile(r"alarm:(\w+)")
 _QUOTA = re.compile(rb"^etcd_server_quota_backend_bytes ([\d.e+]+)$", re.MULTILINE)
 _FAILURES = (OSError, ValueError, LookupError, TypeError, ResponseError)
 _DENIED = (401, 403)
+"""The HTTP statuses by which etcd refuses a client."""
 
 
 class State(StrEnum):
@@ -82,8 +83,11 @@ class EtcdMember:
 
 @dataclass(frozen=True, slots=True)
 class _Reply:
+    """The result of asking one URL."""
+
     member: EtcdMember
     listed: list[Json] = field(default_factory=list)
+    """The entries of etcd's member list, if the member has sent one."""
 
 
 def alarms_in(status: Json) -> tuple[str, ...]:
@@ -106,8 +110,10 @@ class Surveyor:
         if fresh:
             self._quotas.clear()
         replies = await self._ask_all(servers)
-        best = sorted(replies.values(), key=lambda each: each.member.state is not State.HEALTHY)
-        self._listed = next((each.listed for each in best if each.listed), self._listed)
+        healthy_first = sorted(
+            replies.values(), key=lambda reply: reply.member.state is not State.HEALTHY
+        )
+        self._listed = next((reply.listed for reply in healthy_first if reply.listed), self._listed)
         advertised = (url for entry in self._listed for url in self._urls(entry))
         replies |= await self._ask_all(url for url in advertised if url not in replies)
         if self._listed:
@@ -116,25 +122,39 @@ class Surveyor:
                 urlsplit([*entry.get("peerURLs", ()), ""][0]).port for entry in self._listed
             ]
         else:
-            found = [each.member for each in replies.values()]
-            found = [each for each in found if each.host != "127.0.0.1"] or found
+            # No member list has ever arrived, so each configured URL stands for one member. The
+            # loopback address probably repeats one of the others, and is shown only if it is alone.
+            # The peer port is assumed only beside the standard client port; 0 means unknown.
+            found = [reply.member for reply in replies.values()]
+            found = [member for member in found if member.host != "127.0.0.1"] or found
             peer_ports = [
-                PEER_PORT if urlsplit(each.url).port == CLIENT_PORT else 0 for each in found
+                PEER_PORT if urlsplit(member.url).port == CLIENT_PORT else 0 for member in found
             ]
         found = list(await until_first_error(*map(_with_peer_port, found, peer_ports)))
         return sorted(found, key=lambda member: (member.host, member.url))
 
     def _urls(self, entry: Json) -> list[str]:
+        """Return a list with the URL at which to ask a listed member, or an empty list."""
         if not self._config.discover_members:
             return []
+        # `usable_urls` leaves out learners, which serve no writes. Here they are asked too.
         return usable_urls(entry | {"isLearner": False}, self._config.servers)[:1]
 
     def _match(self, entry: Json, replies: dict[str, _Reply]) -> EtcdMember:
-        """Return the state of an entry of the member list, preferably at its advertised URL."""
+        """Return the state of an entry of the member list.
+
+        `at_url` is the result at the member's advertised URL, and `found` is a reply with the
+        member's ID from any URL. The cases are, in order:
+
+        1. The member responds at its advertised URL.
+        2. It responds only at another URL, such as the loopback address. `detail` says so.
+        3. It responds nowhere, and another member responds at its URL.
+        4. It responds nowhere. Its state is the failure at its URL, if it has a usable one.
+        """
         member_id, urls = f"{int(entry['ID']):x}", self._urls(entry)
         at_url = replies[urls[0]].member if urls else None
         found = next(
-            (each.member for each in replies.values() if each.member.id == member_id), None
+            (reply.member for reply in replies.values() if reply.member.id == member_id), None
         )
         if at_url and at_url.id == member_id:
             found = at_url
@@ -173,7 +193,9 @@ class Surveyor:
                 return _Reply(replace(member, state=State.HEALTHY) if has_leader else member)
             with suppress(*_FAILURES):
                 listed = (await session.call("cluster/member/list", {}))["members"]
-                if has_leader:  # A member may still name a leader that it has lost.
+                # A member may still name a leader that it has lost. A linearizable request settles
+                # that, because it fails without a quorum.
+                if has_leader:
                     await session.call("cluster/member/list", {"linearizable": True})
                     member = replace(member, state=State.HEALTHY)
                 # Only the metrics have the quota. They are read again once half of it is used.
@@ -230,7 +252,12 @@ class _Session:
 
 
 def _skew(date: str, sent: float, received: float) -> int | None:
-    """Return by how much a response's `Date` is outside the time that the request took."""
+    """Return by how many seconds a server's clock is ahead, or None if its `Date` is invalid.
+
+    The server read its clock between `sent` and `received`, so a `Date` in that range gives 0. A
+    later one gives its distance from `received`, and an earlier one its negative distance from
+    `sent`.
+    """
     try:
         _, day, month, year, clock, zone = date.split()
         # This parser is loaded already, while `email.utils` would cost memory.
@@ -241,6 +268,7 @@ def _skew(date: str, sent: float, received: float) -> int | None:
 
 
 def _described(member: EtcdMember, status: Json) -> EtcdMember:
+    """Fill in a member from its status. It counts as `NO_QUORUM` until a later request succeeds."""
     own = int(status["header"]["member_id"])
     return replace(
         member,
@@ -255,15 +283,20 @@ def _described(member: EtcdMember, status: Json) -> EtcdMember:
 
 
 def _failed(member: EtcdMember, error: Exception) -> EtcdMember:
+    """Record why a request has failed. A refusal, by HTTP or by TLS, makes the member `DENIED`."""
     text = "connection refused" if isinstance(error, ConnectionRefusedError) else reason(error)
     is_denial = isinstance(error, ResponseError) and error.status in _DENIED
     if is_denial or re.search(r"CERTIFICATE|UNKNOWN_CA|DECRYPT_ERROR", text):
+        # Drop the decorations of an SSL error, as in "[SSL: CODE] reason (_ssl.c:1000)".
         return replace(member, state=State.DENIED, detail=re.sub(r"\[.*?\] | \(_ssl.*", "", text))
     return replace(member, detail=text)
 
 
 async def _with_peer_port(member: EtcdMember, port: int | None) -> EtcdMember:
-    """After a start, etcd opens its client port only once it has a quorum."""
+    """Tell a member that waits for a quorum from one that is down, by trying its peer port.
+
+    After a start, etcd opens its client port only once it has a quorum, but its peer port at once.
+    """
     if member.detail == "connection refused" and port and await can_connect(member.host, port):
         return replace(member, state=State.NO_QUORUM, detail="it has not had one since it started")
     return member

@@ -36,7 +36,9 @@ async def audit(
     store = GatewayStore(etcd, prefix)
     state = await records.read(store)
     peers = await etcd_members.addresses(etcd)
-    expected_etcd_ids = {state.machines[each].etcd_id for each in members if each in state.machines}
+    expected_etcd_ids = {
+        state.machines[machine_id].etcd_id for machine_id in members if machine_id in state.machines
+    }
 
     async def names(directory: str) -> list[str]:
         return [item.key.removeprefix(directory) for item in (await store.read(directory))[0]]
@@ -45,7 +47,7 @@ async def audit(
         "units": await names("units/"),
         "config groups": await names(config_keys.GROUPS),
         "etcd members": [
-            address for each, address in peers.items() if each not in expected_etcd_ids
+            address for etcd_id, address in peers.items() if etcd_id not in expected_etcd_ids
         ],
         "etcd users": await _users(etcd, members, workers),
         "etcd roles": await _roles(etcd, prefix, seed.grants, workers),
@@ -53,12 +55,15 @@ async def audit(
         "people": [
             name
             for name, person in state.users.items()
+            # `proof` is a hash that identifies a person's private key.
             if (name, person.proof) != (ADMIN_NAME, seed.admin_proof)
         ],
         "join tokens": [
-            name for name, each in state.tokens.items() if each.hash != seed.token_hash
+            name for name, token in state.tokens.items() if token.hash != seed.token_hash
         ],
-        "certificate authorities": [each for each in state.trust.cas if each != ca],
+        "certificate authorities": [
+            fingerprint for fingerprint in state.trust.cas if fingerprint != ca
+        ],
     }
 
 
@@ -66,8 +71,10 @@ async def _users(
     etcd: GatewayClient, members: Collection[str], workers: Sequence[str]
 ) -> list[str]:
     """Return the etcd users that are unexpected, or that have a role too many."""
-    expected = {name: {ROOT} for name in (ROOT, *(MACHINE_PREFIX + each for each in members))}
-    for name in (MACHINE_PREFIX + each for each in workers):
+    expected = {
+        name: {ROOT} for name in (ROOT, *(MACHINE_PREFIX + machine_id for machine_id in members))
+    }
+    for name in (MACHINE_PREFIX + machine_id for machine_id in workers):
         expected[name] = {name, WORKER_ROLE, grants.ROLE}
     found = []
     for name in (await etcd.call("auth/user/list", {})).get("users", ()):
@@ -84,15 +91,18 @@ async def _roles(
     expected: dict[str, list[Permission]] = {
         ROOT: [],
         WORKER_ROLE: permissions.shared(prefix),
-        grants.ROLE: [permissions.under("READWRITE", each) for each in granted],
-        **{MACHINE_PREFIX + each: permissions.own(prefix, each) for each in workers},
+        grants.ROLE: [permissions.under("READWRITE", grant) for grant in granted],
+        **{
+            MACHINE_PREFIX + machine_id: permissions.own(prefix, machine_id)
+            for machine_id in workers
+        },
     }
     found = []
     for name in (await etcd.call("auth/role/list", {})).get("roles", ()):
         keys = [
-            each.key.decode(errors="backslashreplace")
-            for each in await EtcdAuth(etcd).permissions(name) or ()
-            if not _is_expected(each, expected.get(name, []))
+            permission.key.decode(errors="backslashreplace")
+            for permission in await EtcdAuth(etcd).permissions(name) or ()
+            if not _is_expected(permission, expected.get(name, []))
         ]
         if keys or name not in expected:
             found.append(f"{name} (keys: {', '.join(keys) or 'none'})")
@@ -100,5 +110,9 @@ async def _roles(
 
 
 def _is_expected(permission: Permission, expected: Sequence[Permission]) -> bool:
+    """Return whether a permission is among the `expected` ones, or is for a flannel lease.
+
+    A machine's flannel lease is a single key under `_SUBNETS`, which no list can predict.
+    """
     is_subnet_lease = permission.key.startswith(_SUBNETS) and not permission.range_end
     return is_subnet_lease or permission in expected

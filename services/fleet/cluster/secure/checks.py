@@ -1,7 +1,11 @@
 """The reasons not to begin securing a cluster.
 
-Among a machine's facts, `origin` is the fingerprint of the CA that it has from an earlier attempt,
-if any, and `is_closed` tells whether its etcd already has the final settings.
+These fields of the facts need an explanation:
+
+- A machine's `origin` is the fingerprint of the CA that it has from an earlier attempt, or "".
+- Its `obstacle` says why its etcd cannot be given a member's settings, or is "".
+- `is_closed` tells whether its etcd already has the final settings, and so requires certificates.
+- The cluster's `held` maps each machine that is down, but still owns units, to one of those units.
 """
 
 from __future__ import annotations
@@ -57,6 +61,8 @@ def of_cluster(
             )
         elif member_id in cluster.learners:
             yield f"{host} is a learner: run `etcdctl member promote {int(member_id):x}`"
+    # This procedure enables authentication only after every member has the CA. If a member lacks
+    # the CA, the owner has enabled it, for users with passwords.
     if cluster.has_auth and not all(machines[host].origin for host in members):
         yield "etcd's authentication is enabled, and its passwords would stop working: disable it"
     given = {facts.machine_id: host for host, facts in machines.items()}
@@ -64,7 +70,9 @@ def of_cluster(
         if machine_id not in cluster.machines:
             yield f"{host} is not in `fleetctl list-machines`"
     if cluster.has_auth:
-        return  # Every other machine has joined with a token, or is locked out already.
+        # An earlier attempt has enabled authentication. A machine that the owner has not named has
+        # either joined with a token since, or is locked out already, so it has nothing to lose.
+        return
     for machine_id, address in cluster.machines.items():
         if machine_id not in given:
             yield (

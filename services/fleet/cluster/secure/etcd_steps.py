@@ -41,12 +41,14 @@ class EtcdSteps:
     async def describe(self) -> dict[str, Any]:
         """Return the `ClusterFacts`. If etcd keeps this client out, they have only its members."""
         members = (await self._etcd.call("cluster/member/list", {"linearizable": True}))["members"]
-        hosts = {each["ID"]: urlsplit(each["peerURLs"][0]).hostname or "" for each in members}
-        learners = [each["ID"] for each in members if each.get("isLearner")]
+        hosts = {member["ID"]: urlsplit(member["peerURLs"][0]).hostname or "" for member in members}
+        learners = [member["ID"] for member in members if member.get("isLearner")]
         if await self._has_auth() is None:
             return asdict(ClusterFacts(hosts, {}, has_auth=True, learners=learners))
         live, holders = await self._read("machines/"), await self._read("holder/")
-        # Grants from before the procedure began are not the owner's, and will be removed.
+        # A grant lets workers use the keys with some prefix. `BOOTSTRAPPED` exists once an attempt
+        # to secure the cluster has set it up. Before that, anybody may have created grants, and
+        # `clear_reserved` will remove them, so they are not counted.
         has_begun = await self._store.get([records.BOOTSTRAPPED])
         granted = tuple(await grants.listed(self._auth)) if has_begun else ()
         prefixes = await self._application_prefixes()
@@ -57,7 +59,7 @@ class EtcdSteps:
             learners=learners,
             absent=sorted((await self._read("seen/")).keys() - live.keys()),
             held={holder: unit for unit, holder in holders.items() if holder not in live},
-            prefixes=[each for each in prefixes if not each.startswith(granted)],
+            prefixes=[prefix for prefix in prefixes if not prefix.startswith(granted)],
         )
         return asdict(facts)
 
@@ -104,8 +106,13 @@ class EtcdSteps:
         }
 
     async def _application_prefixes(self) -> list[str]:
-        """Return the top-level directories of the other keys. It reads one key of each."""
-        own = [each.encode() for each in (self._prefix, *_SYSTEM_PREFIXES)]
+        """Return the top-level directories of the keys that belong to applications.
+
+        `own` has the prefixes of fleet and of the system, which are left out. For example, the keys
+        `/app/a`, `/app/b` and `/coreos.com/network/config` give `["/app/"]`. Only the first key of
+        each directory is read.
+        """
+        own = [prefix.encode() for prefix in (self._prefix, *_SYSTEM_PREFIXES)]
         found: list[str] = []
         start = b"\0"
         while len(found) < MAX_PREFIXES:
@@ -117,19 +124,24 @@ class EtcdSteps:
                 start = top[:-1] + b"0"  # Skip the whole directory: "0" follows "/".
             else:
                 start = top + b"\0"  # Go on with the next key.
-            if top not in own and not _is_above(top + b"/", own):  # v2 stores its directories
+            # etcd's v2 API also stores a directory as a key, such as `/coreos.com` without a slash.
+            if top not in own and not _is_above(top + b"/", own):
                 found.append(top.decode(errors="backslashreplace"))
         return found
 
 
 def _top_directory(key: bytes, own: list[bytes]) -> bytes:
-    """Return the shortest directory of a key that has none of `own` below it, or else the key."""
+    """Return the shortest directory of a key that has none of `own` below it, or else the key.
+
+    If `own` has `/coreos.com/network/`, then `/app/db/host` gives `/app/`, and
+    `/coreos.com/other/key` gives `/coreos.com/other/`.
+    """
     ends = (index + 1 for index, byte in enumerate(key) if byte == ord("/"))
     return next((key[:end] for end in ends if not _is_above(key[:end], own)), key)
 
 
 def _is_above(directory: bytes, own: list[bytes]) -> bool:
-    return any(each.startswith(directory) and each != directory for each in own)
+    return any(prefix.startswith(directory) and prefix != directory for prefix in own)
 
 
 def _range(key: bytes, range_end: bytes) -> dict[str, Any]:
@@ -137,6 +149,7 @@ def _range(key: bytes, range_end: bytes) -> dict[str, Any]:
 
 
 def _address(machine: str) -> str:
+    """Return the address in a machine's registration, or "" if that cannot be read."""
     try:
         return str(changes.load(machine.encode()).get("address", ""))
     except (ValueError, AttributeError):

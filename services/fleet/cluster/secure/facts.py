@@ -22,7 +22,7 @@ class MachineFacts:
     obstacle: str = ""
     """Why this machine's etcd cannot be given a member's settings, or ""."""
     is_closed: bool = False
-    """Whether its etcd runs with the final settings."""
+    """Whether its etcd runs with the final settings, and so requires certificates."""
     etcd_id: str = ""
 
 
@@ -37,6 +37,6 @@ class ClusterFacts:
     absent: Sequence[str] = ()
     """The IDs of the machines that were once in the cluster, but are not now."""
     held: Mapping[str, str] = field(default_factory=dict)
-    """For each of those that still holds units, one of the units."""
+    """By machine ID, one of the units of each machine that is down but still owns units."""
     prefixes: Sequence[str] = ()
-    """The prefixes of the keys that belong to applications, and have no grant yet."""
+    """The prefixes of applications' keys that no grant lets workers use yet."""

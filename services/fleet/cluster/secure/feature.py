@@ -24,7 +24,7 @@ can reach etcd, can run programs as root on all machines. To close it, see `flee
 """
 _RETRY_S = 2.0
 _RECHECK_S = 60.0
-"""etcd does not announce that authentication was enabled. Only an open cluster is asked again."""
+"""How often an open cluster is checked, because etcd does not announce that it was secured."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +42,12 @@ class OpenNotice:
             await asyncio.sleep(_RECHECK_S)
 
     async def update(self) -> bool:
-        """Write or remove the message once etcd answers. Return whether the cluster is open."""
+        """Write or remove the message once etcd answers. Return whether the cluster is open.
+
+        A failed anonymous read means either that the cluster is not open, or that etcd is down. A
+        read with fleet's own credentials tells the two apart: if it fails too, this method waits
+        and tries again.
+        """
         anonymous = replace(self.config, certfile="", keyfile="", username="", password="")
         while not (is_open := await self._can_read(anonymous)):
             if await self._can_read(self.config):

@@ -39,7 +39,8 @@ def process(unit: str) -> Process | None:
             (directory / name).read_text(errors="replace").split("\0")[:-1]
             for name in ("cmdline", "environ")
         )
-        return Process(arguments, dict(each.partition("=")[::2] for each in variables))
+        assignments = (variable.partition("=") for variable in variables)
+        return Process(arguments, {name: value for name, _, value in assignments})
     return None
 
 
@@ -68,6 +69,7 @@ async def restart(unit: str) -> None:
         return systemctl.run("show", "--property=ActiveState,InvocationID", unit).text.split()
 
     async def is_back() -> None:
+        # The `InvocationID` changes with each start, so an unchanged state is still the old run.
         if "ActiveState=active" not in (now := state()) or now == before:
             raise SecuringError(f"{unit} has not come back: see `journalctl -u {unit}`")
 
@@ -77,7 +79,11 @@ async def restart(unit: str) -> None:
 
 
 def etcd() -> GatewayClient:
-    """Return a client for this member's etcd, which is root once there is TLS."""
+    """Return a client for this member's etcd. Once etcd has TLS, it uses the `root` certificate.
+
+    Before that, it uses the first `http:` URL at which etcd listens, with the loopback address in
+    place of a wildcard.
+    """
     variables = etcd_variables()
     if etcd_overrides.DEFERRED in variables:  # `fleetctl secure` sets this when it adds TLS.
         tls = str(PATHS.ca), str(PATHS.root_certificate), str(PATHS.key)
@@ -85,7 +91,7 @@ def etcd() -> GatewayClient:
             GatewayConfig((member_url("127.0.0.1", CLIENT_PORT),), _REQUEST_TIMEOUT_S, *tls)
         )
     listeners = f"{variables.get('ETCD_LISTEN_CLIENT_URLS', '')},http://localhost:{CLIENT_PORT}"
-    first = next(each for each in map(str.strip, listeners.split(",")) if each.startswith("http:"))
+    first = next(url for url in map(str.strip, listeners.split(",")) if url.startswith("http:"))
     for wildcard, own in (
         ("//0.0.0.0:", "//127.0.0.1:"),
         ("[::]", "[::1]"),

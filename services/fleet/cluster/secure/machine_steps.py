@@ -63,18 +63,18 @@ async def describe(member: bool) -> dict[str, Any]:
 
 
 def obstacle(etcd: Process | None) -> str:
-    """Return why overriding the variables of this etcd would not do, or ""."""
+    """Return why this etcd cannot be secured by overriding its variables, or "" if it can."""
     if etcd is None:
         return f"{ETCD} is not running"
     variables = etcd.variables
     if etcd_overrides.DEFERRED in variables:
-        return ""
+        return ""  # An earlier attempt has passed these checks, and has added TLS.
     if variables.get("ETCD_STRICT_CERT_AUTH") == "true":
         return "it is a member of a secure cluster already"
     if etcd.arguments[-1:] != ["services.etcd.entry_point"]:
         return f"{ETCD} must run /usr/bin/etcd without flags: move them to ETCD_* variables"
     listeners = (variables.get(f"ETCD_LISTEN_{side}_URLS", "") for side in ("CLIENT", "PEER"))
-    if any("https:" in each or "unixs:" in each for each in listeners):
+    if any("https:" in urls or "unixs:" in urls for urls in listeners):
         return "etcd uses TLS already, and its clients would not trust the new certificates"
     return next((text for name, text in _UNSUPPORTED.items() if variables.get(name)), "")
 
@@ -91,7 +91,11 @@ async def _check_etcd() -> None:
 
 
 async def add_tls(seed: str, address: str) -> None:
-    """Make this machine a member whose etcd still serves clients and peers without TLS."""
+    """Make this machine a member whose etcd still serves clients and peers without TLS.
+
+    `seed` is the JSON from `cluster init` with the cluster's CA and settings. The file `SECURING`
+    keeps fleetd from enabling etcd's authentication before all machines are ready.
+    """
     SECURING.parent.mkdir(parents=True, exist_ok=True)
     files.write(SECURING, b"", mode=0o644)
     own = identity.load() or member.prepare(

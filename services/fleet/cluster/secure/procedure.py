@@ -3,6 +3,8 @@
 `fleetctl secure` runs them on the machines over SSH, while the cluster keeps working. Every step
 may be repeated, so an interrupted procedure simply starts again. A machine has an `origin`, the
 fingerprint of its CA, if an earlier attempt has got as far as giving it certificates.
+
+The *seed* is the secret file from `cluster init`, with the cluster's CA and the members' addresses.
 """
 
 from __future__ import annotations
@@ -62,14 +64,18 @@ class Procedure:
         if not any(survey.machines[host].origin for host in members):
             for name in self._in_etcd("clear-reserved")["removed"]:
                 self.say(f"Removed {name}, which only a secure cluster may have")
-        # Once authentication is enabled, all members have taken the steps here.
+        # `close` enables authentication. If an earlier attempt has got that far, then every member
+        # has finished all steps of this method.
         unfinished_members = () if survey.cluster.has_auth else members
         for host in unfinished_members:
             self._await_members()
             self.say(f"Member {host}: adding TLS to etcd and fleetd")
             self.call(host, "add-tls", {"seed": self.seed.encode(), "address": host})
         workers = self._workers()
-        if survey.cluster.has_auth:  # Until then, a worker with a certificate may not use it yet.
+        # An attempt may have ended after a worker got its certificate, but before its fleetd was
+        # restarted to use it. So all workers repeat the step `join`, until authentication shows
+        # that an attempt has completed it. From then on, only workers without a certificate do.
+        if survey.cluster.has_auth:
             workers = [host for host in workers if not survey.machines[host].origin]
         if workers:
             secret = replace(token.generate(self.seed.ca_fingerprint, members), id=TOKEN_ID)
@@ -129,4 +135,4 @@ class Procedure:
 
 def _refuse(problems: Iterable[str]) -> None:
     if found := list(problems):
-        raise SecuringError("the cluster is not ready:" + "".join(f"\n  {each}" for each in found))
+        raise SecuringError("the cluster is not ready:" + "".join(f"\n  {line}" for line in found))

@@ -1,5 +1,8 @@
 """Creating a secure cluster, and turning a machine into one of its members or workers.
 
+A *seed* is the secret file in a machine's config: a join token for a worker, or the cluster's
+settings and CA for a member. A *founder* is one of the members with which a new cluster starts.
+
 The parts, from top to bottom:
 
     boot                           the two services that turn a seed into a place in the cluster
@@ -8,7 +11,7 @@ The parts, from top to bottom:
     roles, worker, member          change a machine's role; make it a worker, or a member
     membership                     enters etcd's membership
     discovery, survey              find the other members
-    bootstrap_probe                responds to their survey while this founder has no data
+    bootstrap_probe                tells the other founders that this one has no data yet
     system, etcd_api, calls        the access to systemd, to etcd and to the members' API
     etcd_settings, etcd_overrides  a member's etcd settings; those in a cluster that was open before
     creation                       makes the files of `cluster init`

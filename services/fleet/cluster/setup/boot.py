@@ -1,8 +1,9 @@
 """The two services that turn a machine's seed into its place in a cluster.
 
 `fleet-setup.service` runs before etcd and fleetd at every boot, and never waits for the network.
-If there is work that does, it starts `fleet-join.service`, which retries until that work is done.
-Later, fleetd starts that service for a new address or role, and etcd's unit for lost data.
+If there is work that needs the network, it starts `fleet-join.service`, which retries until that
+work is done. `fleet-join.service` is also started later: by fleetd when the machine's address or
+role has to change, and by etcd's unit when etcd has lost its data.
 
 The *seed* is the secret file from the machine's config: a join token for a worker, or the cluster's
 settings and CA for a member. The result is the machine's `Identity`, called `own` here. Progress is
@@ -82,6 +83,7 @@ class Setup:
             probe_server.stop()
 
     def _has_work(self, own: Identity | None) -> bool:
+        """Return whether `fleet-join.service` is needed: to join, or for a new role or address."""
         if own is None:
             return not markers.LEFT.get(self.paths)
         if any(
@@ -102,7 +104,8 @@ class Setup:
                 if joined:
                     self._announce(joined)
             except (StrakeError, OSError) as error:
-                # Tell the other founding members meanwhile that this one has no data either.
+                # A new cluster starts only when most of its members have no data. While this one
+                # waits for the others, `probe_server` tells them that it has no data either.
                 if isinstance(error, membership.FoundersMissing):
                     with suppress(OSError):  # This machine's etcd has the port, and answers.
                         probe_server.start()
@@ -117,11 +120,16 @@ class Setup:
                     return 1
                 self.sleep(next(delays))
             else:
-                if not (joined and markers.WANTED_ROLE.get(self.paths)):  # ordered meanwhile
+                # Go round again only if a new role was ordered while the machine was joining.
+                if not (joined and markers.WANTED_ROLE.get(self.paths)):
                     return 0
 
     def _attempt(self, probe_server: BootstrapProbeServer) -> Identity | None:
-        """Return the machine's identity if this attempt has got it a place in the cluster."""
+        """Do whatever is pending: the first join, a change of role, or etcd's entry or move.
+
+        Return the machine's identity if this attempt has completed a join. Return None if there was
+        no join to complete, as when only the address has changed.
+        """
 
         def configure_etcd(variables: Mapping[str, str]) -> None:
             probe_server.stop()
@@ -202,18 +210,20 @@ class Setup:
         """Bring a member's etcd into the cluster, at the address that the machine has now.
 
         Return whether it had to join. `is_admitted` says that this attempt has just configured a
-        new etcd, which is expected to have no data.
+        new etcd, which is expected to have no data. Any other member without data has to ask the
+        cluster for a place again: either its join was interrupted, or it has lost its data.
         """
         paths, machine_id = self.paths, read_machine_id()
         stage, subnet = markers.JOINING.get(paths), seed.own_subnet(paths, self.seeds)
-        if not is_admitted and (stage or markers.HAD_DATA.get(paths)) and not self._has_data():
+        may_need_place = not is_admitted and (stage or markers.HAD_DATA.get(paths))
+        if may_need_place and not self._has_data():
             if not stage:
                 log.warning("etcd has lost its data, so it joins again as a new member")
                 markers.JOINING.set(paths, stage := Stage.AGAIN)
             own = member.enter_again(own, subnet, machine_id, time.time(), configure_etcd)
         elif member.has_lost_address(own):
             own = self._move(own, subnet, machine_id)
-        if not stage:
+        if not stage:  # No join is in progress.
             return False
         system.start_etcd()
         voters = self._confirm(own)
@@ -226,7 +236,11 @@ class Setup:
         return True
 
     def _has_data(self) -> bool:
-        """Also ask etcd, because a flag or a config file may give it another data directory."""
+        """Return whether this member's etcd has data.
+
+        If the usual data directory is empty, the running etcd is asked too, because a flag or a
+        config file may give it another directory.
+        """
         with suppress(MembershipError):
             if system.etcd_data() or Etcd(LOOPBACK, self.paths).last_known_members():
                 return True
@@ -273,7 +287,12 @@ class Setup:
             self.sleep(1)
 
     def _unused_seed(self, own: Identity) -> str:
-        """Return why the seed is ignored, if it asks for something else than the state has."""
+        """Return a login message if the seed is invalid or is not obeyed, or an empty string.
+
+        For example, a worker boots with a member's config. It stays a worker, and the message says
+        so. A seed is for this cluster if it names a current CA, or the `origin`, which is the CA
+        with which the machine joined.
+        """
         if markers.OVERRIDES_SEED.get(self.paths):
             return ""
         try:

@@ -1,8 +1,14 @@
-"""Tells a member that has moved from a copy of a member that is still running.
+"""Tells a member that has moved from a clone, which is a copy of a member that is still running.
 
-Both find their address gone. But the copy finds a member with its own private key, or hears from
-the other members that they still reach one with its etcd member ID.
-It stays out for good, or it would take the original's place during the original's next reboot.
+For example, the disk of the member at 10.0.0.1 boots at 10.0.0.9. If the member has moved, it may
+keep its place under the new address. It is a clone if the *original* still runs, which shows in one
+of two ways:
+
+- Another machine presents a certificate with this member's key. That machine is a *twin*.
+- The other members still reach an etcd with this member's ID at another machine's address.
+
+A clone stays out of the cluster for good. Otherwise it would take the original's place during the
+original's next reboot.
 
 A *witness* is another member that has a quorum, and can thus tell which peers it reaches.
 `interfaces.is_elsewhere` tells that an address is not one of this machine's.
@@ -43,6 +49,7 @@ def find_original(own: Identity, sleep: Callable[[float], None] = time.sleep) ->
     """Return the address at which another machine runs as this member, or ""."""
     if not own.is_member:
         return ""
+    # Look first where the original was found before, or else at this member's recorded address.
     if twin := twin_among(own, [markers.CLONE.get(own.paths) or own.address]):
         return twin
     others = (host for host in own.members if host != own.address)
@@ -75,9 +82,10 @@ def twin_among(own: Identity, hosts: Iterable[str]) -> str:
 
 
 def _reached_by(witness: Etcd) -> str:
-    """Return the other machine's address at which any member reaches this one's ID, or "".
+    """Return the address at which a member reaches another machine with this one's etcd ID.
 
-    A host name does not count, because for the witness it may lead to this machine.
+    Return "" if no member does. An entry with a host name is ignored, because the witness may
+    resolve that name to this machine.
     """
     with suppress(MembershipError, ValueError):
         member_id = system.etcd_member_id() or _enrolled_id(witness)
@@ -94,6 +102,7 @@ def _reached_by(witness: Etcd) -> str:
 
 
 def _enrolled_id(witness: Etcd) -> int:
+    """Return the etcd member ID that the registry has recorded for this machine, or 0."""
     found = witness.get(system.registry_prefix() + records.MACHINES + read_machine_id())
     return int(records.Enrollment.decode(found[0]).etcd_id) if found else 0
 

@@ -1,4 +1,9 @@
-"""The files of a new cluster: its configs, and its administrator's credentials."""
+"""The files of a new cluster: its configs, and its administrator's credentials.
+
+The members' config carries a `MemberSeed`, which has the cluster's settings and its CA. The seed's
+`Bootstrap` is what the members store in etcd when the cluster first starts, such as the hash of the
+first join token.
+"""
 
 from __future__ import annotations
 
@@ -48,21 +53,27 @@ class CreationError(StrakeError):
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """The owner's choices for a new cluster. `MemberSeed` and `Bootstrap` describe most of them."""
+    """The owner's choices for a new cluster."""
 
     directory: Path
     """Where the files go. Its last component is the cluster's name."""
     members: tuple[str, ...] = ()
     discovery: str = ""
+    """The URL of a discovery service, at which the members find each other, or ""."""
     size: int = 0
+    """With `discovery`, the number of founding members. With 0, the service is asked for it."""
     subnet: str = ""
+    """The subnet in which a member with several addresses chooses its own, or ""."""
     extra_names: tuple[str, ...] = ()
+    """Further host names and addresses for the members' certificates."""
     ssh_keys: tuple[str, ...] = ()
     certificate_lifetime: int = DEFAULT_LIFETIME_S
     token_lifetime: float = 86400
     """In seconds. 0 means that the token never expires."""
     metadata: Mapping[str, str] = field(default_factory=dict)
+    """The metadata of the workers that join with the first token."""
     grants: tuple[str, ...] = ()
+    """The prefixes of the etcd keys that workers may use."""
     network: str = DEFAULT_NETWORK
     """The container network, or empty for none."""
     backend: str = "vxlan"
@@ -147,7 +158,7 @@ class Plan:
 def longest_lifetime(authority: ClusterCa, now: float) -> int:
     """Return the seconds for which a CA, and those that have signed it, remain valid."""
     chain = pki.load_certificates(authority.certificate + authority.chain)
-    return int(min(each.not_valid_after_utc.timestamp() for each in chain) - now)
+    return int(min(certificate.not_valid_after_utc.timestamp() for certificate in chain) - now)
 
 
 def render(plan: Plan, authority: ClusterCa, now: float) -> tuple[dict[str, str], Bootstrap]:

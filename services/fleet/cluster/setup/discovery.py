@@ -1,7 +1,8 @@
 """Finding the members through etcd's v2 discovery protocol.
 
-The machines use the service themselves, and give etcd the resulting list. So workers can use the
-same URL, and the URL stays out of etcd's environment. It is a credential, and no message quotes it.
+This module calls the discovery service in etcd's place, and etcd only gets the resulting list. That
+way workers, which run no etcd, can use the same URL, and the URL stays out of etcd's environment.
+The URL is a credential, so no message quotes it.
 """
 
 from __future__ import annotations

@@ -86,7 +86,8 @@ def render(
 def set_members(path: Path, members: Sequence[str]) -> None:
     """Replace the members in such a file, and keep all else. Raises StrakeError or OSError."""
     text, line = textfile.read(path), f"cluster_members={shlex.quote(_hosts(members))}"
-    # Discovery knows only the founders, so its list ends here.
+    # A discovery service lists only the members with which the cluster started. So if the file has
+    # the block `_DISCOVERED`, that whole block is replaced with a fixed list.
     discovered = r"^# The members are saved in the file .*?no-member-known\.invalid\}$"
     listed = _LISTED.format(members=shlex.quote(_hosts(members)))
     new, count = re.subn(discovered, lambda _: listed, text, count=1, flags=re.M | re.S)

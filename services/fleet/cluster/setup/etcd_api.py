@@ -25,7 +25,7 @@ LOOPBACK = "127.0.0.1"
 _CONNECT_TIMEOUT_S, _REQUEST_TIMEOUT_S = 2.0, 10.0
 _PROBES = 8
 _PROXY_DELAY_S = 0.5
-"""A proxy accepts a connection before it has made its own."""
+"""The time that a proxy gets to pass on a connection that it has accepted."""
 _ACTIVE_PEER = re.compile(
     rb'^etcd_network_active_peers{.*Remote="([0-9a-f]+)".*} 1(?:\.0)?$', re.MULTILINE
 )
@@ -50,7 +50,11 @@ class Member:
     id: int
     address: str
     is_founder: bool = False
-    """Whether it has a name, which an added member gets only when it starts."""
+    """Whether the entry has a name.
+
+    The members with which a cluster starts have one from the beginning, while an added member gets
+    one when it starts. So the field tells the two apart only until `has_started`.
+    """
     has_started: bool = False
     is_learner: bool = False
 
@@ -67,7 +71,10 @@ class Etcd:
         return _listed(self._call("list", {"linearizable": True}))
 
     def last_known_members(self) -> list[Member]:
-        """Ask at the peer port, which needs no quorum. A `BootstrapProbeServer` lists nobody."""
+        """Return the members that this etcd last knew of. Asking needs no quorum.
+
+        The list is empty if the host has no data yet, and waits to start a new cluster.
+        """
         response = self._exchange(PEER_PORT, self.paths.peer_certificate, "GET", "/members")
         try:
             return _members(json.loads(response.body), "id")
@@ -75,7 +82,7 @@ class Etcd:
             raise UnreachableError(f"{self.host} sent an invalid list of members") from error
 
     def cluster_id(self) -> str:
-        """Ask at the peer port, which is open without a quorum. Without data, there is no ID."""
+        """Return the ID of this etcd's cluster, or "" if it has no data. Asking needs no quorum."""
         response = self._exchange(PEER_PORT, self.paths.peer_certificate, "GET", "/members")
         return response.headers.get("x-etcd-cluster-id", "")
 
@@ -87,16 +94,18 @@ class Etcd:
         return {int(peer, 16) for peer in _ACTIVE_PEER.findall(response.body)}
 
     def certificate_at(self, port: int) -> str:
-        """Return a port's certificate. Only the possession of its key is verified."""
+        """Return a port's certificate. The server must have its key, but any issuer is accepted."""
         try:
             return ssl.get_server_certificate((self.host, port), timeout=_CONNECT_TIMEOUT_S)
         except OSError as error:
             raise UnreachableError(f"port {port} of {self.host} does not respond") from error
 
     def is_this_machine(self, port: int) -> bool:
-        """Return whether connections to a port come back here, as through a floating IP.
+        """Return whether connections to the host's port come back here, as through a floating IP.
 
-        NAT can change a connection's address and port. So this opens several, and counts arrivals.
+        One connection cannot be recognized when it arrives, because NAT may change its address and
+        port. So this opens `_PROBES` connections, and checks whether the same port on this machine
+        has gained at least that many clients.
         """
         before = interfaces.clients_of(port)
         try:

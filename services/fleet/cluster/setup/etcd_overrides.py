@@ -1,7 +1,8 @@
 """The settings with which a member's etcd overrides those of the open cluster's config.
 
-That config is applied again at every boot. An `EnvironmentFile=` takes precedence over every
-`Environment=`, and the one in the last drop-in over all others.
+After `fleetctl secure`, a member still has the config from when its cluster was open, and applies
+it again at every boot. The overrides win because they are in an `EnvironmentFile=`, which takes
+precedence over every `Environment=`, and because their drop-in sorts last.
 """
 
 from __future__ import annotations
@@ -28,7 +29,10 @@ _PLAIN_HTTP = "ETCD_LISTEN_CLIENT_HTTP_URLS"
 
 
 def final(secure: Mapping[str, str]) -> dict[str, str]:
-    """Return the overrides of a secured cluster. `secure` are the settings of a new member."""
+    """Return the overrides of a secured cluster. `secure` are the settings of a new member.
+
+    The name and the initial cluster are left out, because this member keeps those that it has.
+    """
     own = {
         name: value
         for name, value in secure.items()
@@ -42,8 +46,10 @@ def transitional(
 ) -> dict[str, str]:
     """Return the overrides with which etcd serves both its old clients and those with TLS.
 
-    It keeps the URLs in `running`, and is not reachable without TLS anywhere else. `addresses` are
-    the IP addresses at which the other machines reach it.
+    `running` has etcd's present variables. Its URLs without TLS are kept, and none is added. Each
+    one at the standard port gets a twin with TLS, so `http://0.0.0.0:2379` becomes
+    `http://0.0.0.0:2379,https://0.0.0.0:2379`. TLS URLs are also added for 127.0.0.1 and for
+    `addresses`, at which the other machines reach etcd, unless a twin covers them.
     """
     variables = final(secure) | {DEFERRED: "true"}
     # Clients that discover the members must not get URLs for which they have no certificate yet.
@@ -51,10 +57,10 @@ def transitional(
     needed = ("127.0.0.1", *addresses)
     for name, port in _LISTENERS.items():
         given = (running.get(name) or f"http://localhost:{port}").split(",")
-        plain = [each.strip() for each in given if not each.strip().startswith("https:")]
-        shared = [each for each in map(urlsplit, plain) if each.port == port]
-        hosts = {each.hostname or "" for each in shared}
-        tls = [f"https://{each.netloc}" for each in shared]
+        plain = [url.strip() for url in given if not url.strip().startswith("https:")]
+        shared = [url for url in map(urlsplit, plain) if url.port == port]
+        hosts = {url.hostname or "" for url in shared}
+        tls = [f"https://{url.netloc}" for url in shared]
         tls += [
             member_url(host, port) for host in dict.fromkeys(needed) if not _covers(hosts, host)
         ]
@@ -63,6 +69,7 @@ def transitional(
 
 
 def _covers(hosts: set[str], address: str) -> bool:
+    """Return whether listening on `hosts` includes `address`. An empty host is a wildcard."""
     local = {"localhost"} if address in ("127.0.0.1", "::1") else set()
     return bool(hosts & {address, "", "::" if ":" in address else "0.0.0.0", *local})
 
@@ -82,9 +89,11 @@ def write_drop_in(text: str) -> None:
 
 
 def refresh(secure: Mapping[str, str], *, is_new: bool = False) -> None:
-    """Make the overrides, if there are any, follow a member's new settings. Raises OSError.
+    """Rewrite the overrides, if there are any, from a member's new settings. Raises OSError.
 
-    An etcd that `is_new` has no data, so the open cluster's name and members must not count either.
+    `is_new` says that etcd has no data, and is about to join as a new member. It would then obey
+    the name, the initial cluster and the discovery settings of the open cluster's config, so those
+    are overridden too.
     """
     if ENVIRONMENT.exists():
         new = {**secure, "ETCD_DISCOVERY": "", "ETCD_DISCOVERY_SRV": ""} if is_new else {}

@@ -12,6 +12,7 @@ from services.fleet.cluster.hosting import Feature, FeatureHost
 def create(host: FeatureHost) -> Feature | None:
     if host.identity is None:
         return None
-    from services.fleet.cluster.setup.watch import Watch  # An open cluster does not pay for it.
+    # Imported late, to save memory in an open cluster.
+    from services.fleet.cluster.setup.watch import Watch
 
     return Watch(host, host.identity)

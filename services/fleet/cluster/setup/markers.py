@@ -17,7 +17,9 @@ class Stage(StrEnum):
     """Why a machine has no confirmed place in the cluster."""
 
     FOUNDER = "founder"
+    """It is one of the members that are starting a new cluster."""
     NEW = "new"
+    """It is being added to a running cluster as a member."""
     AGAIN = "again"
     """The cluster has admitted the machine already, so fleetd runs meanwhile."""
 

@@ -28,7 +28,7 @@ from services.lib.errors import StrakeError
 from services.lib.machine.identity import MACHINE_PREFIX, PATHS, Identity, Paths
 
 ConfigureEtcd = Callable[[Mapping[str, str]], None]
-"""Gives etcd its variables. That comes before the identity, which lets etcd start."""
+"""Gives etcd its variables. It is called before the identity is saved, which lets etcd start."""
 
 
 class NotYetError(StrakeError):
@@ -119,6 +119,8 @@ def prepare(seed: MemberSeed, address: str, machine_id: str, now: float, paths: 
 def refresh(identity: Identity, machine_id: str, now: float) -> bool:
     """Issue new certificates if the stored ones will not do, and return whether it did.
 
+    They will not do if one is unreadable, is not valid yet, or has at most half of its lifetime
+    left, or if the machine's certificate lacks its current ID or one of its addresses and names.
     Raises StrakeError or OSError.
     """
     paths = identity.paths
@@ -129,7 +131,10 @@ def refresh(identity: Identity, machine_id: str, now: float) -> bool:
         pass
     else:
         margin = identity.certificate_lifetime / 2
-        are_fresh = all(each.not_before <= now < each.not_after - margin for each in (own, *others))
+        are_fresh = all(
+            certificate.not_before <= now < certificate.not_after - margin
+            for certificate in (own, *others)
+        )
         if (
             are_fresh
             and own.common_name == MACHINE_PREFIX + machine_id
@@ -147,7 +152,10 @@ def has_lost_address(identity: Identity) -> bool:
 
 
 def check_host_name(identity: Identity) -> None:
-    """Refuse to claim a place under a host name that may now be a replacement's."""
+    """Raise NotYetError if this member's host name now resolves to another machine.
+
+    That machine may be its replacement, whose place in etcd this member must not take.
+    """
     if not is_ip(identity.address) and interfaces.is_elsewhere(identity.address):
         raise NotYetError(
             f"this member's name {identity.address} does not resolve to this machine",
@@ -180,9 +188,10 @@ def move(
 
 
 def move_registration(etcd: Etcd, key: str, old: str, new: str) -> None:
-    """Change the address in this machine's registration, which fleetd would take for a clone's.
+    """Change the address in this machine's registration. Raises MembershipError.
 
-    Raises MembershipError.
+    Otherwise fleetd would find its machine ID registered at another address, and conclude that this
+    machine is a clone.
     """
     if found := etcd.get(key):
         value, revision = found
@@ -190,7 +199,13 @@ def move_registration(etcd: Etcd, key: str, old: str, new: str) -> None:
 
 
 def _find_place(seed: MemberSeed, paths: Paths) -> tuple[str, tuple[str, ...], bool]:
-    """Return this machine's address, the known members, and whether it may be a founder."""
+    """Return this machine's address, the known members, and whether it may be a founder.
+
+    With discovery, the first `size` machines that register are the founders. A machine may act as
+    one only if it saw the list still incomplete, which the marker `REGISTERED` records. For
+    example, a replacement that gets a dead founder's address finds that address in a complete list.
+    It has no marker, so it has to join the running cluster.
+    """
     if not seed.discovery:
         return own_address(seed.subnet, seed.members), seed.members, not seed.running
     size = seed.size or Discovery(seed.discovery).size()

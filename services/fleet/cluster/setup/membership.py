@@ -1,17 +1,26 @@
 """A machine's way into etcd's membership: as a founder, as an addition, or as a replacement.
 
-All members have the same seed, so a machine asks the others which of these it is. Two rules make
-that safe, and `membership_test` checks them:
+A *founder* is one of the members with which a new cluster starts. All members have the same config,
+so a machine without etcd data cannot tell by itself whether it is a founder. It asks the others.
+Two rules make that safe, and `membership_test` checks them:
 
-- A machine without data gets a vote under an ID that has run only if no reachable member knows that
-  it ran, and most founders have no data either.
+- A member that has lost its data must not vote under its old ID, because it has forgotten its
+  earlier votes. So a machine starts as a founder only if no reachable member knows that a founder
+  has run at its address. If no etcd responds at all, most founders must say that they have no data.
 - Every other machine joins as a learner, which has no vote. It is promoted when it has caught up,
   and while all voters respond, so it never costs the cluster its quorum.
 
-A *founder* is one of the members with which a new cluster starts. The decisions rest on a `Survey`
-of the other hosts: `quorum` is one that has a quorum, with its member list; `views` are the lists
-of all whose etcd runs; `blank` hosts have no data; `without_etcd` run only fleetd; and `refusals`
-are failed TLS handshakes.
+For example, A, B and C are the founders. A and B each find the other without data, and start the
+cluster. C boots later, finds that its entry has never started, and starts as a founder too. If C is
+then reinstalled, its entry has started, so C removes the entry and joins as a learner.
+
+The decisions rest on a `Survey` of the other hosts, which has these fields:
+
+    quorum        one member that has a quorum, with its member list
+    views         the member list of each host whose etcd runs
+    blank         the hosts that have no data
+    without_etcd  the hosts that run only fleetd
+    refusals      the hosts with which the TLS handshake fails
 """
 
 from __future__ import annotations
@@ -63,8 +72,10 @@ def enter(address: str, hosts: Sequence[str], token: str, paths: Paths) -> Initi
         if own and own.has_started:
             _check_is_gone(etcd, own, members)
         if own and (own.has_started or (own.is_founder and not may_found)):
-            # It has lost its votes and its log, so it must come back under a new ID. So must a
-            # survivor of an earlier cluster with the same IDs, which the members have heard from.
+            # If the entry has started, its votes and its log are lost, so this machine needs a new
+            # ID. It also needs one if the entry is a founder's and this machine may not found the
+            # cluster. Such a machine may be a survivor of an earlier cluster with the same IDs,
+            # and the members may then have heard from its old etcd under this ID.
             etcd.remove(own)
             members.remove(own)
             own = None
@@ -75,15 +86,16 @@ def enter(address: str, hosts: Sequence[str], token: str, paths: Paths) -> Initi
         elif own.is_founder and may_found:
             return founding
         return _existing(members)
-    # No member has a quorum. This machine may start only where all that run expect it as new.
+    # No member has a quorum, so the member list cannot be changed. This machine may start only if
+    # every running etcd lists it as a member that has never started. It also waits for a host that
+    # refuses TLS or runs only fleetd, because that host may belong to a cluster that has run.
     entries = [_member_at(address, view) for view in surveyed.views.values()]
     is_unexpected = any(not own or own.has_started for own in entries)
     if surveyed.refusals or surveyed.without_etcd or is_unexpected:
         raise _no_quorum(surveyed, others)
     if entries and not any(own and own.is_founder for own in entries):
-        return _existing(
-            next(iter(surveyed.views.values()))
-        )  # `etcdctl member add` has made a place.
+        # The entry is not a founder's, so `etcdctl member add` has made a place for this machine.
+        return _existing(next(iter(surveyed.views.values())))
     if not may_found:
         raise _no_quorum(surveyed, others)
     most_are_blank = 1 + len(surveyed.blank) > len(hosts) // 2  # This machine counts too.
@@ -121,7 +133,7 @@ def confirm(address: str, hosts: Sequence[str], prefix: str, paths: Paths) -> tu
         )
     _check_voters(members, paths)
     if etcd.get(prefix + records.ROTATION):
-        # The members would soon refuse the certificates of this one.
+        # This machine's certificates are from the old CA, which the members are about to drop.
         raise MembershipError("the cluster's CA is being rotated")
     etcd.promote(own)
     return _voters(Etcd(LOOPBACK, paths).members())
@@ -130,8 +142,9 @@ def confirm(address: str, hosts: Sequence[str], prefix: str, paths: Paths) -> tu
 def move(member_id: int, old: str, new: str, others: Sequence[str], paths: Paths) -> Etcd:
     """Tell the cluster that a member has a new address, and return the etcd that was told.
 
-    Its entry is found by `member_id`, because a replacement may have the old address. Only if the
-    ID is unknown, and so 0, the address decides. Raises MembershipError.
+    The member's entry is found by `member_id`, because a replacement may have the old address. A
+    `member_id` of 0 means that the ID is unknown, and the entry is then found by the old or the new
+    address. Raises MembershipError.
     """
     surveyed = survey.take((*others, LOOPBACK), paths)
     if not surveyed.quorum:
@@ -190,6 +203,7 @@ def _existing(members: Sequence[Member]) -> InitialCluster:
 
 
 def _no_quorum(surveyed: Survey, others: Sequence[str]) -> MembershipError:
+    """Return the error that best explains why no member with a quorum has responded."""
     if running := (*surveyed.views, *surveyed.without_etcd):
         return MembershipError(
             f"it is waiting for a quorum, which the member {running[0]} does not have",

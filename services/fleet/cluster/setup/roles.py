@@ -22,6 +22,7 @@ from services.lib.errors import StrakeError
 from services.lib.machine.identity import MACHINE_PREFIX, Identity
 
 _GONE, _IS_MEMBER = 410, 400
+"""The HTTP statuses for a withdrawn order, and for a member that asks for a certificate."""
 
 
 class Withdrawn(StrakeError):
@@ -45,7 +46,9 @@ def demote(own: Identity, machine_id: str) -> Identity:
     """Turn a member into a worker, and delete what only members may have."""
     paths = own.paths
     if own.is_member:
-        # Only a worker gets a certificate, so a refusal shows that the order is not accepted yet.
+        # An interrupted attempt may have accepted the order already. To find out, ask for a
+        # worker's certificate. The members refuse with `_IS_MEMBER` if they still count this
+        # machine as a member, and only then does it accept the order and ask again.
         try:
             admission = _renew(own, machine_id)
         except JoinError as error:

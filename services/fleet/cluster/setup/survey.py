@@ -1,4 +1,9 @@
-"""What answers at the members' addresses. Silence at etcd's client port alone proves nothing."""
+"""Asks the members' addresses what runs there.
+
+etcd opens its client port only once it has a quorum, so silence there does not mean that a host is
+down. Each host is therefore asked three things: the current members at etcd's client port, the last
+known members at its peer port, and whether fleetd responds.
+"""
 
 from __future__ import annotations
 
@@ -32,6 +37,7 @@ class Survey:
     without_etcd: tuple[str, ...] = ()
     """The hosts that run fleetd as a member, but whose etcd does not answer."""
     refusals: dict[str, CertificateError] = field(default_factory=dict)
+    """The hosts with which the TLS handshake fails, each with the error."""
     running: tuple[str, ...] = ()
     """The hosts where an etcd answers at all, even if it has another CA."""
 
@@ -47,7 +53,8 @@ def take(hosts: Iterable[str], paths: Paths) -> Survey:
     quorum: tuple[Etcd, list[Member]] | None = None
     views, blank, without_etcd, refusals, running = {}, [], [], {}, []
     for etcd, members, view, fleet_error in answers:
-        if any(each and not isinstance(each, UnreachableError) for each in (members, view)):
+        # An empty list comes from a host that has no data, where etcd has not started yet.
+        if any(answer and not isinstance(answer, UnreachableError) for answer in (members, view)):
             running.append(etcd.host)
         if isinstance(members, list):
             quorum = quorum or (etcd, members)

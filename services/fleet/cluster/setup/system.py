@@ -26,9 +26,12 @@ _RUNTIME = Path("/run/fleet-setup")
 _SKIPPED = _RUNTIME / "skipped"
 """The script `fleet-joined` creates a file here for each unit that it keeps from starting."""
 _ADMITTED = _RUNTIME / "admitted"
-"""While this exists, that script lets etcd start without data."""
+"""While this exists, `fleet-joined` lets etcd start without data."""
 _DATA_DIRECTORY = _RUNTIME / "etcd-data-dir"
-"""That script records etcd's data directory here, as the unit's environment files have set it."""
+"""`fleet-joined` records etcd's data directory here, and on a second line its WAL directory.
+
+Both are as the unit's environment files have set them.
+"""
 _SET_ASIDE = "earlier-"
 _UNITS = Path(unit_path.PERSISTENT)
 _ROLLBACK_GUARD = b"""\
@@ -52,7 +55,8 @@ def start_skipped() -> None:
     for marker in skipped:
         marker.unlink(missing_ok=True)
     if skipped:
-        # A start job would be merged with one that is about to be skipped.
+        # Use `restart`, not `start`. If a unit's earlier start job is just being skipped, systemd
+        # would merge a second start job into it, and the unit would stay down.
         systemctl.run("--no-block", "restart", *(marker.name for marker in skipped))
 
 
@@ -107,10 +111,10 @@ def end_admission() -> None:
 
 
 def guard_against_rollback() -> None:
-    """Keep etcd and fleet from starting in a release without secure clusters.
+    """Keep etcd and fleet from starting after a rollback to a release without secure clusters.
 
-    Its fleetd would obey whichever local user listens on port 2379, and its etcd checks less.
-    Raises OSError or ProgramError.
+    The fleetd of such a release would obey whichever local user listens on port 2379, and its etcd
+    checks less. Raises OSError or ProgramError.
     """
     units = ("etcd.service", "fleet.service", "fleet.socket")
     paths = (_UNITS / f"{unit}.d" / "10-secure-only.conf" for unit in units)
@@ -123,7 +127,8 @@ def guard_against_rollback() -> None:
 
 def _environment(unit: str) -> dict[str, str]:
     words = shlex.split(systemctl.value(unit, "Environment"))
-    return dict(word.partition("=")[::2] for word in words)
+    assignments = (word.partition("=") for word in words)
+    return {name: value for name, _, value in assignments}
 
 
 def registry_prefix() -> str:
@@ -163,8 +168,9 @@ def etcd_member_id() -> int:
 def set_aside_etcd_data() -> Path | None:
     """Stop etcd, and move its data to a new directory, which is returned if there was any data.
 
-    That directory is inside the data directory, which may be a mount point, and can itself be used
-    as one. Raises OSError or ProgramError.
+    The new directory is inside the data directory, because that may be a mount point. An example is
+    `/var/lib/etcd/earlier-20260101T120000Z`. It also gets the files of a separate WAL directory, so
+    it is a complete data directory itself. Raises OSError or ProgramError.
     """
     stop(ETCD)
     end_admission()
@@ -197,6 +203,7 @@ def retire_etcd(paths: Paths) -> None:
     """
     drop_in = _UNITS / f"{ETCD}.d" / "10-members-only.conf"
     drop_in.parent.mkdir(parents=True, exist_ok=True)
+    # This drop-in lets etcd start only if the peer certificate exists, which is deleted below.
     files.write(drop_in, etcd_overrides.NO_PROXY.encode(), mode=0o644)
     systemctl.run("daemon-reload")
     for path in (paths.peer_certificate, paths.root_certificate, paths.authority, paths.bootstrap):

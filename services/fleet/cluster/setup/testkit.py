@@ -98,6 +98,9 @@ class FakeMembers:
         up: the hosts where etcd runs.
         blank: the hosts that have no data, and answer the bootstrap probe.
         blocked: the hosts whose peer port this machine cannot reach.
+        fleet_only: the hosts where fleetd responds.
+        other_ca: the hosts with which the TLS handshake fails.
+        changes: the changes of the membership so far, such as "add" and "promote".
         local: this machine's address, for which the loopback address stands.
     """
 
@@ -133,8 +136,12 @@ class FakeMembers:
         return self
 
     def found(self, *started: str) -> None:
+        """Begin a cluster of `MEMBERS`, in which etcd has started on the hosts `started`."""
         self.up = set(started)
-        self.entries = [Member(n, host, True, host in started) for n, host in enumerate(MEMBERS, 1)]
+        self.entries = [
+            Member(number, host, is_founder=True, has_started=host in started)
+            for number, host in enumerate(MEMBERS, 1)
+        ]
 
     def start(self, host: str) -> None:
         """Start a host's etcd, which catches up at once if there is a quorum."""
@@ -144,7 +151,7 @@ class FakeMembers:
 
     @property
     def voters(self) -> list[str]:
-        return [each.address for each in self.entries if not each.is_learner]
+        return [entry.address for entry in self.entries if not entry.is_learner]
 
     @property
     def has_quorum(self) -> bool:

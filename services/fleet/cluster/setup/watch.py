@@ -71,17 +71,25 @@ class Watch:
                 await _start_joining()
 
     async def _check_address(self) -> None:
+        """Start `fleet-join` whenever this member's address is no longer this machine's.
+
+        Only one of the two loops runs: the first for an IP address, and the second for a host name.
+        """
         address = self._own.address
         while is_ip(address):
             await asyncio.sleep(_ADDRESS_POLL_S)
             if not interfaces.is_own(address):
                 await _start_joining()
-        while True:  # A host name follows its machine, but not a clone.
+        while True:  # If the name resolves to another machine, this one may be a clone.
             await asyncio.sleep(_PLACE_POLL_S)
             if await asyncio.to_thread(interfaces.is_elsewhere, address):
                 await _start_joining()
 
     async def _check_etcd_health(self) -> None:
+        """While etcd is unhealthy, look for a removal. Once it is healthy, clear the message.
+
+        The login has room for one problem, so nothing is examined while a problem is shown.
+        """
         while True:
             await asyncio.sleep(_PLACE_POLL_S)
             is_shown = system.shown_problem(self._paths) == _REMOVED
@@ -101,9 +109,11 @@ class Watch:
         quorum = (await asyncio.to_thread(survey.take, others, self._paths)).quorum
         listed = [entry.address for entry in quorum[1]] if quorum else []
         if not listed or own.address in listed:
-            return
+            return  # No member can tell, or this machine is still a member.
         from services.fleet.cluster.setup import clones  # It loads a large library.
 
+        # If a listed member has this machine's key, that copy has taken the place. This machine
+        # then counts as the clone, and `fleet-join` keeps it out.
         if twin := await asyncio.to_thread(clones.twin_among, own, listed):
             markers.CLONE.set(self._paths, twin)
             await _start_joining()
