@@ -42,8 +42,12 @@ def call(client: Client, method: str, path: str, body: Json | None = None) -> Js
 
 
 def expect(flags: Arguments, what: str = "") -> str:
-    """Return the one argument `what`, or check that there is none. Raises UsageError."""
-    if len(flags.args) != bool(what) or "" in flags.args:
+    """Return the command's only argument, which messages call `what`. Raises UsageError.
+
+    Without `what`, check that the command has no arguments, and return "".
+    """
+    expected_count = 1 if what else 0
+    if len(flags.args) != expected_count or "" in flags.args:
         raise UsageError(f"expected one {what}" if what else "this command takes no arguments")
     return str(flags.args[0]) if what else ""
 

@@ -157,6 +157,7 @@ def run(client: Client, flags: Arguments) -> int:
 
 
 def _job(client: Client, method: str, path: str, body: Json) -> Json:
+    """Have a member make a backup, wait for it, and print and return the result."""
     try:
         result = client.call(method, f"cluster/backup/{path}", body, wait=_JOB_WAIT_S)
     except ApiError as error:
@@ -239,5 +240,6 @@ def _say_what_is_needed(passphrase: str, subject: str) -> None:
 
 
 def _interval(seconds: int) -> str:
+    """Format seconds in the largest unit that divides them: 7200 is `2h`, and 5400 is `90m`."""
     units = (86400, "d"), (3600, "h"), (60, "m"), (1, "s")
     return next(f"{seconds // size}{unit}" for size, unit in units if seconds % size == 0)

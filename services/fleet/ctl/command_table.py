@@ -39,7 +39,10 @@ class Command(NamedTuple):
     is_group: bool = False
     """Whether `function` names a tuple of further commands, as `config` has `config set`."""
     exact: bool = False
-    """Whether the name cannot be abbreviated, so that existing abbreviations stay unambiguous."""
+    """Whether the name must be typed in full.
+
+    For example, `health` is exact, so that `fleetctl he` still means `help`.
+    """
 
     def load(self) -> Any:
         """Import and return what `function` names."""
@@ -368,11 +371,16 @@ def command(name: str, table: Sequence[Command] = COMMANDS) -> Command | None:
     """Look up a command by its name or, unless it is `exact`, by an unambiguous prefix."""
     matches = [row for row in table if row.name.startswith(name) and name and not row.exact]
     exact = [row for row in table if row.name == name]
-    return exact[0] if exact else matches[0] if len(matches) == 1 else None
+    if exact:
+        return exact[0]
+    return matches[0] if len(matches) == 1 else None
 
 
 def require_command(name: str, table: Sequence[Command], groups: Sequence[str]) -> Command:
-    """Look up a command in the table of the group `groups`. Raises UsageError."""
+    """Look up a command in `table`. Raises UsageError.
+
+    `groups` has the words that came before it, such as `["config"]` for `fleetctl config set`.
+    """
     if found := command(name, table):
         return found
     from difflib import get_close_matches

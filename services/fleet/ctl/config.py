@@ -1,4 +1,9 @@
-"""The `config` commands, which store configs for groups of machines and follow their rollouts."""
+"""The `config` commands, which store configs for groups of machines and follow their rollouts.
+
+A *group* is `all`, or the machines with some metadata, such as `role=web`. Each change of a group's
+config is a numbered *revision*. A worker *claims* a group if only its own fleet.conf gives it the
+group's metadata, and neither its join token nor an administrator does.
+"""
 
 from __future__ import annotations
 
@@ -88,7 +93,8 @@ def set_configs(client: Client, flags: Arguments) -> int:
     except ApiError as error:
         if error.code != 422:
             raise
-        # Each line begins with a group. Name that group's file instead.
+        # The server has found a config invalid. Each line of its message begins with a group, as in
+        # "role=web: line 3: ...". Put the name of that group's file there instead.
         lines = (line.partition(": line ") for line in error.message.split("\n"))
         named = (config_files.label(files.get(head, head)) + "".join(rest) for head, *rest in lines)
         raise FleetError("\n".join(dict.fromkeys(named)), error.hint) from error
@@ -162,6 +168,7 @@ def rollback(client: Client, flags: Arguments) -> int:
     group, rest = split(flags.args, 1)
     body = {"author": _user(), "revision": parse_number(rest[0]) if rest else None}
     edit = call(client, "POST", f"{_path(group)}/rollback", body)
+    # Without a revision number, the server changes nothing if the newest revision has failed.
     if not (rest or edit["changed"]):
         print(
             f"{group}: the last revision failed and is undone; to go further back, name one",
@@ -187,7 +194,15 @@ def get(client: Client, flags: Arguments) -> int:
 
 
 def diff(client: Client, flags: Arguments) -> int:
-    """Print a unified diff, by default of the newest revision's changes."""
+    """Print a unified diff, by default of the newest revision's changes.
+
+    After the optional group, the arguments choose the old and the new side:
+
+        (none)     the revision before the newest, and the newest
+        3 5        revision 3, and revision 5
+        3          revision 3, and the current config
+        web.yaml   the current config, and the file
+    """
     group, rest = split(flags.args, 2)
     if not rest:
         last = _status(client, group)["groups"][0]["revisions"][-2:]
@@ -196,7 +211,7 @@ def diff(client: Client, flags: Arguments) -> int:
         if not last:
             raise FleetError(f"the registry has lost the revisions of {group}")
     elif len(rest) == 2:
-        sides = [_side(client, group, parse_number(each)) for each in rest]
+        sides = [_side(client, group, parse_number(number)) for number in rest]
     elif rest[0].isdecimal():
         sides = [_side(client, group, parse_number(rest[0])), _side(client, group, None)]
     else:
@@ -216,7 +231,10 @@ def diff(client: Client, flags: Arguments) -> int:
 
 
 def _side(client: Client, group: str, number: int | None) -> tuple[str, str]:
-    """Return the name and the text of a revision. A group without a config counts as empty."""
+    """Return the name and the text of a revision, or of the current one if `number` is None.
+
+    A group without a current config counts as an empty file.
+    """
     try:
         found = _fetch(client, group, number)
     except ApiError as error:
@@ -231,9 +249,9 @@ def history(client: Client, flags: Arguments) -> int:
     """List the stored revisions of one group or of all groups."""
     group = split(flags.args, 0)[0] if flags.args else ""
     found = [
-        {"group": each["group"], **revision}
-        for each in _status(client, group)["groups"]
-        for revision in each["revisions"]
+        {"group": entry["group"], **revision}
+        for entry in _status(client, group)["groups"]
+        for revision in entry["revisions"]
     ]
     rows = [
         (r["group"], r["revision"], r["time"], r["author"], r["outcome"], _remark(r, flags.full))
@@ -263,7 +281,7 @@ def _status(client: Client, group: str) -> Json:
 
 
 def _without_removed(found: Sequence[Json]) -> list[Json]:
-    return [each for each in found if each["state"] != "removed"]
+    return [entry for entry in found if entry["state"] != "removed"]
 
 
 def list_groups(client: Client, flags: Arguments) -> int:
@@ -272,11 +290,11 @@ def list_groups(client: Client, flags: Arguments) -> int:
         raise UsageError("config list takes no arguments")
     found = [
         {
-            **{key: each[key] for key in ("group", "revision", "state")},
-            "current": sum(m["state"] in ("current", "reverted") for m in each["machines"]),
-            "machines": len(each["machines"]),
+            **{key: entry[key] for key in ("group", "revision", "state")},
+            "current": sum(m["state"] in ("current", "reverted") for m in entry["machines"]),
+            "machines": len(entry["machines"]),
         }
-        for each in _without_removed(_status(client, "")["groups"])
+        for entry in _without_removed(_status(client, "")["groups"])
     ]
     rows = [
         (g["group"], g["revision"], g["state"], f"{g['current']}/{g['machines']}") for g in found
@@ -293,21 +311,21 @@ def status(client: Client, flags: Arguments) -> int:
     if found["stalled"] and found["groups"]:
         print(f"warning: rollouts are paused: {found['stalled']}", file=sys.stderr)
     if not (flags.json or flags.no_legend):
-        summaries = [config_progress.summary(each) for each in found["groups"]]
+        summaries = [config_progress.summary(entry) for entry in found["groups"]]
         if not summaries:
             print("No config is stored.")
             return 0
         print(*summaries, sep="\n", end="\n\n")
     rows = [
         (
-            each["group"],
+            entry["group"],
             machine_label(m["id"], m["primaryIP"], flags.full),
             m["revision"],
             m["state"],
             "; ".join(filter(None, (m["detail"], *m["templateErrors"], *m["notes"]))),
         )
-        for each in found["groups"]
-        for m in each["machines"]
+        for entry in found["groups"]
+        for m in entry["machines"]
     ]
     return _print(flags, found, "GROUP MACHINE REVISION STATE DETAIL", rows)
 

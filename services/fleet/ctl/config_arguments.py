@@ -10,7 +10,11 @@ from services.fleet.ctl.flags import UsageError
 
 
 def pairs(args: Sequence[str]) -> dict[str, str]:
-    """Return the file for each group."""
+    """Return the file for each group.
+
+    A single argument is the file for the group `all`. The exception is one that looks like a group
+    and names no file, such as `role=web`: there the user has forgotten the file.
+    """
     if len(args) == 1 and (Path(args[0]).exists() or not _is_group(args[0])):
         return {groups.ALL: args[0]}
     if not args or len(args) % 2:
@@ -27,7 +31,12 @@ def pairs(args: Sequence[str]) -> dict[str, str]:
 
 
 def split(args: Sequence[str], limit: int) -> tuple[str, Sequence[str]]:
-    """Return the group, which is `all` if it is omitted, and up to `limit` further arguments."""
+    """Return the group, which is `all` if it is omitted, and up to `limit` further arguments.
+
+    The first argument is the group if it looks like one, or if there are too many arguments
+    otherwise. With a `limit` of 1, `3` gives `all` and `["3"]`, and `role=web 3` gives `role=web`
+    and `["3"]`.
+    """
     has_group = bool(args) and (len(args) > limit or _is_group(args[0]))
     group, rest = (parse_group(args[0]), args[1:]) if has_group else (groups.ALL, args)
     if len(rest) > limit:

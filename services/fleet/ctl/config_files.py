@@ -51,6 +51,7 @@ def to_text(data: bytes) -> str:
     encoding = next(
         (name for name, marks in _BYTE_ORDER_MARKS.items() if data.startswith(marks)), ""
     )
+    # UTF-16 without a byte order mark: one byte of the first, ASCII character is zero.
     if not encoding and b"\0" in data[:2]:
         encoding = "utf-16-le" if data[0] else "utf-16-be"
     return textfile.normalize(data.decode(encoding or "utf-8", "backslashreplace"))

@@ -38,7 +38,7 @@ def check(flags: Arguments) -> None:
 
 
 def members(flags: Arguments) -> tuple[str, ...]:
-    """Return the members' addresses. It works after a rotation too. Raises FleetError."""
+    """Return the members' addresses, even if the CA was rotated meanwhile. Raises FleetError."""
     return _ask(flags, issue=False).members
 
 
@@ -58,7 +58,9 @@ def renew(flags: Arguments) -> float:
 def updated_cas(text: str, trust: Trust) -> str:
     """Return a CA file with the cluster's current CAs in place of its earlier ones.
 
-    Other CAs stay, and a file with only the owner's CA is not the cluster's to change.
+    Unrelated CAs in the file stay. A file that has none of the cluster's current or earlier CAs is
+    returned unchanged. That is the case if it has only the owner's own CA, which signs the
+    cluster's.
     """
     present = token.fingerprints(text)
     if present.keys().isdisjoint((*trust.cas, *trust.retired)):
@@ -69,6 +71,7 @@ def updated_cas(text: str, trust: Trust) -> str:
 
 
 def _ask(flags: Arguments, issue: bool) -> Admission:
+    """Send a renewal request to the members. Without `issue`, they only check the access."""
     if not flags.options.key_file:
         raise FleetError("The key must be in a file of its own", "pass it with --key-file")
     urls = {url.hostname or "": url for url in map(urlsplit, flags.options.endpoint.split(","))}
@@ -78,6 +81,7 @@ def _ask(flags: Arguments, issue: bool) -> Admission:
 
         def dial(host: str) -> socket.socket:
             url = urls[host]
+            # `joining.renew` does the TLS handshake itself, so it needs a plain connection.
             plain = url._replace(scheme="http", netloc=url.netloc + ("" if url.port else ":443"))
             try:
                 return endpoint.dial(flags.options, plain, cleanup)()

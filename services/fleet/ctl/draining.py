@@ -32,7 +32,8 @@ def drain(client: Client, flags: Arguments) -> int:
     if flags.force and flags.keep_single_writers:
         raise UsageError("--force cannot be used with --keep-single-writers")
     machines = machines_of(client, flags)
-    for machine_id, _ in machines[1:]:  # Do not move units to a machine that is drained next.
+    # Cordon the later machines now, so that the first drain moves no units onto them.
+    for machine_id, _ in machines[1:]:
         client.cordon(machine_id)
     results = [_Display(client, flags, *machine).run() for machine in machines]
     return 0 if all(results) else 1
@@ -50,7 +51,7 @@ class _Display:
         states = client.cache.states(self._leaving)
         self._were_up = {name for name, found in states.items() if any(map(is_up, found))}
         self._restarted: list[str] = []
-        """The units that have moved and should be up again, but are not known to be."""
+        """The units that were up and have moved. At the end, the drain waits for them to be up."""
 
     def run(self) -> bool:
         """Return whether nothing is left that should have moved. Raises FleetError."""
@@ -108,7 +109,13 @@ class _Display:
         waiting.for_goals(self._client, wait_of(self._flags), goals)
 
     def _has_arrived(self, name: str, attempts: float) -> bool:
-        """Show where a unit has gone that is no longer here. Return False if that is still open."""
+        """Return whether the drain can stop waiting for a unit that has left this machine.
+
+        That is so if the unit has another machine, is destroyed or inactive, or has finished.
+        `attempts` is the time since the drain last made progress. With `--force`, a unit without a
+        machine is waited for only one attempt. Otherwise this raises FleetError after
+        `_PLACEMENT_ATTEMPTS`.
+        """
         unit = self._client.unit(name)
         if unit is None or desired(unit) == "inactive":
             return True
@@ -126,7 +133,7 @@ class _Display:
         return bool(unit.get("finished"))
 
     def _require_up(self) -> None:
-        """Raise FleetError if the machine is down, because only it knows what has stopped."""
+        """Raise FleetError if the machine is down, because its units may then still be running."""
         if all(machine["id"] != self._machine_id for machine in self._client.machines()):
             message = f"Machine {self._label} has gone down, so its units may still run there"
             hint = "it stays cordoned, and its units start elsewhere unless they have CutOff=stay"

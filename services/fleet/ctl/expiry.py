@@ -11,7 +11,12 @@ _MAX_NOTICE_S, _NOTICE_FRACTION = 30 * 86400, 0.2
 
 
 def warning(cert_file: str, now: float) -> str:
-    """Return the warning, or "". Other problems with the file show when it is used."""
+    """Return the warning, or "" if none is due.
+
+    It is due in the last fifth of the certificate's lifetime, but for at most 30 days. A machine's
+    certificate gets none, because fleetd renews it. An expired or unreadable certificate gets none
+    either, because the connection fails with its own error.
+    """
     try:
         found = certificate.read(Path(cert_file).expanduser().read_text(errors="replace"))
         if found.common_name.startswith(MACHINE_PREFIX):
@@ -22,7 +27,8 @@ def warning(cert_file: str, now: float) -> str:
     if not 0 < left < min(_MAX_NOTICE_S, _NOTICE_FRACTION * (found.expires - found.starts)):
         return ""
     units = (86400, "days"), (3600, "hours"), (60, "minutes")
-    size, unit = next((each for each in units if left >= 2 * each[0]), (1, "seconds"))
+    fitting = ((seconds, name) for seconds, name in units if left >= 2 * seconds)
+    size, unit = next(fitting, (1, "seconds"))
     return (
         f"WARNING: the certificate {cert_file} expires in {left // size:.0f} {unit}:"
         " run `fleetctl user renew`, or ask an administrator if your access has a time limit"

@@ -1,4 +1,10 @@
-"""`fleetctl grant`: the keys in etcd that applications on workers may use."""
+"""`fleetctl grant`: the keys in etcd that applications on workers may use.
+
+etcd adds permissions up, so a narrow grant never takes anything away from a wider one. For example,
+if `/app/` is writable, workers can write to `/app/config/` even if that is granted read-only. The
+commands refuse or warn of such overlaps. `grants.covering` returns the wider grant that includes a
+prefix, or "" if there is none.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +44,8 @@ def add(client: Client, flags: Arguments) -> int:
     access = "read" if flags.read_only else "read and write"
     print(f"Workers may {access} the keys that start with {prefix}")
     for other, read_only in others.items():
-        if flags.read_only and not read_only and grants.covering(other, {prefix: True}):
+        is_inside_new_grant = bool(grants.covering(other, {prefix: True}))
+        if flags.read_only and not read_only and is_inside_new_grant:
             _warn(f"workers may still write the keys that start with {other}, by another grant")
     return 0
 
@@ -71,7 +78,7 @@ def revoke(client: Client, flags: Arguments) -> int:
 def granted(client: Client) -> dict[str, bool]:
     """Return whether each granted prefix is read-only. Raises ApiError."""
     found = arguments.call(client, "GET", "grants")["grants"]
-    return {each["prefix"]: each["readOnly"] for each in found}
+    return {grant["prefix"]: grant["readOnly"] for grant in found}
 
 
 def _warn(text: str) -> None:

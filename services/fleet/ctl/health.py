@@ -61,11 +61,17 @@ class _Server(NamedTuple):
 
     @property
     def is_older(self) -> bool:
+        """Whether its fleetd responds, but is of a release without the health report."""
         return isinstance(self.error, ApiError) and self.error.code == _NOT_FOUND
 
     @property
     def rank(self) -> tuple[bool, ...]:
-        """Prefer a server that can read the registry, and then one that responds at all."""
+        """The sort key that puts the most useful server first.
+
+        Best is a report that names the scheduler, which shows that the server can read the
+        registry. Then come any other report, an older fleetd, and last a server that cannot be
+        used.
+        """
         return "scheduler" not in (self.report or {}), not self.report, not self.is_older
 
 
@@ -79,11 +85,13 @@ class _Health:
     secure: bool | None = None
     machines: list[Json] | None = None
     enrolled: list[Json] | None = None
+    """The machines that a secure cluster has admitted, including those that are down."""
     open_claims: bool | None = None
+    """Whether a worker's own fleet.conf can put it into a config group."""
 
     @property
     def is_good(self) -> bool:
-        return not any(each["severity"] == "critical" for each in encode(self.problems))
+        return not any(problem["severity"] == "critical" for problem in encode(self.problems))
 
 
 def health(flags: Arguments) -> int:
@@ -92,7 +100,9 @@ def health(flags: Arguments) -> int:
     with ExitStack() as cleanup:
         found = _examine(flags.options, _ask_all(flags.options, cleanup))
     found.problems = _with_credentials(found.problems, flags.options)
-    found.problems = list({(each.kind, each.subject): each for each in found.problems}.values())
+    found.problems = list(
+        {(problem.kind, problem.subject): problem for problem in found.problems}.values()
+    )
     if flags.json:
         print(json.dumps(_to_json(found), indent=2))
     else:
@@ -123,8 +133,9 @@ def _ask_all(options: Options, cleanup: ExitStack) -> list[_Server]:
 def _examine(options: Options, servers: Sequence[_Server]) -> _Health:
     """Collect the best server's report, the other servers' errors, and what the registry shows."""
     best, found = servers[0], _Health()
-    if best.error and not best.is_older and is_local(options) and (outside := _why_not_joined()):
-        return _Health(problems=[outside])
+    local_fleetd_fails = best.error and not best.is_older and is_local(options)
+    if local_fleetd_fails and (not_joined := _why_not_joined()):
+        return _Health(problems=[not_joined])
     if best.report:
         found.facts, found.problems = best.report, decode(best.report["problems"])
         found.members = list(map(EtcdMember.from_json, best.report["members"]))
@@ -153,6 +164,8 @@ def _why_not_joined() -> Problem | None:
             return Problem("not-joined", "this machine has left its cluster", hint, "critical")
         is_joining = markers.JOINING.get(PATHS) in (Stage.FOUNDER, Stage.NEW)
         if not PATHS.settings.exists() or is_joining or markers.CLONE.get(PATHS):
+            # `fleet-join` has written the reason into this file. If there is no such file, the
+            # OSError makes this function return None.
             message = PATHS.problem.read_text().strip()
             return Problem("not-joined", message, "see `journalctl -u fleet-join`", "critical")
     return None
@@ -167,16 +180,21 @@ def _examine_without_report(options: Options, server: _Server, found: _Health) -
     if config := _etcd_config(options, [row["url"] for row in rows]):
         found.members = tasks.run(Surveyor(config).survey(config.servers))
     found.members = max(found.members, list(map(_from_summary, rows)), key=_completeness)
-    if all(each.state is State.DENIED for each in found.members):
-        found.members = ()  # Only an administrator may use etcd.
+    if all(member.state is State.DENIED for member in found.members):
+        # Only an administrator may use etcd, so a refusal says nothing about the cluster.
+        found.members = ()
     if found.members:
-        is_secure = any(each.url.startswith("https:") for each in found.members)
+        is_secure = any(member.url.startswith("https:") for member in found.members)
         found.problems += diagnosis.of_etcd(found.members, is_secure)
 
 
 def _completeness(members: Sequence[EtcdMember]) -> tuple[bool, ...]:
-    """Rank a view of etcd by how much of it works."""
-    states = {each.state for each in members}
+    """Rank a view of etcd, so that the more informative of two views is chosen.
+
+    Best is a view with a healthy member, then one with a member that runs, and then one with a
+    member that is down.
+    """
+    states = {member.state for member in members}
     return State.HEALTHY in states, State.NO_QUORUM in states, State.DOWN in states
 
 
@@ -230,6 +248,8 @@ def _examine_registry(client: Client, found: _Health, is_older: bool) -> None:
     def get(path: str) -> Json | None:
         return attempt(path, lambda: client.call("GET", path, wait=_READ_S))
 
+    # After an alarm, etcd takes no writes, and the records of machines and units go stale. They are
+    # then not judged, because the alarm is the problem to report.
     configs, is_writable = get("config"), not diagnosis.alarms(found.members)
     found.machines = attempt("the machines", client.machines)
     if found.machines is not None and is_writable:
@@ -240,26 +260,33 @@ def _examine_registry(client: Client, found: _Health, is_older: bool) -> None:
         found.problems += _of_configs(configs, judge_scheduler=is_older and is_writable)
     if (found.secure is not False) and (enrolled := get("cluster/machines")):
         found.secure, found.enrolled = True, enrolled["machines"]
-        out = {each.host for each in found.members if each.state is not State.HEALTHY}
-        rows = [row for row in enrolled["machines"] if row["address"] not in out]
+        # A member whose etcd is unhealthy has been reported already.
+        unhealthy = {member.host for member in found.members if member.state is not State.HEALTHY}
+        rows = [row for row in enrolled["machines"] if row["address"] not in unhealthy]
         found.problems += diagnosis.of_enrolled(rows if is_writable else ())
         listed = (get("cluster/grants") or {}).get("grants", ())
-        granted = {each["prefix"]: each["readOnly"] for each in listed}
+        granted = {grant["prefix"]: grant["readOnly"] for grant in listed}
         wider = {p: grants.covering(p, granted, writable=True) for p in granted if granted[p]}
         found.problems += diagnosis.of_grants({p: other for p, other in wider.items() if other})
-        # A fleetd that reports on backups has judged the claims too. For an older one, the missing
-        # route shows that workers can still choose their own config groups.
+        # A fleetd whose report has the field "backup" has also checked whether workers can choose
+        # their own config groups. Without that field, ask for the route `group-claims`: a fleetd
+        # that lacks it is too old to stop them.
         if "backup" not in found.facts and not get("cluster/group-claims"):
             found.problems.append(diagnosis.open_claims("a member's fleetd is too old"))
-        found.open_claims = any(each.kind == "group-claims" for each in found.problems)
+        found.open_claims = any(problem.kind == "group-claims" for problem in found.problems)
     elif is_older and found.machines is not None and found.is_good:
-        found.secure = False
+        found.secure = False  # Its other routes work, but it has none of a secure cluster.
     if found.secure is False:
         message = "this cluster has no CA, so any writer to its etcd is root on all machines"
         found.problems.append(Problem("open-cluster", message, "see `fleetctl help secure`"))
 
 
 def _of_configs(configs: Json, judge_scheduler: bool) -> Iterator[Problem]:
+    """Yield the reason why rollouts of configs are `stalled`, if they are.
+
+    The reason "no machine leads the engine" means that there is no scheduler. A health report
+    includes that problem, so it is yielded only with `judge_scheduler`.
+    """
     if configs["stalled"].startswith("no machine"):
         if judge_scheduler:
             yield diagnosis.no_scheduler()
@@ -269,7 +296,10 @@ def _of_configs(configs: Json, judge_scheduler: bool) -> Iterator[Problem]:
 
 
 def _with_credentials(found: list[Problem], options: Options) -> list[Problem]:
-    """Add the problem of the user's certificate. An expired one is why nothing responds."""
+    """Add the problem of the user's certificate.
+
+    If it has expired, that is why the servers refuse the user, so those failures are dropped.
+    """
     own = list(_of_credentials(options))
     if any(problem.severity == "critical" for problem in own):
         following = ("api", "etcd-access", "etcd-quorum")
@@ -311,7 +341,7 @@ def _to_json(found: _Health) -> Json:
 
 
 def _voters(found: _Health) -> list[EtcdMember]:
-    return [each for each in found.members if not each.learner]
+    return [member for member in found.members if not member.learner]
 
 
 def _next_expiry(found: _Health) -> str:
@@ -331,9 +361,9 @@ def _lines(found: _Health) -> Iterator[str]:
             [["MEMBER", "ID", "ROLE", "STATE", "VERSION", "SIZE"], *map(_row, found.members)]
         )
     problems = encode(found.problems)
-    for each in problems:
-        level = "error" if each["severity"] == "critical" else "warning"
-        yield from ("", f"{level}: {each['message']}", f"hint: {each['hint']}")
+    for problem in problems:
+        level = "error" if problem["severity"] == "critical" else "warning"
+        yield from ("", f"{level}: {problem['message']}", f"hint: {problem['hint']}")
     warnings = f", with {counted(len(problems), 'warning')}" if problems else ""
     yield from (
         "",
@@ -352,12 +382,12 @@ def _summary(found: _Health) -> Iterator[tuple[str, str]]:
     """Yield each line's name and text. An empty text means that it is unknown."""
     voters, facts = _voters(found), found.facts
     has_quorum, fullest = diagnosis.has_quorum(voters), diagnosis.fullest_of(found.members)
-    healthy = sum(each.state is State.HEALTHY for each in voters)
+    healthy = sum(member.state is State.HEALTHY for member in voters)
     count = f"{healthy} of {len(voters)} members are healthy, and {len(voters) // 2 + 1} must be"
     yield "Quorum", f"{'yes' if has_quorum else 'NO'}: {count}" if voters else ""
     yield "Alarms", ", ".join(diagnosis.alarms(found.members)) or ("none" if has_quorum else "")
     yield "Space", diagnosis.describe_space(fullest) if fullest else ""
-    addresses = {each["id"]: each.get("primaryIP", "") for each in found.machines or ()}
+    addresses = {machine["id"]: machine.get("primaryIP", "") for machine in found.machines or ()}
     if leader := facts.get("scheduler"):
         yield "Scheduler", machine_label(leader, addresses.get(leader, ""))
     else:

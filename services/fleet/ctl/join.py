@@ -62,6 +62,7 @@ def read_token(source: str) -> Token:
         text = textfile.decode(sys.stdin.buffer.read(), "standard input")
     else:
         text = textfile.read(Path(source))
+    # A worker's config begins with a comment, and has the token on a line of its own.
     line = _TOKEN_LINE.search(text) if text.lstrip().startswith("#") else None
     return token.parse(line[1] if line else text)
 

@@ -44,9 +44,11 @@ def stop(client: Client, flags: Arguments) -> int:
     units = _find_or_warn(client, flags.args)
     if units is None:
         return 0
+    # An inactive unit is ignored if only a glob selects it.
     named = set(map(from_argument, flags.args))
     units = [unit for unit in units if desired(unit) != "inactive" or unit["name"] in named]
-    # The units before the first inactive one are stopped, and that one is then an error.
+    # An inactive unit that is named is an error, but the units before it are stopped first. If the
+    # units are a, b and c, and b is inactive, then a is stopped and c is left alone.
     states = list(map(desired, units))
     first_inactive = states.index("inactive") if "inactive" in states else len(units)
     launched = [unit for unit in units[:first_inactive] if desired(unit) == "launched"]
@@ -56,6 +58,7 @@ def stop(client: Client, flags: Arguments) -> int:
     running = [unit for unit in loaded if any(map(verdicts.is_running, reported[unit["name"]]))]
     lifecycle.set_desired(client, launched, "loaded")
     for unit in loaded:
+        # `act` returns False if the server is too old to have this action.
         if not client.act(unit["name"], "stop") and unit in running:
             raise FleetError(
                 f"Unable to stop unit {unit['name']}, which fleet did not start",
@@ -141,7 +144,7 @@ def _activate(client: Client, flags: Arguments, command: str) -> int:
         is_update = flags.replace and not flags.no_block
         outcomes = unit_sources.submit(client, flags, command)
         units = find(client, flags.args)
-        if is_update and len(units) > 1:  # An instance without a machine must not hold it up.
+        if is_update and len(units) > 1:
             outcomes |= _left_waiting(client, units, outcomes, STATES[command])
         lifecycle.activate(client, units, outcomes, command, wait_of(flags))
     return 0
@@ -150,7 +153,12 @@ def _activate(client: Client, flags: Arguments, command: str) -> int:
 def _left_waiting(
     client: Client, units: Sequence[Json], outcomes: Mapping[str, Outcome], state: str
 ) -> dict[str, Outcome]:
-    """Name the units that have the new unit file from an earlier attempt, but no machine."""
+    """Return the units that a repeated `--replace` of several units must not wait for.
+
+    For example, an earlier `start --replace 'web@*'` gave `web@3` the new unit file, but no machine
+    fits `web@3`. The command would now wait for it in vain. Such a unit gets the outcome
+    `REPLACED`, which makes `lifecycle.activate` skip it.
+    """
     found = {}
     for unit in units:
         is_current = unit["name"] not in outcomes and desired(unit) == state

@@ -1,8 +1,8 @@
 """The maintenance commands: cordon, uncordon, rebalance and recover.
 
-When etcd has been emptied or restored from a backup, the machines *keep* the units that it would
-make them stop. `recover` lists those units. With `--keep` it writes them back into the registry,
-and with `--discard` it lets the registry's state apply.
+When etcd has been emptied or restored from a backup, the registry may lack units that are running.
+The machines do not stop those units, but *keep* them. `recover` lists the kept units. With `--keep`
+it writes them back into the registry, and with `--discard` it lets the registry's state apply.
 """
 
 from __future__ import annotations
@@ -27,12 +27,12 @@ _RECOVER_ATTEMPTS = 15
 
 def cordon(client: Client, flags: Arguments) -> int:
     """Mark machines unschedulable."""
-    return _set_cordon(client, flags, True)
+    return _set_cordon(client, flags, cordoned=True)
 
 
 def uncordon(client: Client, flags: Arguments) -> int:
     """Mark machines schedulable again."""
-    return _set_cordon(client, flags, False)
+    return _set_cordon(client, flags, cordoned=False)
 
 
 def _set_cordon(client: Client, flags: Arguments, cordoned: bool) -> int:
@@ -99,7 +99,8 @@ def _decide(client: Client, flags: Arguments, kept: Sequence[tuple[str, str]]) -
     request = {"units": names, "action": action, "trustWorkers": flags.trust_workers}
     client.call("POST", "recover", request)
     while left := _kept(client, names):
-        if deadline.new_attempt():  # The engine may have overtaken the request.
+        # Repeat the request every two seconds, in case it has lost a race with the scheduler.
+        if deadline.new_attempt():
             client.call("POST", "recover", request)
         if not deadline.pause():
             name, machine_id = left[0]

@@ -127,7 +127,8 @@ def _await_role(client: Client, flags: Arguments, machine: Json, role: str) -> J
     for listing in rotation.poll(client, flags, "machines"):
         found = eviction.find(listing["machines"], machine["id"])
         is_listed = found["address"] in listing["members"]
-        if (found["role"], found["state"], is_listed) == (role, "up", role == "member"):
+        should_be_listed = role == "member"
+        if found["role"] == role and found["state"] == "up" and is_listed == should_be_listed:
             break
         if time.monotonic() > deadline:
             message = f"Machine {_label(machine)} is not a {role} yet, and keeps trying"
@@ -173,7 +174,8 @@ def _refresh_machine(given: tuple[str, ...]) -> tuple[str, ...]:
     except joining.JoinError as error:
         if error.status not in (400, joining.NOT_ENROLLED):
             raise
-        # A new token replaces the metadata of the old one, which the units may depend on.
+        # The cluster does not know this worker, so the hint is to join again. Joining replaces the
+        # metadata from the old token, which units may depend on, so the new token repeats it.
         pairs = (f"--metadata={key}={value}" for key, value in own.metadata.items())
         create = shlex.join(("fleetctl", "token", "create", *pairs))
         raise StrakeError(
@@ -194,7 +196,7 @@ def leave(flags: Arguments) -> int:
         if own.is_member and own.members == (own.address,):
             raise StrakeError("this is the only member", "first promote or add another")
         machine_id = read_machine_id()
-        if not _has_stopped_units():
+        if not _has_stopped_units():  # Otherwise an earlier run has got past the eviction.
             result = _drain_and_evict(own, LocalMachine(machine_id), flags.force)
             say("Stopping the remaining units")
             _await_stopped_units()
@@ -220,7 +222,10 @@ def leave(flags: Arguments) -> int:
 
 
 def _drain_and_evict(own: identity.Identity, machine: LocalMachine, force: bool) -> Json:
-    """Move the units and evict this machine. After a failure, it takes units as it did before."""
+    """Move the units away, and evict this machine.
+
+    After a failure, the machine is uncordoned again, unless it was cordoned before.
+    """
     was_cordoned = machine.is_cordoned()
     try:
         say("Moving the units to other machines")
@@ -240,7 +245,10 @@ def _drain_and_evict(own: identity.Identity, machine: LocalMachine, force: bool)
 
 
 def _has_stopped_units() -> bool:
-    """Return whether fleetd has posted the login message that follows its last unit's stop."""
+    """Return whether fleetd has stopped all units after an eviction.
+
+    fleetd shows that by posting a login message, once the last unit has stopped.
+    """
     return system.shown_problem(PATHS).endswith("evicted from its cluster")
 
 

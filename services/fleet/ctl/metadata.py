@@ -75,7 +75,8 @@ def _split(lists: Iterable[str]) -> list[str]:
 
 
 def _find(client: Client, text: str) -> Json:
-    named = [each for each in client.machines() if text and each.get("hostname") == text]
+    """Look up a machine by its host name if that is unique, and otherwise by ID or address."""
+    named = [machine for machine in client.machines() if text and machine.get("hostname") == text]
     return named[0] if len(named) == 1 else find_machine(client, text)
 
 
@@ -92,6 +93,7 @@ def _change(client: Client, machine: Json, values: Mapping[str, str]) -> int:
 
 
 def _warn_of_moves(client: Client, machine_id: str, new: Mapping[str, str]) -> None:
+    """Warn of the units that the `new` metadata drives off a machine, and of their downtime."""
     for unit in client.units():
         if unit.get("machineID") == machine_id and not is_global(unit):
             needed = requirements_of(unit).metadata

@@ -9,6 +9,11 @@ No command changes anything until it has checked that no working cluster would l
 
 A *seed* has the cluster's settings, its members' addresses and its CA with the key. It comes from
 the backup, from this member's own files, or from a member's config.
+
+`restoring.look_around` asks some hosts about their etcd. In its result, `quorum` is a member that
+has a quorum together with its member list, or None. `running` has the hosts where any etcd
+responds, `views` those where it accepts this cluster's CA, and `without_etcd` those that run only
+fleetd. `refusals` has the errors of failed TLS handshakes.
 """
 
 from __future__ import annotations
@@ -59,7 +64,8 @@ def restore(flags: Arguments) -> int:
                     f"{_DRILL}. Pass --force to replace that data, which is set aside, not deleted",
                 )
             address, seed = _choose_address(seed, members)
-            # Whether to enable flanneld. On a member, or with a member's config, that is settled.
+            # Whether flanneld may have to be enabled. A machine that is a member, or has a member's
+            # config, already runs flanneld if its cluster needs it.
             network = not restoring.local_seed()
             if members and address != members[0]:
                 _require_stopped_etcd()
@@ -125,7 +131,11 @@ def _unpack(flags: Arguments, name: str, snapshot: Path) -> Manifest:
 
 
 def _read(flags: Arguments, name: str, work: Path) -> tuple[Path, Manifest | None, MemberSeed]:
-    """Verify a backup, and return its snapshot, its manifest and the seed for this machine."""
+    """Verify a backup, and return its snapshot, its manifest and the seed for this machine.
+
+    A plain snapshot of etcd has neither a manifest nor a CA. It is accepted only from a file, and
+    only on a machine that has a seed of its own. The manifest is then None.
+    """
     snapshot, own = work / archive.SNAPSHOT, restoring.local_seed()
     try:
         manifest = _unpack(flags, name, snapshot)
@@ -162,6 +172,8 @@ def recover(flags: Arguments) -> int:
         with restoring.workspace() as work:
             say(f"Recovering {seed.name} from {data}, with {address} as its only member")
             snapshot = restoring.snapshot_of(data.absolute(), wal, work)
+            # As in `restore`, flanneld may have to be enabled only on a machine that is new to the
+            # cluster: one that uses a copy of the data, and has no member's config.
             network = bool(flags.data_dir) and not MEMBER_SEED.exists()
             restored = restoring.restore(
                 snapshot,
@@ -197,11 +209,13 @@ def rejoin(flags: Arguments) -> int:
                 "no other member has a quorum, so this machine's data may still be needed",
                 "give the address of a running member, or run `sudo fleetctl member recover`",
             )
-        voters = tuple(each.address for each in seen.quorum[1] if not each.is_learner)
+        _, listed = seen.quorum
+        voters = tuple(entry.address for entry in listed if not entry.is_learner)
         if address in voters and restoring.look_around(seed, [LOOPBACK], address).quorum:
             say(f"This machine is a working member of the cluster {seed.name} already")
             return 0
         running = restoring.look_around(seed, voters, address).views
+        # `running` leaves out this machine. The others must be a majority by themselves.
         if len(running) <= len(voters) // 2:
             raise BackupError(
                 "the cluster may need this machine's vote, because other members are down",
@@ -224,7 +238,17 @@ def _own_seed() -> MemberSeed:
 def _choose_address(
     seed: MemberSeed, given: Sequence[str], others: Sequence[str] = ()
 ) -> tuple[str, MemberSeed]:
-    """Return this machine's address, and the seed without a subnet that no longer applies."""
+    """Return this machine's address, and the seed.
+
+    If this machine is outside the seed's subnet, the returned seed has no subnet. The address is
+    the first of these that applies:
+
+    1. If addresses are `given`, the one among them that is this machine's.
+    2. The address that this machine has as a member, unless it has lost that address.
+    3. The address that a new member would choose beside `others`, or else beside the seed's
+       members.
+    4. The machine's only address.
+    """
     if seed.subnet:
         try:
             interfaces.choose(seed.subnet, ())
@@ -292,6 +316,7 @@ def _require_lost_quorum(seed: MemberSeed, address: str, force: bool) -> tuple[s
 
 
 def _advise(restored: RestoredCluster, address: str, grace: str) -> None:
+    # These workers know only the addresses of the lost members.
     if restored.stranded:
         say(f"Within {grace}, or their units move, run this on {', '.join(restored.stranded)}:")
         say(f"    sudo fleetctl member refresh {address}")

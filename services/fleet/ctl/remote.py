@@ -81,7 +81,8 @@ def _print_cause(client: Client, name: str, machine_id: str) -> None:
     """Print why a unit never ran, which systemd does not show.
 
     Raises:
-        FleetError: the machine's unit of this name is not fleet's.
+        FleetError: the machine has a unit of its own with this name, so that systemd would show
+            the wrong unit.
     """
     for state in client.cache.states([name])[name]:
         if state.get("machineID") == machine_id and state.get("outcome") in NEVER_RAN:
@@ -132,8 +133,12 @@ def _on_machine(
 ) -> int:
     """Run a command on a machine, locally or over SSH, and return its exit status.
 
-    If non-interactive SSH fails, call `via_api` instead. If that fails too, as it does with fleet
-    1.0, run SSH again so that it can prompt for the host key or print its error.
+    For another machine, three ways are tried in turn:
+
+    1. SSH without prompts or error messages.
+    2. If SSH cannot connect, `via_api`, which gets the same output through fleet's API.
+    3. If the API fails too, as with fleet 1.0, SSH again, so that it can prompt for the host key or
+       print its error. This step is left out if the API has refused the user.
     """
     if local_id.find() == machine_id:
         return ssh.run(argv)
@@ -162,7 +167,9 @@ def _status_via_api(client: Client, name: str, machine_id: str) -> int:
 
 
 def _journal_via_api(client: Client, flags: Arguments, name: str, machine_id: str) -> int:
+    """Print a journal through the API. With `--follow`, poll for the entries after a cursor."""
     path, output = f"units/{name}/journal", flags.output
+    # Even `--lines 0` asks for one line, to get the cursor from which to follow.
     text, cursor = client.query_machine(path, machine_id, lines=max(1, flags.lines), output=output)
     sys.stdout.write(text if flags.lines else "")
     while flags.follow:

@@ -5,7 +5,7 @@ command continues, but skips the last healthy instance of that template, which m
 same way. The failure of a unit that was up ends the command.
 
 For example, `web@1` and `web@2` are up, and `web@3` is down. If `web@3` fails again, `web@1` is
-still restarted, because `web@2` serves meanwhile. Without `web@2`, it would be skipped.
+still restarted, because `web@2` serves meanwhile. Without `web@2`, `web@1` would be skipped.
 """
 
 from __future__ import annotations
@@ -59,6 +59,7 @@ def _select(client: Client, arguments: Sequence[str]) -> list[Json]:
     """Return the launched units that the arguments name, and that have a machine."""
     if not arguments:
         raise FleetError("No units given")
+    # A template such as `web@.service` becomes the glob `web@*.service`.
     patterns = [from_argument(argument).replace("@.", "@*.") for argument in arguments]
     units = [unit for unit in find(client, patterns) if desired(unit) == "launched"]
     if not units:

@@ -69,7 +69,9 @@ def _own_authority(flags: Arguments, cluster: str) -> str:
 def poll(client: Client, flags: Arguments, path: str) -> Iterator[Json]:
     """Yield a route's response again and again. Raises FleetError.
 
-    An election is waited out, and so is a rotation that has left the caller's credentials behind.
+    Three failures are retried for up to `_MAX_OUTAGE_S`: 503, as during an election; 401; and no
+    response at all, which has the code 0. The last two can mean that a rotation has replaced the
+    CA of the caller's credentials.
     """
     started = answered = time.monotonic()
     while True:
@@ -83,6 +85,7 @@ def poll(client: Client, flags: Arguments, path: str) -> Iterator[Json]:
         else:
             answered = time.monotonic()
             yield response
+        # An attempt is two seconds, and 0 attempts mean no limit.
         if 0 < 2 * flags.block_attempts < time.monotonic() - started:
             hint = "the cluster goes on with it: see `fleetctl list-certificates`"
             raise FleetError("Timed out", hint)
@@ -117,7 +120,11 @@ def await_rotation(client: Client, flags: Arguments) -> None:
 
 
 def _renew(client: Client, flags: Arguments) -> None:
-    """Try to bring the caller's credentials up to date. The last attempt reports its error."""
+    """Try to bring the caller's credentials up to date, and reconnect with them.
+
+    A failure is ignored here. `await_rotation` renews them once more at its end, and reports the
+    error if that fails too.
+    """
     try:
         if credentials.user_name(flags):
             credentials.renew(flags)

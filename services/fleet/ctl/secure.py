@@ -96,7 +96,7 @@ def read_seed(directory: Path) -> MemberSeed:
 def notes(cluster: ClusterFacts, seed: MemberSeed) -> Iterator[str]:
     """Yield what the owner should know before the cluster is secured."""
     granted = seed.bootstrap.grants
-    if ungranted := [each for each in cluster.prefixes if not each.startswith(granted)]:
+    if ungranted := [prefix for prefix in cluster.prefixes if not prefix.startswith(granted)]:
         yield "Applications on workers will need `fleetctl grant add PREFIX` for these keys:"
         yield from (f"  {prefix}" for prefix in ungranted)
     if cluster.absent:

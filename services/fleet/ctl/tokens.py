@@ -89,19 +89,19 @@ def show(client: Client, flags: Arguments) -> int:
     tokens = arguments.call(client, "GET", "tokens")["tokens"]
     rows = [
         [
-            each["id"],
-            each["state"],
-            each["expires"] or "never",
-            f"{each['used']}/{each['uses']}" if each["uses"] else each["used"],
-            ",".join(f"{key}={value}" for key, value in sorted(each["metadata"].items())),
+            token["id"],
+            token["state"],
+            token["expires"] or "never",
+            f"{token['used']}/{token['uses']}" if token["uses"] else token["used"],
+            ",".join(f"{key}={value}" for key, value in sorted(token["metadata"].items())),
         ]
-        for each in tokens
+        for token in tokens
     ]
     return arguments.print_list(flags, tokens, "ID STATE EXPIRES USED METADATA", rows)
 
 
 def revoke(client: Client, flags: Arguments) -> int:
-    """Revoke a token. Of a whole token, only the ID is sent or printed."""
+    """Revoke a token. If the user passes a whole token, only its ID is sent and printed."""
     given = arguments.expect(flags, "token ID").strip()
     token_id = given.removeprefix("fleet1.").partition(".")[0]
     arguments.call(client, "DELETE", f"tokens/{quote(token_id or '-', safe='')}")

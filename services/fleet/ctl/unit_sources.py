@@ -48,8 +48,9 @@ class _Unchanged(NamedTuple):
 def submit(client: Client, flags: Arguments, command: str) -> dict[str, Outcome]:
     """Submit the new and changed units among the arguments, and return the outcome for each.
 
-    A unit is *unsettled* if an unfinished update may still change it. It is then replaced even if
-    it has the local file's contents now.
+    `--replace` normally skips a unit that already has the local file's contents. The exception is
+    an *unsettled* unit, which is part of an unfinished update. That update may still be rolled
+    back, so the unit is replaced anyway.
     """
     replacing = getattr(flags, "replace", False)
     unsettled = updates.unsettled_units(client) if replacing else ()
@@ -58,9 +59,10 @@ def submit(client: Client, flags: Arguments, command: str) -> dict[str, Outcome]
     _report_unchanged(
         client, [plan.unit for plan in planned if isinstance(plan, _Unchanged)], command
     )
-    # A template comes last, so that it keeps its text if an instance has to be rolled back.
+    # Templates come last, so that they keep their old contents if an instance is rolled back.
     planned += _plan_submissions(client, templates, "submit", replacing, unsettled)
     changes = [plan for plan in planned if isinstance(plan, Submission)]
+    # A single new unit can be created and started in one request.
     is_alone = len(arguments) == 1 and len(changes) == 1
     return submission.submit(client, changes, command, wait_of(flags), is_alone)
 
@@ -97,7 +99,10 @@ def _plan_submissions(
 
 
 def _template(name: str) -> str | None:
-    """Return a unit's template name or "". Return None for an invalid name, which fails later."""
+    """Return the name of a unit's template, or "" if the unit has none.
+
+    Return None for an invalid name. `_plan_submission` reports that error later.
+    """
     try:
         return units.check_name(name).template
     except units.UnitError:
@@ -138,8 +143,17 @@ def _plan_submission(
 
 
 def _new_contents(known: _Known, name: units.Name, local: _LocalFile | None, replace: bool) -> str:
-    """Return the contents for a unit that is not in the registry yet."""
-    if local and (not local.kind or replace):
+    """Return the contents for a unit that is not in the registry yet.
+
+    For `web@1.service`, the first of these sources that exists is used:
+
+    1. The local file `web@1.service`.
+    2. With `replace`, the local file `web@.service`.
+    3. The template `web@.service` in the registry.
+    4. The local file `web@.service`.
+    """
+    is_local_template = bool(local and local.kind)
+    if local and (not is_local_template or replace):
         return local.contents
     template = known[name.template] if name.instance else None
     if template:
@@ -225,9 +239,13 @@ def _expand(
 
 
 def _templates_of(client: Client, paths: Sequence[str]) -> list[str]:
-    """Return the local files of the submitted templates whose instances are all among `paths`.
+    """Return the local files of the templates that `--replace` replaces along with `paths`.
 
-    An instance that is added later then gets the version that the others run.
+    For example, the registry has `web@.service`, `web@1` and `web@2`. If both instances are
+    replaced from the local file `web@.service`, the registry's template is replaced too, so that a
+    later `web@3` gets the same version. The template stays if only `web@1` is named, or if an
+    instance has a local file of its own. A template that is itself among `paths` is not returned
+    again.
     """
     files, named = dict[str, Path](), set[str]()
     for path in map(Path, paths):

@@ -44,7 +44,11 @@ COMMANDS = (
 
 
 def add(client: Client, flags: Arguments) -> int:
-    """Create credentials. The key is made here, and is stored before the name is taken."""
+    """Create credentials for a person, in a new directory.
+
+    The private key is made here, and is written before the cluster is asked. So a directory that
+    cannot be written leaves no user behind whose key is lost.
+    """
     from services.fleet.cluster.ca import proof
     from services.fleet.cluster.setup import creation, env_file
     from services.lib.certificates import pki
@@ -65,7 +69,9 @@ def add(client: Client, flags: Arguments) -> int:
         raise FleetError(error.message, error.hint) from error
     try:
         new = arguments.call(client, "PUT", f"users/{quote(name, safe='')}", request)
-        # The file finds itself by this marker, which must differ between people.
+        # When it is sourced, the file `env` looks for its own directory, and recognizes itself by a
+        # marker. That is usually the CA's fingerprint, which all people share. Pass the key's
+        # digest instead, so that the file cannot pick another person's directory.
         env = env_file.render(new["cluster"], directory, digest, new["members"], person=stem)
         contents = {
             f"{stem}.crt": new["certificate"],
@@ -92,7 +98,7 @@ def add(client: Client, flags: Arguments) -> int:
 def show(client: Client, flags: Arguments) -> int:
     arguments.expect(flags)
     users = arguments.call(client, "GET", "users")["users"]
-    rows = [[each["name"], each["role"], each["state"], each["expires"]] for each in users]
+    rows = [[user["name"], user["role"], user["state"], user["expires"]] for user in users]
     return arguments.print_list(flags, users, "NAME ROLE STATE EXPIRES", rows)
 
 
