@@ -66,7 +66,8 @@ async def run(
             serving.serve_until_cancelled(make_api(routes, gate), listeners, config.api_tls)
         )
         if not config.disable_engine:
-            # A dead leader must be replaced before its units move.
+            # If the leader's machine dies, its units are due to move after `agent_ttl`. The
+            # leader's lease lasts half as long or less, so a new leader is there to move them.
             ttl = min(TTL_S, math.ceil(config.agent_ttl / 2))
             engine = Engine(registry, host.machine_id, ttl, host.metrics, host.leadership)
             old_registry = GatewayStore(host.etcd, _old_prefix(config))

@@ -57,7 +57,10 @@ _LAST_TARGET = "sysinit.target"
 
 
 async def _extend_stop_timeout() -> None:
-    """Have systemd wait for fleetd while that waits for units, which have their own timeouts."""
+    """Keep systemd from killing fleetd while fleetd waits for its units to stop.
+
+    That wait is limited by the units' own timeouts.
+    """
     while True:
         sd_notify(f"EXTEND_TIMEOUT_USEC={_STOP_EXTENSION_S * 1_000_000}")
         await asyncio.sleep(_STOP_EXTENSION_S / 6)
@@ -85,9 +88,11 @@ class Daemon:
             for warning in roles.warnings(in_cluster=self._identity is not None):
                 log.warning("%s", warning)
             return loaded, roles
-        # A TCP socket that is left over from an open cluster must not let strangers in.
-        is_closed = self._identity is not None and not loaded.api_cafile
-        return loaded, access.Access(access.Role.NONE if is_closed else access.Role.ADMIN)
+        # Without an access file, every TCP client is normally an administrator. But a machine of a
+        # secure cluster may still have a TCP socket from when the cluster was open. Unless
+        # `api_cafile` makes that socket check certificates, its clients get no role.
+        refuses_clients = self._identity is not None and not loaded.api_cafile
+        return loaded, access.Access(access.Role.NONE if refuses_clients else access.Role.ADMIN)
 
     def reload(self) -> None:
         """Reload the settings and the access file. Changes to the etcd settings need a restart."""
@@ -141,8 +146,9 @@ class Daemon:
                 sd_notify("STOPPING=1")
                 for task in tasks:
                     task.cancel()
-                # After a mere restart, the next fleetd renews the lease. After a stop, nobody does,
-                # so the units that must not outlast it are stopped first.
+                # After a mere restart, the next fleetd renews this machine's lease. After a stop,
+                # the lease expires, and the scheduler starts the units elsewhere. Units with
+                # `CutOff=stop` must not run twice, so they are stopped while the lease still holds.
                 if await systemd.is_stopping(SERVICE):
                     last_steps = [units.stop_cut_off_units()]
                     if await systemd.is_stopping(_LAST_TARGET):

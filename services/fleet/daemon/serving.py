@@ -35,12 +35,18 @@ async def serve_until_cancelled(
 
 
 def shared_gate(users: Users, access: Callable[[], Access], paths: Paths) -> SharedGate:
-    """Return the gate for all sockets of a secure cluster's machine but the cluster's port."""
+    """Return the access check for the API's other sockets on a machine of a secure cluster.
+
+    These are all sockets but `API_PORT`. The check gives a certificate of the cluster no more
+    rights there than it has on `API_PORT`.
+    """
     return SharedGate(users, access, partial(_ca_names, paths))
 
 
 def _ca_names(paths: Paths) -> list[str]:
-    from services.fleet.cluster.ca import certificate, token  # An open cluster saves the memory.
+    """Return the common names of the CAs that the cluster trusts now."""
+    # Imported late, to save memory in an open cluster.
+    from services.fleet.cluster.ca import certificate, token
 
     with suppress(OSError, ValueError):
         cas = token.fingerprints(paths.ca.read_text()).values()
@@ -58,7 +64,8 @@ async def serve_cluster(api: HttpHandler, activated: list[Listener], paths: Path
     """Serve a member's API with the cluster's TLS, on the sockets from systemd or on its own.
 
     The handshake admits any client that has no certificate or an expired one, so that machines can
-    join. The handler decides. A failure to listen does not stop fleetd, which the units depend on.
+    join. `api` then decides what that client may do. A failure to listen is retried, and does not
+    stop fleetd, which the units depend on.
     """
     tls = TlsConfig(
         str(paths.certificate), str(paths.key), str(paths.ca), accept_expired=True, reverify=True

@@ -74,16 +74,18 @@ class _Draining:
         group = moves.group_of(self._cluster, job)
         if busy := self._other_work(group):
             return _all(group, Progress.WAITING, busy)
-        bound = [job for job in group if job.unit.requirements.cut_off is CutOff.STAY]
-        if bound and self._drain.keep_single_writers:
-            return _all(group, Progress.STAYING, f"{bound[0].unit.name} stays with its data")
+        single_writers = [job for job in group if job.unit.requirements.cut_off is CutOff.STAY]
+        if single_writers and self._drain.keep_single_writers:
+            return _all(
+                group, Progress.STAYING, f"{single_writers[0].unit.name} stays with its data"
+            )
         move = moves.plan(self._cluster, job, self._host)
         if isinstance(move, str):
             return self._without_target(group, move)
         return self._begin_or_wait(move)
 
     def _other_work(self, group: list[Job]) -> str:
-        """Return the update or the move that has to end before a group can be planned."""
+        """Return why a group has to wait for an update or another move, or "" if it need not."""
         for job in group:
             if job.unit.name in self._cluster.updating:
                 return f"{job.unit.name} is being updated"
@@ -106,13 +108,21 @@ class _Draining:
         return _all(move.group, Progress.MOVING, f"it moves to {_short(move.target)}")
 
     def _reason_to_wait(self, move: Move) -> str:
+        """Return why a planned move cannot begin yet, or "" if it can.
+
+        Siblings move one at a time, so a unit waits for a sibling that is moving or being updated.
+        If the move takes the unit down, it also waits for a sibling that is still starting. A unit
+        that is down anyway and stops first waits for no sibling.
+        """
         for job in move.group:
             if job.is_serving(self._host) or job in move.starting_first:
                 stops_first = job in move.stopping_first
                 if sibling := moves.awaited_sibling(self._cluster, job, until_up=stops_first):
                     return f"it waits until {sibling.unit.name} is up"
         for timer, job in moves.timer_jobs(move.group):
-            # An agent that reports no last run may be of a release that would kill the job.
+            # A current agent lets the unit that a timer has started finish before it stops it,
+            # and reports the timer's `last_run`. Without `last_run`, the agent may be an older
+            # one, which would kill that unit. So the move waits until the run has ended.
             timer_state = timer.states.get(self._host.machine.id)
             may_kill = timer_state is not None and not timer_state.last_run
             if may_kill and job.is_running_on(self._host) and not self._drain.force:
@@ -122,8 +132,10 @@ class _Draining:
     def _without_target(self, group: list[Job], reason: str) -> list[RemainingUnit]:
         """Report on a group that no other machine can take, or stop it if the drain is forced."""
         for job in group:
-            # A sibling that leaves another machine may free capacity there. And as this machine may
-            # be about to stop, the service should first be up elsewhere.
+            # Before giving up, wait for a sibling on another machine in two cases. If the sibling
+            # is moving or being updated, that may free capacity for this group. If the sibling is
+            # starting, and this unit is the last healthy instance, the service would be down once
+            # this machine stops.
             is_last = self._cluster.is_last_healthy_copy(job, self._host)
             sibling = moves.awaited_sibling(self._cluster, job, until_up=is_last)
             if sibling and self._host.machine.id not in sibling.assignments:
@@ -143,8 +155,10 @@ class _Draining:
         name, state = job.unit.name, job.states.get(self._host.machine.id)
         if state is not None and state.cause.startswith(CANNOT_STOP):
             return RemainingUnit(name, Progress.STAYING, state.cause)
-        is_job = state is not None and (job.unit.requirements.run_once or not state.since)
-        if not (is_job and job.is_running_on(self._host)):
+        # A unit with `RunOnce=` may finish its run first. So may one without a start time in
+        # `since`, such as a timer's service. With `force`, the run is cut short.
+        may_finish = state is not None and (job.unit.requirements.run_once or not state.since)
+        if not (may_finish and job.is_running_on(self._host)):
             return RemainingUnit(name, Progress.MOVING, "it is stopping")
         if self._drain.force:
             self._scheduler.unassign(job, self._host, REASON)

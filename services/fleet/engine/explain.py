@@ -73,13 +73,16 @@ def _unmet_dependencies(cluster: ClusterState, name: str) -> list[str]:
 
 
 def infeasible_reasons(cluster: ClusterState, job: Job) -> list[str]:
-    """Return how many of the machines without a unit are ruled out for each reason."""
+    """Return lines such as "2 machines cordoned", which say why a unit does not fit.
+
+    Only the machines that do not have the unit already are counted.
+    """
     counts = Counter(
         cluster.infeasible_reason(host, job)
         for machine_id, host in cluster.hosts.items()
         if machine_id not in job.assignments
     )
-    del counts[""]
+    del counts[""]  # These are the machines that fit.
     return [
         f"{counted(count, 'machine')} {reason}"
         for reason, count in sorted(counts.items(), key=lambda item: (-item[1], item[0]))

@@ -34,6 +34,7 @@ def is_serving(state: UnitState | None) -> bool:
 def failure(state: UnitState, *, strict: bool = False) -> Failure | None:
     """Return how a copy has failed, or None. With `strict`, one automatic restart is a failure."""
     has_restarted = state.restarts > 0 or "auto-restart" in state.sub
+    # `since` is the time of the last start, or 0 if the unit was never started.
     has_ended = state.active == "inactive" and state.since > 0
     if state.outcome is Outcome.REFUSED or (state.outcome and state.load in _LOAD_FAILURES):
         what = "cannot be loaded"
@@ -49,4 +50,4 @@ def failure(state: UnitState, *, strict: bool = False) -> Failure | None:
         what = "did not stay up"
     else:
         return None
-    return Failure(what, state.machine, cause(state), state.outcome not in NEVER_RAN)
+    return Failure(what, state.machine, cause(state), has_run=state.outcome not in NEVER_RAN)

@@ -3,8 +3,9 @@
 A new leader rebuilds its state from the registry. Each decision is guarded by the leader key, so a
 former leader cannot commit anything.
 
-A leader of an older release would not carry out the drains and updates that the API stores. It is
-recognized by not having copied its key to the key `MOVER`, and this engine replaces it at once.
+A leader of an older release would not carry out the drains and updates that the API stores. A
+leader of this release shows that it does so by copying the leader key to the key `MOVER`. If this
+engine finds a leader without that copy, it takes over at once.
 """
 
 from __future__ import annotations
@@ -108,14 +109,20 @@ class Engine:
                     while cluster.new_deadlines:
                         deadline = cluster.new_deadlines.pop()
                         feed.enqueue_later([deadline], deadline.seconds)
-                    # Once the key `architecture` is in use, machines without it get the default.
+                    # A machine of the default architecture does not declare it in its metadata.
+                    # Once a unit asks for an architecture, or an arm64 machine joins, the leader
+                    # adds that metadata, so that `MachineMetadata=` can select such a machine.
                     if machines := unlabelled.after(events):
                         await self._registry.default_metadata(
                             machines, architecture.KEY, architecture.DEFAULT
                         )
 
     async def _check_leadership(self, leader_guard: Guard) -> None:
-        """Raise StoreError if the leader key is gone. Its lease outlives a deletion of the key."""
+        """Raise StoreError if the leader key is no longer this engine's.
+
+        A failed commit may mean that someone has deleted or replaced the key. Renewing the lease
+        would not show that, because the lease stays valid.
+        """
         item = (await self._registry.get(leader_guard.key)).get(leader_guard.key)
         if item is None or item.value != leader_guard.value:
             raise StoreError("this engine is no longer the leader")

@@ -8,8 +8,9 @@ as in an empty one.
 For `Spread=`, there is one heap of machines per metadata value, and one heap of the values.
 
 The instances of a template prefer different machines. A lookup passes over the machines that have
-an instance, and settles for the one with the fewest if no other is left. Explicit settings come
-first: it never leaves the `Spread=` value or the affinity score that it would otherwise choose.
+an instance, and settles for the one with the fewest if no other is left. `Spread=` and affinities
+outrank this preference. For example, if `Spread=zone` chooses the zone a, the lookup stays in that
+zone even if all its machines have an instance. Nor does it take a lower affinity score.
 
 A *scheduling class* stands for all units with the same constraints and preferences. A *ranking* is
 one of the heaps, and to *offer* a machine is to put it back into them with its current load.
@@ -37,7 +38,11 @@ A template that already runs on so many machines gains little from one more.
 """
 
 Key = tuple[SchedulingClass, frozenset[int], str]
-"""The scheduling class, the common ports and the `Spread=` metadata key."""
+"""The scheduling class, the common ports and the `Spread=` metadata key.
+
+The *common ports* are those of the unit's ports that are in use on too many machines for the caller
+to exclude these machines one by one.
+"""
 
 
 @dataclass(slots=True)
@@ -87,7 +92,10 @@ class MachineIndex:
         self._spreads: dict[tuple[str, str], SpreadCounts] = {}
         """Keyed by template and metadata key."""
         self._least_loaded: list[int] = []
-        """Each host's heap entry by load. A placement makes one stale in every class's ranking."""
+        """Each host's current heap entry by load, which all rankings share.
+
+        A placement changes a host's entry for every ranking, so the entry is computed only once.
+        """
         self._most_loaded: list[int] = []
         """The same for bin packing."""
 
@@ -129,7 +137,8 @@ class MachineIndex:
     ) -> tuple[MachineRecord, int] | None:
         """Return the best host that is not in `excluded` and the number of candidates, or None.
 
-        `template` is counted for `Spread=`, and `apart` is the template whose instances to avoid.
+        `excluded` has host indexes. `template` names the instances that `Spread=` distributes.
+        `apart` is the template whose instances prefer different machines, or "" for none.
         """
         _, _, spread = key
         if not spread:
@@ -161,11 +170,14 @@ class MachineIndex:
             return not (taken and any(host.index in users for users in taken))
 
         def fits(index: int) -> Feasibility:
+            """`NOT_NOW` skips a host in this lookup, and `NO` drops it until it is offered."""
             if index in excluded:
                 return NOT_NOW
             host = hosts[index]
             if apart in host.instances and len(passed_over) < MAX_PASSED_OVER:
-                # Such a host is seldom needed, so it is checked only if it may well be ruled out.
+                # A host that is passed over is seldom chosen, so its check is normally put off
+                # until `_with_fewest`. With conflicts or a cordon, the check is likely to fail, so
+                # it is made now, which drops the host from the heap.
                 if (scheduling_class.conflicts or host.machine.cordoned) and not is_feasible(host):
                     return NO
                 passed_over.append(host)
@@ -175,6 +187,8 @@ class MachineIndex:
         ranking = self._ranking(key, value)
         found = ranking.first(fits)
         best = None if found is None else hosts[found]
+        # A host that was passed over can still win: if no other fits, if the best one has an
+        # instance too, or if it has a higher affinity score.
         if passed_over and (best is None or apart in best.instances or scheduling_class.affinities):
             ranked = [*passed_over, best] if best else passed_over
             best = _with_fewest(apart, ranked, scheduling_class, is_feasible)
@@ -233,7 +247,11 @@ def _with_fewest(
     scheduling_class: SchedulingClass,
     is_feasible: Callable[[MachineRecord], bool],
 ) -> MachineRecord | None:
-    """Return the first feasible host with the fewest instances, without giving up any affinity."""
+    """Return the feasible host with the fewest instances of a template, or None.
+
+    `ranked` has the best host first, and that order breaks ties. A host is not considered if its
+    affinity score is below that of the first feasible host.
+    """
     if scheduling_class.affinities and (feasible := list(filter(is_feasible, ranked))):
         score = scheduling_class.affinity_score
         wanted = score(feasible[0].machine.metadata)

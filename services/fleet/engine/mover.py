@@ -22,7 +22,10 @@ def pursue(cluster: ClusterState) -> tuple[Decision | GoalDecision, ...]:
     scheduler, decisions = Scheduler(cluster), list[GoalDecision]()
 
     def decide(subject: str, revision: int, decision: GoalDecision | None) -> None:
-        """Keep a decision, unless it is the one that was last made about this subject."""
+        """Keep a decision, unless it is the one that was last made about this subject.
+
+        The subject is a goal's ID with the goal's revision, or a drained machine's ID with 0.
+        """
         if decision is not None and cluster.decided.get(subject) != (revision, decision):
             cluster.decided[subject] = revision, decision
             decisions.append(decision)

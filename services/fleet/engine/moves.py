@@ -91,7 +91,11 @@ def interruption(move: Move, job: Job) -> str:
 
 
 def awaited_sibling(cluster: ClusterState, job: Job, *, until_up: bool = False) -> Job | None:
-    """Return a sibling that is moving or being updated, or with `until_up`, coming up."""
+    """Return a sibling that the unit has to wait for, or None.
+
+    That is one that is moving or being updated. With `until_up`, it may also be one that is still
+    starting.
+    """
     for sibling in cluster.siblings(job):
         if is_moving(cluster, sibling) or sibling.unit.name in cluster.updating:
             return sibling
@@ -129,7 +133,7 @@ def failure_of(job: Job, host: MachineRecord, *, strict: bool = False) -> Failur
         is_loadable = state.load == "loaded"
         return None if is_loadable else failures.failure(state)
     if not state.since and state.load == "loaded":
-        return None  # This is what an earlier run has left behind.
+        return None  # It has no start time yet, so a failure is left over from an earlier run.
     return failures.failure(state, strict=strict)
 
 
@@ -166,10 +170,15 @@ def _is_coming_up(job: Job) -> bool:
 
 
 def _stopping_first(cluster: ClusterState, group: list[Job], source: MachineRecord) -> list[Job]:
-    """Apply rule 3. Timers come first, so that they start nothing that is about to stop."""
+    """Return the units of a group that stop before they start elsewhere, by rule 3.
+
+    Timers come first in the list, so that they start nothing that is about to stop.
+    """
     started_by_timers = [job for _, job in timer_jobs(group)]
 
     def stops_first(job: Job) -> bool:
+        # `exclusive` means `CutOff=stop` or `stay`, in the new version or in the one that runs.
+        # `keepers` has the units that a machine keeps running after a loss of the registry.
         runs_alone = (
             job.exclusive
             or job.assignments[source.machine.id].exclusive
@@ -177,7 +186,8 @@ def _stopping_first(cluster: ClusterState, group: list[Job], source: MachineReco
             or job.unit.name in cluster.keepers
         )
         is_timed = timers.is_timer(job.unit.name) or job in started_by_timers
-        # A machine that has just reconnected has not reported the unit yet, but may be running it.
+        # A unit counts as down only if its machine has reported a state. A machine that has just
+        # reconnected has reported none yet, but may be running the unit.
         is_down = source.machine.id in job.states and not job.is_serving(source)
         return runs_alone or is_timed or (is_down and job.unit.desired is JobState.LAUNCHED)
 
@@ -188,6 +198,8 @@ def _stopping_first(cluster: ClusterState, group: list[Job], source: MachineReco
             for other in group
             if job.unit.name in other.unit.requirements.machine_of and other not in stopping
         ]
+    # If only units that are merely loaded are left to start first, nothing would serve meanwhile.
+    # The whole group then stops first.
     if not any(job.unit.desired is JobState.LAUNCHED and job not in stopping for job in group):
         stopping = group
     return sorted(stopping, key=lambda job: not timers.is_timer(job.unit.name))
@@ -196,7 +208,13 @@ def _stopping_first(cluster: ClusterState, group: list[Job], source: MachineReco
 def _find_target(
     cluster: ClusterState, group: list[Job], source: MachineRecord, wanted: MachineRecord | None
 ) -> MachineRecord | str:
-    """Return a machine that fits the whole group, or the reason why there is none."""
+    """Return a machine that fits the whole group, or the reason why there is none.
+
+    `wanted` limits the choice to one machine. A *pin* is a machine on which a unit has to be,
+    because of `MachineID=`, or of `MachineOf=` with a unit outside the group. A pin overrides
+    `wanted`. The group cannot move if it is pinned to `source`, to an unknown machine, or to two
+    different machines. A machine on which an earlier move has failed is not tried again.
+    """
     pins = dict(_pins(cluster, group))
     if source in pins or None in pins or len(pins) > 1:
         return pins.get(source) or next(iter(pins.values()))
@@ -209,6 +227,7 @@ def _find_target(
                 return host
     if failed:
         return list(failed.values())[-1]
+    # Explain the failure by the unit that fits on the fewest machines.
     others = [host for host in cluster.hosts.values() if host is not source]
     hardest = min(group, key=lambda job: sum(not cluster.infeasible_reason(h, job) for h in others))
     reason = f"no other machine fits {hardest.unit.name}"
@@ -236,7 +255,11 @@ def _pins(cluster: ClusterState, group: list[Job]) -> Iterator[tuple[MachineReco
 def _candidates(
     cluster: ClusterState, group: list[Job], source: MachineRecord, taken: set[str]
 ) -> Iterator[MachineRecord]:
-    """Yield the machines that fit the group's main unit, the best first."""
+    """Yield the machines to try for a group, or none if its main unit fits nowhere.
+
+    The main unit is one without `MachineOf=`, if there is one. Its best machine comes first. That
+    machine may lack capacity for the rest of the group, so all machines follow as fallbacks.
+    """
     main = min(group, key=lambda job: bool(job.unit.requirements.machine_of))
     best = cluster.best_other_host(main, source, taken)
     if best is not None:
@@ -245,6 +268,7 @@ def _candidates(
 
 
 def _fits(cluster: ClusterState, group: list[Job], host: MachineRecord) -> bool:
+    """Return whether a group fits on a machine, with each unit added to those before it."""
     if any(cluster.infeasible_reason(host, job) for job in group):
         return False
     with cluster.reservations() as reservations:

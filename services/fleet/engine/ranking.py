@@ -44,6 +44,7 @@ class Ranking:
     def __init__(self, entry_of: Callable[[int], int], items: Iterable[int] = ()) -> None:
         self._entry_of = entry_of
         self._live = {item: entry_of(item) for item in items}
+        """Each item's valid entry. Any other entry of the item in the heap is stale."""
         self._heap = list(self._live.values())
         heapify(self._heap)
 

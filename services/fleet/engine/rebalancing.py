@@ -50,7 +50,12 @@ def preview(cluster: ClusterState) -> dict[str, str]:
 
 
 def separating_move(cluster: ClusterState, job: Job) -> Move | None:
-    """Return the move that takes an instance to a machine with fewer instances of its template."""
+    """Return the move that takes an instance to a machine with fewer instances of its template.
+
+    Return None unless the move makes the spread more even. Going from a machine with 2 instances to
+    one with 0 does, but going to one with 1 would only swap the numbers. A unit that asks for bin
+    packing is not moved.
+    """
     host = job.holder
     if host is None or host.instances_of(job) < 2 or job.unit.requirements.pack:
         return None
@@ -99,7 +104,7 @@ class _Planner:
 
     def plan(self) -> tuple[PlannedMove, ...]:
         movable = [
-            (host, job) for host, jobs in self._held.items() for job in jobs if self._is_free(job)
+            (host, job) for host, jobs in self._held.items() for job in jobs if self._may_move(job)
         ]
         for _, job in movable:
             job.failed_moves.clear()
@@ -118,7 +123,7 @@ class _Planner:
                     self._add(job, move, reason)
         return tuple(self._moves.values())[:MAX_MOVES]
 
-    def _is_free(self, job: Job) -> bool:
+    def _may_move(self, job: Job) -> bool:
         """Return whether a unit may move: nothing ties it to its machine, and it has one copy."""
         requirements = job.unit.requirements
         has_followers = bool(self._cluster.followers.get(job.unit.name))
@@ -127,6 +132,11 @@ class _Planner:
         return is_settled and not is_tied and requirements.cut_off is not CutOff.STAY
 
     def _evens_out(self, job: Job, move: Move) -> bool:
+        """Return whether a move evens out the numbers of units, and keeps instances apart.
+
+        The target must have at least two units fewer than the source. It must also have no instance
+        of the unit's template, or fewer than the source has.
+        """
         gathers = move.target.instances_of(job) >= max(1, move.source.instances_of(job))
         return self._counts[move.target] + 1 < self._counts[move.source] and not gathers
 

@@ -48,6 +48,7 @@ class SchedulingClass:
     """The globs that match this unit. It cannot share a machine with a unit that lists one."""
     affinities: tuple[Affinity, ...] = ()
     pack: bool = False
+    """Whether the unit prefers the most loaded machine (bin packing) to the least loaded one."""
     avoids_full_disks: bool = False
 
     def matches_metadata(self, metadata: Mapping[str, str]) -> bool:
@@ -110,8 +111,11 @@ class MachineRecord:
     def update_load(self) -> None:
         """Recompute `load` from the number of units and the utilization of the scarcest resource.
 
-        Measured usage counts only above half of the capacity. Below that, units without requests
-        are balanced by count, as in fleet 1.0.
+        `declared_cpu` is what the units have requested, and `cpu` also includes what they were
+        measured to use beyond that. Memory has the same two fields. The measured amount counts only
+        above half of the capacity, and from there twice, so that a full machine reaches 100 %. For
+        example, without any requests, 2 of 4 CPUs in use give 0 %, and 3 of 4 give 50 %. Units
+        without requests are thus balanced by count while there is capacity, as in fleet 1.0.
         """
         capacity, utilization = self.machine.capacity, 0.0
         if capacity.cpu:
@@ -137,7 +141,7 @@ class MachineRecord:
         for key, values in scheduling_class.metadata:
             if machine.metadata.get(key) not in values:
                 return f"without {key}={' or '.join(sorted(values))}"
-        capacity = machine.capacity
+        capacity = machine.capacity  # A capacity of 0 sets no limit.
         if (
             scheduling_class.cpu
             and capacity.cpu
@@ -235,7 +239,11 @@ class Job:
         return state.active in UP or state.active == "activating"
 
     def is_converged(self, machine_id: str) -> bool:
-        """Return whether a machine reports the current version of the unit in its desired state."""
+        """Return whether a machine reports the current version of the unit in its desired state.
+
+        A state's `since` is the time of the unit's last start, or 0. A run from before the latest
+        `fleetctl restart` does not count. A launched unit that has started and ended again does.
+        """
         state = self.states.get(machine_id)
         if state is None or state.hash != self.unit.hash or state.since < self.unit.restarted:
             return False
@@ -244,7 +252,12 @@ class Job:
         return state.active in UP or (state.active == "inactive" and state.since > 0)
 
     def is_working(self, machine_id: str) -> bool:
-        """Return whether the current version on a machine can take over from an older version."""
+        """Return whether the current version on a machine can take over from an older version.
+
+        It must be converged, and have no pending or failed health check. A program that should keep
+        running must not have exited or been stopped. A unit that systemd has skipped, because a
+        start condition is not met, counts as working only if it is global.
+        """
         if not self.is_converged(machine_id):
             return False
         outcome = self.states[machine_id].outcome

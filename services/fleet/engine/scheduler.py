@@ -8,9 +8,9 @@ The rules, in order of priority:
 
 1. A healthy unit is not moved, unless a goal or its own requirements demand it. A new leader that
    reads a converged registry makes no decisions.
-2. A unit has one holder. That changes when the holder has stopped and released the unit or has gone
-   down, or when a move starts the unit on another machine first. The old copy then runs until the
-   new one is healthy, and its machine becomes the holder again if the new one fails.
+2. A unit has one holder. The holder changes when it has stopped and released the unit, when it has
+   gone down, or when a move starts the unit on another machine first. In a move, the old copy runs
+   until the new copy is healthy. If the new copy fails, the old machine becomes the holder again.
 3. The units of a machine that goes down are rescheduled at once, except with `CutOff.STAY`. With
    `CutOff.KEEP`, the old assignment remains until the unit runs elsewhere, so a machine that
    returns before then keeps running the unit without interruption.
@@ -171,8 +171,11 @@ class Scheduler:
     def retry_pending_on(self, host: MachineRecord) -> None:
         """Try to place pending units now that `host` has capacity.
 
-        Each queue is processed only until a failure shows that its remaining units cannot fit
-        either.
+        A unit that could not be placed waits in a queue of `cluster.pending`. A queue's key is
+        either a string, which names the machine or the unit that is waited for, or it describes the
+        units' requirements. Units with the same requirements share a queue, so once one of them
+        does not fit, the rest of its queue is skipped. The exception is a unit that is kept off
+        certain machines by its own name or ports, because the next unit may not be.
         """
         cluster = self.cluster
         if not host.alive or host.machine.cordoned:
@@ -193,11 +196,13 @@ class Scheduler:
                     break
 
     def on_assignments_observed(self, event: AssignmentsObserved) -> None:
+        """Replace a unit's assignments and holder with those that the registry really has."""
         cluster = self.cluster
         job = cluster.jobs.get(event.unit)
         if job is None:
             if not event.assignments and not event.machine:
                 return
+            # The unit is destroyed, but machines still have it. Track it until they release it.
             job = cluster.add_job(Unit(event.unit, ""))
             job.gone = True
         for machine_id in [
@@ -233,6 +238,7 @@ class Scheduler:
         self.enqueue_successors(job)
 
     def on_health_timer(self, event: HealthTimerFired) -> None:
+        """Count a copy as healthy if it still works, and has not restarted meanwhile."""
         job = self.cluster.jobs.get(event.unit)
         state = job.states.get(event.machine) if job else None
         if (
@@ -251,7 +257,8 @@ class Scheduler:
     def check_healthy(self, job: Job, machine_id: str) -> bool:
         """Return whether a unit is healthy on a machine.
 
-        If it has only just come up, set a timer.
+        A copy that works counts as healthy only once it has stayed up for a while. Until then, this
+        sets a timer and returns False. `on_health_timer` records the result.
         """
         if not job.is_working(machine_id):
             return False
@@ -268,7 +275,7 @@ class Scheduler:
         """Make the decisions that bring one unit's assignments in line with its desired state."""
         cluster, name = self.cluster, job.unit.name
         if cluster.jobs.get(name) is not job:
-            return
+            return  # The job was removed while it waited in the queue.
         if not job.should_be_scheduled:
             cluster.clear_pending(job)
             for machine_id in list(job.assignments):
@@ -297,7 +304,8 @@ class Scheduler:
         if job.unit.requirements.machine_of and self.rejoin_peers(job):
             return
         if reason := self.eviction_reason(job, host):
-            # A new version that fits nowhere is rolled back, so the old one need not stop.
+            # An update may bring requirements that neither this machine nor any other meets. That
+            # update will be rolled back, so the old version is left running here.
             is_updating = is_outdated and job.unit.name in self.cluster.updating
             if not (is_updating and isinstance(moves.plan(self.cluster, job, host), str)):
                 self.evict(job, host, reason)
@@ -312,8 +320,9 @@ class Scheduler:
     def begin(self, move: Move, reason: str) -> None:
         """Begin a move: place the units that start first, and stop those that stop first.
 
-        If some units start first, a unit with `MachineOf=` is not stopped yet, because the move may
-        still fail and be undone.
+        There is one exception. Suppose that `web` starts first, and `report.timer` with
+        `MachineOf=web` stops first. The timer is not stopped yet, because the new copy of `web` may
+        still fail, and the move would then be undone. It is stopped along with the old `web`.
         """
         source = move.source.machine.id[:SHORT_ID_LENGTH]
         for job in move.starting_first:
@@ -337,15 +346,17 @@ class Scheduler:
     def start_replacement(self, job: Job, host: MachineRecord, assignment: Assignment) -> bool:
         """Start a unit's new version on another machine while the old version keeps running.
 
-        If a machine still has the requested version, the unit moves back there. Return False if the
-        unit has to be updated in place instead.
+        When an update is rolled back, the previous machine may still run the requested version. The
+        unit then simply goes back there. Return False if the unit has to be updated in place: it
+        must not run twice, is not running, is moving already, or cannot move.
         """
         target, state = job.assignment, job.states.get(host.machine.id)
+        stays_launched = target.desired is assignment.desired is JobState.LAUNCHED
         if (
             job.exclusive
             or assignment.exclusive
             or job.unit.name in self.cluster.keepers
-            or not target.desired is assignment.desired is JobState.LAUNCHED
+            or not stays_launched
         ):
             return False
         for other in moves.old_hosts(self.cluster, job):
@@ -377,7 +388,10 @@ class Scheduler:
         return move
 
     def rejoin_peers(self, job: Job) -> bool:
-        """Follow the units in `MachineOf=` back to a machine on which the unit has kept running."""
+        """Follow the units in `MachineOf=` back to their old machine. Return whether it did.
+
+        That happens when their move has failed, and this unit's old copy still runs there.
+        """
         for other in moves.old_hosts(self.cluster, job):
             if all(self.current_host(peer) is other for peer in job.unit.requirements.machine_of):
                 self.place(job, other, "it kept running there")
@@ -404,7 +418,9 @@ class Scheduler:
         reason = f"it runs on {host.machine.id[:SHORT_ID_LENGTH]}"
         for member in group:
             self.cluster.clear_deadline(member.unit.name)
-            if moves.old_hosts(self.cluster, member):  # Otherwise it has come back.
+            # Forget earlier failures only after a successful move. Without a live old copy, the
+            # unit has come back from a failed one, and must not be tried on that machine again.
+            if moves.old_hosts(self.cluster, member):
                 member.failed_moves.clear()
             for other in self.cluster.hosts_of(member):
                 if other is not host:
@@ -413,10 +429,19 @@ class Scheduler:
     def go_back_on_failure(
         self, group: list[Job], not_yet_healthy: list[Job], host: MachineRecord
     ) -> None:
-        """Return a group to its old copies if a new one has failed, except in an update.
+        """Decide whether a group whose new copies on `host` are not all healthy goes back.
 
-        An old copy that is down may recover until the move's deadline. The group then goes back
-        anyway, so that the move ends. If that would lose a healthy copy, it stays on `host`.
+        While the group has two versions, nothing is decided here, because the update does its own
+        rollback. Otherwise, for a new copy that is not healthy:
+
+        - If it has failed and its old copy is healthy, the group goes back.
+        - If it has failed and its old copy is down too, the move waits, because either may recover.
+        - Once the move's deadline has passed, the group goes back in any case, so that the move
+          ends.
+
+        The exception is a group with a unit that is healthy on `host`, but not on the old machine.
+        Going back would take that unit down. Such a group waits until the deadline, and then stays
+        on `host`.
         """
         if not all(member.has_one_version for member in group):
             return
@@ -430,7 +455,10 @@ class Scheduler:
             failure = moves.failure_of(job, host)
             if not (is_overdue or (failure and job.is_serving(old))):
                 continue
-            if not any(member.is_serving(host) and not member.is_serving(old) for member in group):
+            would_lose_copy = any(
+                member.is_serving(host) and not member.is_serving(old) for member in group
+            )
+            if not would_lose_copy:
                 failure = failure or Failure("did not come up in time", machine_id)
                 reason = f"the new copy of {moves.describe(job.unit.name, failure)}"
                 self.go_back(group, host, old, reason)
@@ -451,7 +479,11 @@ class Scheduler:
     # Global units
 
     def reconcile_global(self, job: Job) -> None:
-        """Assign a global unit to each machine that it fits. Update running copies in batches."""
+        """Assign a global unit to each machine that it fits. Update running copies in batches.
+
+        A copy that is down has nothing to interrupt, so it is updated at once. `was_down` has the
+        machines on which the unit was down before the update, and no batch waits for those.
+        """
         rollout, updated = Rollout(), []
         update = self.cluster.updating.get(job.unit.name)
         was_down = update.down_on if update else ()
@@ -517,7 +549,9 @@ class Scheduler:
             return "the machine does not match its MachineMetadata="
         for name in requirements.machine_of:
             peer = self.cluster.jobs.get(name)
-            # While a peer is starting elsewhere, it may still come back.
+            # A peer that is moving away still counts as here while its old copy runs, because its
+            # move may fail. That keeps this unit here only if `host` is this unit's holder. To be
+            # placed on `host`, this unit needs a peer whose holder is `host`.
             is_here = peer and peer.holder and peer.should_be_scheduled and peer.is_wanted_on(host)
             if not (is_here and (job.holder is host or self.current_host(name) is host)):
                 return f"{name} is no longer on this machine"
@@ -532,7 +566,19 @@ class Scheduler:
         return None if assignment is None or assignment.desired is JobState.INACTIVE else job.holder
 
     def schedule(self, job: Job) -> None:
-        """Place a unit on the best machine, or put it into a pending queue."""
+        """Place a unit on the best machine, or put it into a pending queue.
+
+        The unit has no holder, or its holder is down. The first of these that applies decides:
+
+        1. A live machine still has an assignment, as after an unfinished move. The unit stays
+           there.
+        2. A machine has kept the unit running while the registry was lost (rule 7).
+        3. The unit and a placed unit name each other in `Replaces=`. The unit waits, because the
+           two would evict each other forever.
+        4. `MachineID=` or `MachineOf=` pins the unit.
+        5. A move has stopped the unit, and its `destination` still fits.
+        6. The unit goes to the best machine, or waits for one.
+        """
         cluster, requirements = self.cluster, job.unit.requirements
         for host in [cluster.hosts[machine_id] for machine_id in job.assignments]:
             if host.alive and job.assignments[host.machine.id].desired is not JobState.INACTIVE:
@@ -573,7 +619,8 @@ class Scheduler:
         if requirements.machine:
             hosts.add(cluster.find_host(requirements.machine))
         host = hosts.pop()
-        if hosts or host is None:
+        pins_disagree = bool(hosts)
+        if pins_disagree or host is None:
             # The unit is retried when a peer moves, or when the machine with this ID joins.
             cluster.set_pending(job, requirements.machine[:SHORT_ID_LENGTH])
         elif cluster.infeasible_reason(host, job):
@@ -588,6 +635,7 @@ class Scheduler:
         cluster.clear_pending(job)
         if previous is not None:
             cluster.clear_deadline(job.unit.name)
+            # Delete the old assignment, so that a machine that returns cannot resume the unit.
             if job.exclusive:
                 cluster.remove_assignment(previous, job)
         job.holder = host
@@ -618,7 +666,11 @@ class Scheduler:
         )
 
     def assignment_for(self, job: Job, machine_id: str) -> tuple[Assignment, str]:
-        """Return a machine's assignment, and the `After=` unit that delays the start, if any."""
+        """Return a machine's assignment, and the `After=` unit that delays the start, if any.
+
+        While such a unit is starting, the assignment only loads `job`. A unit that is itself
+        ordered after `job` is not waited for, because the two would wait for each other.
+        """
         assignment, current = job.assignment, job.assignments.get(machine_id)
         if assignment.desired is JobState.LAUNCHED and (
             current is None or current.desired is not assignment.desired
@@ -647,14 +699,16 @@ class Scheduler:
     ) -> None:
         """Remove a unit from a machine.
 
-        A `graceful` removal lets a timer's run end and clients turn away first. A later call
-        without `graceful` cuts that wait short.
+        In a `graceful` removal, the machine first lets a run that a timer has started finish, and
+        gives clients time to switch to other instances. A later call without `graceful` cuts that
+        wait short.
         """
         machine_id, is_holder = host.machine.id, job.holder is host
         if host.alive:
             before = job.assignments[machine_id]
-            if before.desired is JobState.INACTIVE and (graceful or not before.graceful):
-                return
+            cuts_wait_short = before.graceful and not graceful
+            if before.desired is JobState.INACTIVE and not cuts_wait_short:
+                return  # The machine has been told already.
             job.assignments[machine_id] = Assignment(JobState.INACTIVE, graceful=graceful)
         else:
             self.cluster.remove_assignment(host, job)
