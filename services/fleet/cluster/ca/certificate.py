@@ -53,6 +53,10 @@ def read(text: str) -> Certificate:
 
 
 def _time(tag: int, content: bytes) -> float:
+    """Decode an ASN.1 time: a GeneralizedTime is `20270104231600Z`, a UTCTime `270104231600Z`.
+
+    The two digits of a UTCTime's year stand for 1950 to 2049.
+    """
     text = content.decode()
     if tag == _UTC_TIME_TAG:
         text = ("20" if text < "50" else "19") + text

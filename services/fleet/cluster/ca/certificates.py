@@ -38,6 +38,9 @@ def issue_own(identity: Identity, machine_id: str, now: float) -> None:
     """Issue and store a member's three certificates, for the addresses that it has now.
 
     Raises OSError or PkiError.
+
+    The three have the same key. One is for etcd's connections between members, one makes this
+    machine etcd's user `root`, and one names the machine itself, as a client and as a server.
     """
     paths, lifetime = identity.paths, identity.certificate_lifetime
     authority = ClusterCa.decode(paths.authority.read_text())

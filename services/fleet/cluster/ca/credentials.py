@@ -38,7 +38,7 @@ class Credentials:
         self.machine_id, self.paths = machine_id, paths
         self._signer, self._seeds, self._dial = signer, seeds, dial
         self._refused: Token | None = None
-        """The seed's token, once the cluster has refused it for good. It is not tried again."""
+        """A token that the cluster has refused permanently, and that is not tried again."""
 
     async def issue_own(self) -> None:
         """On a member, sign and store its own certificates."""
@@ -49,10 +49,11 @@ class Credentials:
         await self._signer.call("adopt", str(self.paths.directory), sealed)
 
     async def ask(self, own: Identity, issue: bool) -> Admission:
-        """Ask a member whether this machine belongs to the cluster, or for a certificate.
+        """Ask a member whether this machine belongs to the cluster. With `issue`, also renew.
 
-        A worker that is refused tries the token of its seed. That may be a new one for an evicted
-        machine, or etcd may have been restored from before the machine joined.
+        If the cluster refuses a worker, the worker tries to join again with the token in its seed.
+        That helps in two cases: an administrator has given an evicted machine a new token, or etcd
+        has been restored from a backup that was made before the worker joined.
         """
         members = [host for host in own.members if host != own.address]
         random.shuffle(members)
@@ -87,9 +88,11 @@ class Credentials:
         return admission
 
     def _successor(self, loop: asyncio.AbstractEventLoop, bundle: str, succession: str) -> str:
-        """Return the later CAs to which signatures lead from a CA in the trusted `bundle`.
+        """Return the CAs in `succession` to which signatures lead from a CA in `bundle`.
 
-        A machine that has missed a rotation needs them. The thread of `joining.renew` calls this.
+        `bundle` has the CAs that this machine trusts. `succession` has each later CA of the
+        cluster, signed by the CA before it. A machine that has missed a rotation learns the new CA
+        this way. `joining.renew` calls this method from another thread than that of `loop`.
         """
         call = self._signer.call("successor", bundle, succession)
         return str(asyncio.run_coroutine_threadsafe(call, loop).result())

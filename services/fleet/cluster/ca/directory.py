@@ -75,16 +75,17 @@ class Directory:
             self._on_access_change()
 
     async def await_revocation(self, name: str) -> None:
-        """Wait briefly until the watch has brought a revocation, so that it is in effect here."""
+        """Wait briefly until `state` shows `name` as revoked, so that this member refuses it."""
         with suppress(TimeoutError):
             async with asyncio.timeout(_CATCH_UP_S):
                 while (found := self.state.enrollment(name)) and not found.revoked:
                     await self.next_change.wait()
 
     def limit_lookups(self) -> None:
-        """Count a read from etcd for a caller whom `state` does not know. Raises RequestError.
+        """Apply the rate limit before etcd is read for a caller who is not in `state`.
 
-        A known caller is never limited, so strangers cannot keep machines from joining.
+        Callers who are in `state` need no such read and are never limited. A flood of requests with
+        unknown credentials therefore cannot keep machines from joining. Raises RequestError.
         """
         if not self._lookups.allow():
             raise RequestError(429, "too many requests with unknown credentials", "try again")
@@ -96,6 +97,6 @@ class Directory:
             return Role.ADMIN
         found, key = self.state.enrollment(name), records.enrollment_key(name)
         if (found is None or found.revoked) and key and self._lookups.allow():
-            # Another member may have admitted it a moment ago.
+            # Another member may have admitted the caller a moment ago, and `state` may be behind.
             found = (await records.read(self._store, key)).enrollment(name)
         return Role.NONE if found is None or found.revoked else _ROLES.get(found.role, Role.NONE)

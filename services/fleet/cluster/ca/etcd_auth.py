@@ -16,7 +16,7 @@ _NO_USER, _NO_ROLE = "user name not found", "role name not found"
 
 def key_range(permission: Permission) -> Json:
     """Return a permission's keys as the fields of a request."""
-    key, end = (b64encode(each).decode() for each in (permission.key, permission.range_end))
+    key, end = (b64encode(bound).decode() for bound in (permission.key, permission.range_end))
     return {"key": key, "range_end": end}
 
 
@@ -57,13 +57,14 @@ class EtcdAuth:
         present = await self.permissions(name)
         if present is None:
             await self._call("role/add", {"name": name}, "already exists")
-        kinds = {(each.key, each.range_end): each.kind for each in present or ()}
+        kinds = {(granted.key, granted.range_end): granted.kind for granted in present or ()}
         for permission in permissions:
             kind = kinds.get((permission.key, permission.range_end))
             if kind not in (permission.kind, "READWRITE"):
-                await self.grant(
-                    name, permission._replace(kind="READWRITE") if kind else permission
-                )
+                # A grant replaces the one for the same keys. If the role has READ and now needs
+                # WRITE, or the reverse, it gets READWRITE in order to keep both.
+                widened = permission._replace(kind="READWRITE") if kind else permission
+                await self.grant(name, widened)
 
     async def permissions(self, role: str) -> list[Permission] | None:
         """Return a role's permissions, or None if it does not exist."""
@@ -71,15 +72,18 @@ class EtcdAuth:
             return None
         return [
             Permission(
-                each.get("permType", "READ"),
-                b64decode(each.get("key", "")),
-                b64decode(each.get("range_end", "")),
+                entry.get("permType", "READ"),
+                b64decode(entry.get("key", "")),
+                b64decode(entry.get("range_end", "")),
             )
-            for each in found.get("perm", ())
+            for entry in found.get("perm", ())
         ]
 
     async def grant(self, role: str, permission: Permission, *harmless: str) -> None:
-        """Add a permission to a role, replacing one for the same keys."""
+        """Add a permission to a role, replacing one for the same keys.
+
+        An error of etcd is ignored if its message contains one of the texts in `harmless`.
+        """
         request = {"name": role, "perm": {"permType": permission.kind, **key_range(permission)}}
         await self._call("role/grant", request, *harmless)
 
@@ -88,7 +92,10 @@ class EtcdAuth:
         await self._call("role/revoke", request, _NO_ROLE, "permission is not granted")
 
     async def grant_key(self, machine_id: str, key: str) -> None:
-        """Let a worker read and write one key. A member has no role of its own, and needs none."""
+        """Let a worker read and write one key, through the role that is named after the worker.
+
+        For a member this does nothing: a member has the role `root`, and no role with its own name.
+        """
         permission = Permission("READWRITE", key.encode())
         await self.grant(MACHINE_PREFIX + machine_id, permission, _NO_ROLE)
 

@@ -9,15 +9,17 @@ from services.etcd.client.gateway import GatewayClient, Json
 
 
 async def addresses(etcd: GatewayClient) -> dict[str, str]:
-    """Return the address of each voting member by its ID, in that order. Raises StoreError."""
-    found = {str(each["ID"]): _address(each) for each in await _voters(etcd)}
+    """Return the address of each voting member by its ID, sorted by address. Raises StoreError."""
+    found = {str(voter["ID"]): _address(voter) for voter in await _voters(etcd)}
     return dict(sorted(found.items(), key=lambda pair: pair[1]))
 
 
 async def unresponsive(etcd: GatewayClient) -> dict[str, str]:
-    """Return those of `addresses` that do not answer now, or have no leader. Raises StoreError.
+    """Like `addresses`, but only the members that do not respond now, or have no leader.
 
-    etcd's own checks count a member as connected for a while after it has died.
+    Each member is asked directly, because etcd's own checks count a member as connected for a while
+    after it has died. A member that only reports a full database (NOSPACE) can still vote, so it is
+    not returned. Raises StoreError.
     """
 
     async def answers(member: Json) -> bool:
@@ -29,12 +31,12 @@ async def unresponsive(etcd: GatewayClient) -> dict[str, str]:
 
     voters = await _voters(etcd)
     outcomes = zip(voters, await asyncio.gather(*map(answers, voters)), strict=True)
-    return {str(each["ID"]): _address(each) for each, is_up in outcomes if not is_up}
+    return {str(voter["ID"]): _address(voter) for voter, is_up in outcomes if not is_up}
 
 
 async def _voters(etcd: GatewayClient) -> list[Json]:
     members = (await etcd.call("cluster/member/list", {"linearizable": True})).get("members", ())
-    return [each for each in members if not each.get("isLearner")]
+    return [member for member in members if not member.get("isLearner")]
 
 
 def _address(member: Json) -> str:

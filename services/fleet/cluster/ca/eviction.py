@@ -32,7 +32,8 @@ _REBOOT_LOCK = "/coreos.com/updateengine/rebootlock/"
 _QUORUM_ERRORS = ("not enough started members", "unhealthy cluster")
 _ELECTION_ATTEMPTS = 20
 _MAX_LEASE_S = 600.0
-"""A machine chooses its lease's TTL, so the wait for its single writers has a limit."""
+"""The longest wait for an evicted machine's lease to expire; see `clear`. There has to be a limit,
+because the machine has chosen the lease's TTL itself."""
 
 
 async def evict(member: Member, request: Request) -> HttpResponse:
@@ -48,7 +49,8 @@ async def carry_out(member: Member, request: Request, keep_token: bool) -> HttpR
         raise RequestError(404, "no machine has this ID", "see `fleetctl list-certificates`")
     if enrollment.role == MEMBER:
         await remove_from_etcd(member, machine_id, enrollment.etcd_id)
-    # This works even if etcd is full, perhaps because of this machine.
+    # Take away the machine's etcd user first. Unlike the write below, that works even if etcd's
+    # database is full, which this very machine may have caused.
     await member.auth.remove(MACHINE_PREFIX + machine_id)
     async for state in member.attempts():
         enrollment = state.machines.get(machine_id, enrollment)
@@ -57,8 +59,8 @@ async def carry_out(member: Member, request: Request, keep_token: bool) -> HttpR
         if not enrollment.revoked:
             enrollment = replace(enrollment, revoked=time.time())
             if enrollment.role == MEMBER:
-                # Record the last CA whose key it may have. The leader then rotates that CA, which
-                # revokes all tokens.
+                # Record the newest CA whose key the evicted member may have. The leader then
+                # replaces that CA. A rotation revokes all tokens, so the response lists them all.
                 newest_ca = state.rotation.ca if state.rotation else state.trust.issuer
                 enrollment = replace(enrollment, issuer=newest_ca)
                 revoked_tokens = sorted(state.tokens)
@@ -71,6 +73,8 @@ async def carry_out(member: Member, request: Request, keep_token: bool) -> HttpR
     await member.update_etcd_user(MACHINE_PREFIX + machine_id)
     await member.directory.await_revocation(MACHINE_PREFIX + machine_id)
     log.info("%s has evicted the machine %s", request.caller.name or "a local user", machine_id)
+    # If the owner's own CA has signed the cluster's CA, the rotation ends that, because the leader
+    # creates a self-signed CA.
     loses_owners_ca = enrollment.role == MEMBER and rotation.has_own_ca(member)
     return reply({"revokedTokens": revoked_tokens, "losesOwnCA": loses_owners_ca})
 
@@ -78,7 +82,7 @@ async def carry_out(member: Member, request: Request, keep_token: bool) -> HttpR
 async def remove_from_etcd(member: Member, machine_id: str, etcd_id: str) -> None:
     """Remove another member, unless etcd would lose its quorum. Raises RequestError."""
     members = await etcd_members.addresses(member.etcd)
-    if etcd_id not in members:
+    if etcd_id not in members:  # It has been removed already.
         return
     if len(members) == 1:
         raise RequestError(409, "the only member cannot be evicted", "add another member first")
@@ -100,7 +104,9 @@ async def remove_from_etcd(member: Member, machine_id: str, etcd_id: str) -> Non
                 409, "etcd would lose its quorum without this member", hint
             ) from error
         failure = error
-    for _ in range(_ELECTION_ATTEMPTS):  # The removed member may have been etcd's leader.
+    # The member list tells whether the removal has worked, even if the request has failed. If the
+    # removed member was etcd's leader, the list cannot be read until another has been elected.
+    for _ in range(_ELECTION_ATTEMPTS):
         with suppress(StoreError):
             if etcd_id not in await etcd_members.addresses(member.etcd):
                 return
@@ -112,11 +118,14 @@ async def remove_from_etcd(member: Member, machine_id: str, etcd_id: str) -> Non
 async def clear(member: Member, machine_id: str, evicted_at: float) -> bool:
     """Remove an evicted machine's keys, and return whether all are gone. Raises StoreError.
 
-    Deleting its registration moves its units. If one of them must never run twice, that waits for
-    the machine's lease to expire, because only then is the unit known to have stopped.
+    Once the machine's registration is deleted, the engine starts its units on other machines. Some
+    units must never run twice, and they are known to have stopped only when the machine's lease has
+    expired. If the machine has such a unit, this function therefore leaves the registration and
+    returns False, until the lease has expired or `_MAX_LEASE_S` have passed since the eviction.
     """
     await member.update_etcd_user(MACHINE_PREFIX + machine_id)
     registration = f"machines/{machine_id}"
+    # Delete every key that the machine could write, except for its registration.
     for permission in permissions.own(member.prefix, machine_id):
         if permission.kind != "READ" and permission.key != (member.prefix + registration).encode():
             deletion = {"success": [{"request_delete_range": key_range(permission)}]}
@@ -132,7 +141,11 @@ async def clear(member: Member, machine_id: str, evicted_at: float) -> bool:
 
 
 async def _release_reboot_lock(store: GatewayStore, machine_id: str) -> bool:
-    """Take a machine out of the semaphore of every group; see `locksmith.semaphore`."""
+    """Free the reboot locks that a machine holds, in every group. Return whether that has worked.
+
+    A group's key `semaphore` has the IDs of the `holders`, and in `semaphore` the number of free
+    locks. A value that is malformed, or does not list the machine, is left alone.
+    """
     releases = []
     for item in (await store.read(""))[0]:
         group, _, name = item.key.rpartition("/")

@@ -14,9 +14,10 @@ if TYPE_CHECKING:
 
 
 def create(host: FeatureHost) -> Feature | None:
+    """Return a member's or a worker's feature, or None in an open cluster, which has no TLS."""
     if host.identity is None:
         return None
-    # An open cluster does not pay for these in memory.
+    # These are imported here so that fleetd does not load them in an open cluster.
     from services.fleet.cluster.ca.credentials import Credentials
     from services.fleet.cluster.ca.renewal import Renewal
     from services.fleet.cluster.ca.signer import Signer

@@ -35,18 +35,23 @@ def check(prefix: str, registry: str, read_only: bool = False) -> None:
 
 
 def covering(prefix: str, granted: Mapping[str, bool], *, writable: bool = False) -> str:
-    """Return a wider grant that includes `prefix`, or "". With `writable`, only a writable one.
+    """Return the widest other grant that includes `prefix`, or "" if there is none.
 
-    `granted` tells for each granted prefix whether it is read-only.
-
-    etcd adds permissions up, so a narrower grant can never take anything away from a wider one.
+    `granted` maps each granted prefix to whether it is read-only. With `writable`, read-only grants
+    are ignored. If `/app/` is granted read-only, the result for `/app/db/` is `/app/`, or "" with
+    `writable`.
     """
-    wider = [each for each in granted if prefix.startswith(each) and each != prefix]
-    return min((each for each in wider if not (writable and granted[each])), default="")
+    wider = [other for other in granted if prefix.startswith(other) and other != prefix]
+    return min((other for other in wider if not (writable and granted[other])), default="")
 
 
 def check_overlaps(prefix: str, read_only: bool, granted: Mapping[str, bool]) -> None:
-    """Refuse a grant with which a read-only prefix would be writable. Raises GrantError."""
+    """Refuse a grant with which a read-only prefix would be writable. Raises GrantError.
+
+    etcd adds permissions up, so a narrower grant never takes anything away from a wider one. With a
+    writable `/app/`, workers could write below a read-only `/app/db/`. Whichever of those two
+    grants comes second is refused. `granted` maps each granted prefix to whether it is read-only.
+    """
     if read_only and (wider := covering(prefix, granted, writable=True)):
         raise GrantError(
             f"{prefix} cannot be read-only, because the grant of {wider} lets workers write there",
@@ -72,13 +77,15 @@ async def add(auth: EtcdAuth, prefix: str, read_only: bool = False) -> None:
 async def listed(auth: EtcdAuth) -> dict[str, bool]:
     """Return whether each granted prefix is read-only. Raises StoreError."""
     found = await auth.permissions(ROLE) or ()
-    return {each.key.decode(errors="replace"): each.kind == "READ" for each in found}
+    return {grant.key.decode(errors="replace"): grant.kind == "READ" for grant in found}
 
 
 async def revoke(auth: EtcdAuth, prefix: str) -> None:
     """Raises GrantError or StoreError."""
     found = [
-        p for p in await auth.permissions(ROLE) or () if p.key.decode(errors="replace") == prefix
+        grant
+        for grant in await auth.permissions(ROLE) or ()
+        if grant.key.decode(errors="replace") == prefix
     ]
     if not found:
         raise GrantError(f"{prefix} is not granted", command="fleetctl grant list")

@@ -2,7 +2,8 @@
 
 A cluster trusts only its own self-signed CA. If the owner brings a CA, that one cross-signs the
 cluster's CA, and every issued certificate is followed by that chain. A client that trusts the
-owner's CA then accepts the cluster's certificates, but not the other way round.
+owner's CA then accepts the cluster's certificates. The cluster, however, does not accept the other
+certificates that the owner's CA has signed.
 """
 
 from __future__ import annotations

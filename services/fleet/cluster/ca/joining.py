@@ -1,7 +1,12 @@
 """The client with which machines join, and machines and people renew their certificates.
 
-It blocks, and presents no client certificate, because an expired one would fail the handshake. A
-secret is sent only to a server whose certificate has been verified.
+Its calls block. It presents no client certificate, because an expired one would fail the handshake.
+A machine joins with the secret of a join token, and renews with a `proof`, which is a secret
+derived from its private key. A secret is sent only to a server whose certificate has been verified.
+
+A machine that joins has no CA yet, only the CA's fingerprint in its token. It fetches the cluster's
+`Trust` record (the CAs and the members' addresses) without verifying the server, picks the CA with
+that fingerprint, and verifies the server against that CA in a second connection.
 """
 
 from __future__ import annotations
@@ -52,7 +57,7 @@ class JoinError(StrakeError):
 
 
 class _OtherCa(JoinError):
-    """A server has a certificate from an unknown CA. Another member may have the right one."""
+    """A server's certificate is from an unknown CA. The other members are still worth trying."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,7 +125,9 @@ def renew(
 
     Args:
         bundle: the CAs that the client trusts.
-        successor: `signing.successor`, for the case that the client has missed a rotation.
+        successor: is called if a member's CA is not in `bundle`, as when the client has missed a
+            rotation. It gets `bundle` and the member's list of later CAs, each signed by the one
+            before it, and returns those to which signatures lead from `bundle`.
         issue: if false, only ask whether the client still belongs to the cluster.
     """
     request = {"name": name, "proof": proof.secret(key_pem), "issue": issue}
@@ -138,6 +145,11 @@ def renew(
 
 
 def _first_answer(members: Sequence[str], dial: Dial, attempt: Callable[[_Member], T]) -> T:
+    """Try `attempt` on one member after another, and return its first result. Raises JoinError.
+
+    A permanent refusal ends the attempts at once. If every member has an unknown CA, the error is
+    permanent too. Otherwise the most informative of the errors is raised.
+    """
     errors = []
     for address in members:
         try:
@@ -166,16 +178,17 @@ class _Member:
     dial: Dial
 
     def unverified_trust(self) -> Trust:
-        return Trust.from_json(self._post("hello", {}, "").get("trust"))
+        return Trust.from_json(self._post("hello", {}, cas="").get("trust"))
 
     def admission(self, path: str, request: Json, cas: str) -> Admission:
+        """Ask to join or to renew, after verifying the server against the PEM bundle `cas`."""
         answer = self._post(path, request, cas)
         issued, settings = str(answer.get("certificate", "")), answer.get("settings")
         trust = Trust.from_json(answer.get("trust"))
         if not (isinstance(settings, dict) and trust.cas):
             raise ValueError("incomplete")
         if request.get("issue", True):
-            certificate.read(issued)
+            certificate.read(issued)  # This raises ValueError unless it is a certificate.
         return Admission(issued, trust, settings, _skew(answer))
 
     def _post(self, path: str, request: Json, cas: str) -> Json:
@@ -213,8 +226,9 @@ class _Member:
             raise JoinError(f"cannot reach the API of {self.address}: {reason}") from error
 
     def _clock_hint(self) -> str:
+        """Return a hint if the clocks differ enough to explain an invalid certificate, or ""."""
         with suppress(JoinError, ValueError):
-            skew = _skew(self._post("hello", {}, ""))
+            skew = _skew(self._post("hello", {}, cas=""))
             if abs(skew) >= _NOTABLE_SKEW_S:
                 direction = "behind" if skew > 0 else "ahead of"
                 return f"this machine's clock is {abs(skew):.0f} s {direction} that member's"

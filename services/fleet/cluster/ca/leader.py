@@ -53,7 +53,10 @@ class Leader:
             await asyncio.sleep(_SETTLE_S)
 
     async def _step(self, state: State) -> bool:
-        """Do what `state` calls for. Return whether something is left that no change announces."""
+        """Do the work that is due. Return whether to run again soon, even if no record changes.
+
+        Some progress changes no record, such as the end of a timeout, and so has to be polled for.
+        """
         etcd_addresses = await etcd_members.addresses(self._member.etcd)
         if (members := tuple(etcd_addresses.values())) != state.trust.members:
             await self._commit(state.change({records.TRUST: replace(state.trust, members=members)}))
@@ -71,9 +74,15 @@ class Leader:
         """Remove the keys of evicted machines, and delete the old records of evictions.
 
         Return whether an eviction was unfinished.
+
+        The record of an eviction keeps the machine from coming back with an old token or an old
+        certificate. It is deleted once it is older than `_FORGET_S`, every token from before the
+        eviction is gone, and the machine's last certificate is no longer valid.
         """
         busy, now = False, time.time()
-        oldest_token = min((each.created for each in state.tokens.values()), default=now)
+        oldest_token = min(
+            (join_token.created for join_token in state.tokens.values()), default=now
+        )
         for machine_id, enrollment in state.machines.items():
             key = records.MACHINES + machine_id
             if enrollment.revoked and not enrollment.cleared:
@@ -82,7 +91,7 @@ class Leader:
                     await self._release(machine_id)
                     await self._commit(state.change({key: replace(enrollment, cleared=True)}))
             elif 0 < enrollment.revoked < min(now - _FORGET_S, oldest_token):
-                # No token from before the eviction is left, so only a certificate could let it in.
+                # `revoked` is the time of the eviction, or 0 for a machine that was not evicted.
                 if not enrollment.has_valid_certificate(state.trust, now):
                     await self._commit(state.change({key: None}))
         return busy
@@ -90,7 +99,12 @@ class Leader:
     async def _rotate(
         self, state: State, current: Rotation, etcd_addresses: Mapping[str, str]
     ) -> None:
-        """Revoke all join tokens, and take the rotation's next step if no machine holds it up."""
+        """Revoke all join tokens, and take the rotation's next step if no machine holds it up.
+
+        A lagging member holds the rotation up without a time limit. Lagging workers do so only
+        while they make progress: the step is taken once their number has not fallen for
+        `TIMEOUT_S`.
+        """
         for token_id in state.tokens:
             gone: dict[str, Record | None] = {records.TOKENS + token_id: None}
             await self._commit(state.change(gone))

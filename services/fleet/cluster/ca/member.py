@@ -47,7 +47,11 @@ class Member:
         return EtcdAuth(self.etcd)
 
     async def attempts(self, *keys: str) -> AsyncIterator[State]:
-        """Yield the current records, again and again, for a compare-and-swap loop."""
+        """Yield the current records, again and again, for a compare-and-swap loop.
+
+        The caller leaves the loop once its transaction has succeeded. If it has not after
+        `_MAX_ATTEMPTS` rounds, StoreError is raised. Without `keys`, all records are read.
+        """
         for attempt in range(_MAX_ATTEMPTS):
             state = await records.read(self.store, *keys)
             yield state
@@ -69,11 +73,16 @@ class Member:
         return result["certificate"], replace(enrollment, expires=expires, issuer=result["issuer"])
 
     async def update_etcd_user(self, name: str) -> None:
-        """Make the etcd user for a common name agree with its enrollment.
+        """Make the etcd user for a common name, such as `machine:ID`, agree with its enrollment.
 
-        The enrollment is read again afterwards, so a concurrent eviction is never undone.
+        A worker gets the roles of workers, and a member or an administrator gets `root`. Everybody
+        else has no etcd user: viewers, operators, and those who are evicted or revoked.
+
+        Another member may evict a machine just while this one creates the machine's user. The
+        enrollment is therefore read again after each change, until its role is the one that was
+        applied.
         """
-        if name == ADMIN_NAME:
+        if name == ADMIN_NAME:  # The user `root` always exists, because the members use it too.
             return
         applied_role: str | None = None
         async for state in self.attempts(records.enrollment_key(name)):

@@ -46,8 +46,11 @@ class MemberFeature:
         )
 
     async def _serve(self) -> None:
+        """Start the tasks that need the cluster's records, once this member has registered."""
         member = self.member
-        with suppress(TimeoutError):  # If this machine's etcd is down, the others may be up.
+        # Registering needs this machine's own etcd. If that is down, go on after a while, because
+        # the tasks can use the etcd of the other members.
+        with suppress(TimeoutError):
             async with asyncio.timeout(_REGISTRATION_WAIT_S):
                 await self._registered.wait()
         await until_first_error(
@@ -63,9 +66,13 @@ class MemberFeature:
             self._interrupted.set()
 
     async def _stay_registered(self) -> None:
-        """Bootstrap now, and after each interruption, because etcd may have been restored.
+        """Register this member in etcd with `bootstrap.run`, now and after each interruption.
 
-        It uses only this machine's own etcd, which an evicted member no longer has.
+        An interruption is the end of the watch on the cluster's records. It may mean that etcd has
+        been restored from a backup, which may lack this member.
+
+        Only this machine's own etcd is used, which is the first of the servers. An evicted member's
+        etcd is no longer part of the cluster, so an evicted member cannot register again.
         """
         config, root = self._host.settings().etcd, self.member.identity.paths.root_certificate
         own = replace(config, servers=config.servers[:1], certfile=str(root))
@@ -77,6 +84,7 @@ class MemberFeature:
             await self._interrupted.wait()
 
     async def _lead(self, leader: Guard) -> None:
+        """Do the leader's work, with a client whose writes fail once `leader` no longer holds."""
         host = self._host
         still_leads = GatewayStore(host.etcd, self.member.prefix).compare(leader)
         etcd = FencedClient(host.settings().etcd, lambda: host.etcd.servers, still_leads)

@@ -1,4 +1,4 @@
-"""Tells the members whose fleetd runs, but whose etcd is not part of the cluster."""
+"""Finds the members whose fleetd runs, but whose etcd is not part of the cluster."""
 
 from __future__ import annotations
 
@@ -12,9 +12,14 @@ OUT = "out-of-etcd"
 
 
 async def amend(rows: Sequence[Json], state: State, etcd: GatewayClient) -> list[Json]:
-    """Correct the rows of `list-certificates` that call such a member `up`. Raises StoreError."""
+    """Add the health of each member's etcd to the rows of `list-certificates`. Raises StoreError.
+
+    A row says `up` if the machine's fleetd runs. If such a member's etcd is unhealthy, its row gets
+    a `problem`, and the state `out-of-etcd`. The exception is an alarm, such as NOSPACE, while no
+    member is healthy. That is a problem of the whole cluster, so the row keeps the state `up`.
+    """
     etcd_members = (await etcd.call("cluster/member/list", {})).get("members", ())
-    voters = {str(each["ID"]): each for each in etcd_members if not each.get("isLearner")}
+    voters = {str(peer["ID"]): peer for peer in etcd_members if not peer.get("isLearner")}
 
     async def error_of(row: Json) -> str | None:
         """Return the error of a member's etcd, "" if it is healthy, or None for any other row."""
@@ -30,7 +35,8 @@ async def amend(rows: Sequence[Json], state: State, etcd: GatewayClient) -> list
         if not error:
             return row
         problem = {"problem": f"its etcd is unhealthy ({error}): see `fleetctl health`"}
-        is_cluster_wide_alarm = error.startswith("ALARM") and "" not in errors
+        is_any_member_healthy = "" in errors
+        is_cluster_wide_alarm = error.startswith("ALARM") and not is_any_member_healthy
         return row | problem | ({} if is_cluster_wide_alarm else {"state": OUT})
 
     return list(map(amended, rows, errors))

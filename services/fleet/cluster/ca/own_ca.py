@@ -38,14 +38,17 @@ def adopt(
         chain = pki.load_certificates(certificates)
     except PkiError as error:
         raise PkiError(f"the CA's certificate is {error.message}") from None
-    owners_ca = next((each for each in chain if each.public_key() == private.public_key()), None)
+    owners_ca = next((given for given in chain if given.public_key() == private.public_key()), None)
     if owners_ca is None:
         raise PkiError("the CA's key does not belong to its certificate")
     chain = _path_from(owners_ca, chain)
     _check(chain, now, below=0 if dedicated else 1)
     above = pki.encode_certificates(chain)
     if dedicated:
-        # Servers accept only a self-signed certificate as the end of a chain.
+        # Servers accept only a self-signed certificate as the end of a chain, and the owner's CA
+        # may be an intermediate one. So the cluster trusts a self-signed copy, with the same
+        # subject and key. An intermediate CA's real chain is kept, for clients that trust only its
+        # root.
         key_id = pki.extension(owners_ca, x509.SubjectKeyIdentifier)
         anchor = self_sign(owners_ca.subject, private, now, key_id)
         intermediate = owners_ca.issuer != owners_ca.subject
@@ -58,7 +61,7 @@ def adopt(
 def has_name_constraints(certificates: str) -> bool:
     """Return whether a CA may only vouch for some names, which need not be the cluster's."""
     found = pki.load_certificates(certificates)
-    return any(pki.extension(each, x509.NameConstraints) for each in found)
+    return any(pki.extension(ca, x509.NameConstraints) for ca in found)
 
 
 def _load_key(key: str, password: bytes | None) -> pki.PrivateKey:
@@ -76,13 +79,20 @@ def _load_key(key: str, password: bytes | None) -> pki.PrivateKey:
 def _path_from(own: x509.Certificate, others: list[x509.Certificate]) -> list[x509.Certificate]:
     """Return a certificate and its issuers, as far as they are among `others`."""
     path = [own]
-    while issuers := [c for c in others if c.subject == path[-1].issuer and c not in path]:
+    while issuers := [
+        other for other in others if other.subject == path[-1].issuer and other not in path
+    ]:
         path.append(issuers[0])
     return path
 
 
 def _check(chain: list[x509.Certificate], now: float, below: int) -> None:
-    """Check that the first CA of a chain may have `below` levels of CAs under it."""
+    """Check that every certificate of a chain is a valid CA now. Raises PkiError.
+
+    The chain begins with the owner's CA, followed by its issuers. `below` is the number of levels
+    of CAs that will be under the owner's: 1 if the cluster gets a CA of its own, and otherwise 0.
+    The path length of each CA must allow for those levels and for the CAs before it in the chain.
+    """
     for depth, certificate in enumerate(chain, below):
         name = certificate.subject.rfc4514_string()
         constraints = pki.extension(certificate, x509.BasicConstraints)

@@ -39,8 +39,10 @@ _OWN_WRITES = (
     "config/status/{}",
     "config/live/{}",
 )
-"""Directories, and single keys. With a prefix, a worker could register further machines."""
+"""A name that ends in `/` is a prefix, and the others are single keys. If `machines/ID` were a
+prefix, a worker could register further machines, such as `machines/ID2`."""
 _REBOOT_LOCK = "/coreos.com/updateengine/rebootlock/"
+"""The keys of the lock that a machine takes before it reboots for an update."""
 _NETWORK = "/coreos.com/network/"
 
 
@@ -69,6 +71,9 @@ def shared(prefix: str) -> list[Permission]:
 
 def own(prefix: str, machine_id: str) -> list[Permission]:
     """Return the permissions that only the worker `machine_id` has."""
+    # A writable directory, such as `states/ID/`, is left out of the reads, because its READWRITE
+    # permission has the same range. A writable single key, such as `seen/ID`, keeps its READ
+    # permission, which also covers the longer keys that start with it.
     reads, writes = (
         [prefix + name.format(machine_id) for name in names] for names in (_OWN_READS, _OWN_WRITES)
     )

@@ -1,8 +1,11 @@
 """The proof that a client holds the private key that the cluster has registered for it.
 
-The proof is a secret derived from the key, and the cluster stores its hash. Unlike a certificate,
-it does not expire, and unlike a signature, a member can check it without starting a process. All
-that it obtains is a certificate for the registered public key, which is useless without the key.
+The proof is a secret that the client derives from its private key, and sends when it renews its
+certificate. The cluster stores the secret's hash. Unlike a certificate, the proof does not expire.
+Unlike a signature, it can be checked without `cryptography`, for which a member starts a process.
+
+A stolen proof gives the thief only a certificate for the registered public key, and that
+certificate is useless without the private key.
 """
 
 from __future__ import annotations

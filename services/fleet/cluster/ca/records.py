@@ -1,6 +1,7 @@
 """What a secure cluster stores under the registry's prefix. Values are JSON.
 
-    cluster/bootstrapped   a marker that the seed's first token, grants and network were stored
+    cluster/bootstrapped   a marker that the first token, the grants and the container network from
+                           the members' config have been stored
     cluster/bound-groups   a marker that a worker's own metadata selects no group config
     cluster/trust          `Trust`; the only key here that workers can read
     cluster/rotation       `Rotation`, while the CA is rotated
@@ -9,7 +10,8 @@
     cluster/users/NAME     `Enrollment` of a person; it remains after a revocation
     cluster/status/ID      `Status`, which each machine writes about itself
     cluster/status/ID/role `RoleOrder`, which that machine can only read
-    conflicts/clone/IP     the address of the member of which IP is a clone, as text; it expires
+    conflicts/clone/IP     says that the machine at IP is a clone of a member. The value is that
+                           member's address, as plain text. The key expires
     conflicts/successor/IP a marker that IP runs a restored copy of this cluster; it expires
 
 Times are seconds since the epoch, and a CA is named by its fingerprint. Decoding ignores unknown
@@ -36,7 +38,8 @@ USERS, STATUS = "cluster/users/", "cluster/status/"
 BOUND_GROUPS = "cluster/bound-groups"
 CLONES, SUCCESSORS = "conflicts/clone/", "conflicts/successor/"
 AWAITED = "awaited"
-"""The field in a worker's registration by which a restore says that it only keeps the place."""
+"""A field that marks a worker's registration as a placeholder. A restore of etcd sets the field,
+and the worker removes it when it registers again."""
 MEMBER, WORKER = "member", "worker"
 USER_ROLES = ("viewer", "operator", "admin")
 USER_LIFETIME_S = 365 * 86400
@@ -65,7 +68,10 @@ class Record:
         """Raises ValueError."""
         if not isinstance(stored, dict):
             raise ValueError("not an object")
-        defaults, names = cls(), [each.name for each in fields(cls) if each.name in stored]
+        defaults, names = (
+            cls(),
+            [declared.name for declared in fields(cls) if declared.name in stored],
+        )
         return cls(**{name: _like(getattr(defaults, name), stored[name], name) for name in names})
 
 
@@ -109,7 +115,8 @@ class Rotation(Record):
 
     ca: str = ""
     sealed: str = field(default="", repr=False)
-    """Its certificate and key. The old CA's key encrypts the key, to keep it out of backups."""
+    """The new CA's certificate and private key. The private key is encrypted with a password
+    derived from the old CA's key, so that a backup of etcd does not reveal it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,10 +147,12 @@ class Enrollment(Record):
     """`member` or `worker` for a machine, and `viewer`, `operator` or `admin` for a person."""
     public_key: str = ""
     proof: str = field(default="", repr=False)
-    """The hash of the secret with which the client renews. It derives that from its private key."""
+    """The hash of the secret with which the client renews its certificate. The client derives that
+    secret from its private key."""
     expires: float = 0.0
     issuer: str = ""
-    """The CA of that certificate. For an evicted member, the last CA whose key it may know."""
+    """The CA that signed the last certificate. For an evicted member, this is instead the newest
+    CA whose private key the member may have."""
     revoked: float = 0.0
     """When the machine was evicted or the person's access was revoked. 0 if it was not."""
     until: float = 0.0
@@ -159,12 +168,16 @@ class Enrollment(Record):
     cleared: bool = False
     """Whether everything that an evicted machine had in etcd has been removed."""
     knows: str = ""
-    """For a worker that was a member or is becoming one, the last CA whose key it may know."""
+    """For a worker that was a member or is becoming one, the newest CA whose private key it may
+    have. Empty for other workers."""
     demoted: bool = False
     """Whether this worker was a member."""
 
     def has_valid_certificate(self, trust: Trust, now: float) -> bool:
-        """Return whether TLS still accepts a certificate for this key. A member signs its own."""
+        """Return whether TLS still accepts a certificate for this key.
+
+        A member can sign a new certificate for itself at any time, so `expires` is ignored for it.
+        """
         return self.issuer in trust.cas and (self.role == MEMBER or now < self.expires)
 
 
@@ -206,7 +219,7 @@ def user_common_name(name: str) -> str:
 
 
 class State:
-    """Decoded keys. A value that cannot be decoded counts as absent."""
+    """The decoded records, as read from etcd. A value that cannot be decoded counts as absent."""
 
     def __init__(self, items: Iterable[Item] = ()) -> None:
         self.trust = Trust()
@@ -260,7 +273,11 @@ class State:
         return key in self._revisions
 
     def change(self, values: Mapping[str, Record | None], *also_unchanged: str) -> Change:
-        """Build a transaction that fails if one of its keys has changed. None deletes a key."""
+        """Build a transaction that writes `values`, in which None deletes a key.
+
+        The transaction fails if one of those keys, or of `also_unchanged`, has changed in etcd
+        since this state was read.
+        """
         keys = dict.fromkeys((*values, *also_unchanged))
         return Change(
             tuple(Guard(key, revision=self._revisions.get(key, 0)) for key in keys),

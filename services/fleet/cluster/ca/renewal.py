@@ -44,7 +44,10 @@ _MAX_SLEEP_S = 60.0
 
 
 def renewal_time(current: Certificate, lifetime: float, now: float, jitter: float) -> float:
-    """Return when to renew: after half to two thirds of the lifetime, for `jitter` from 0 to 1."""
+    """Return when to renew: after half to two thirds of the lifetime, for `jitter` from 0 to 1.
+
+    A certificate for 90 days is renewed after 45 to 60 days.
+    """
     if now < current.starts or current.expires - now > 2 * lifetime:
         return now  # The clock has been set back, or the lifetime has been shortened.
     return current.expires - lifetime * (1 / 2 - jitter / 6)
@@ -68,20 +71,27 @@ class Renewal:
         self._trust: Trust | None = None
         """What the watch has seen, or None while there is no watch."""
         self._reported: bytes | None = None
+        """This machine's encoded `Status` as etcd has it, or None if etcd has none."""
         self._must_check_access = not _identity(self._paths).is_member
         """Whether to ask a member if this machine still belongs to the cluster."""
         self._skew = 0.0
         """How far the members' clocks are ahead of this machine's."""
         self._jitter = random.random()
         self._not_before = 0.0
-        """Limits the rate of renewals, if new certificates are no better than the old ones."""
+        """The monotonic time before which no renewal is tried. Without it, a machine would renew
+        without a pause whenever a new certificate is itself due for renewal."""
         self._error, self._retired = "", False
         metrics.declare(EXPIRY, "gauge", "Unix time when this machine's certificate expires.")
         metrics.declare(FAILURES, "counter", "Failed attempts to renew the certificate.")
         metrics.add(FAILURES, 0)
 
     async def follow(self) -> None:
-        """Watch `Trust` until cancelled."""
+        """Watch `Trust` until cancelled.
+
+        If the watch cannot be set up again, etcd may be down, or this machine may have been
+        evicted. etcd's error does not tell which. So `maintain` is told to ask a member, at
+        intervals that grow from `_MIN_RETRY_S` to `_MAX_RETRY_S`.
+        """
         checks, checked_at = 0, time.monotonic()
         while True:
             with suppress(StoreError):
@@ -95,7 +105,6 @@ class Renewal:
             if self._trust is not None:  # The watch has just been lost.
                 self._trust, checks, checked_at = None, 0, 0.0
             elif time.monotonic() >= checked_at + check_delay:
-                # etcd does not say whether it is away or has shut this machine out.
                 self._must_check_access = True
                 checked_at, checks = time.monotonic(), checks + 1
                 self._wakeup.set()
@@ -134,8 +143,10 @@ class Renewal:
             try:
                 trust = (await self._ask_member(own, issue=False)).trust
             except JoinError as error:
-                # Any other refusal of a member only means that it has not registered yet.
-                if error.status == REVOKED or (error.permanent and not own.is_member):
+                # If this machine is a member, only an eviction is an error. Any other refusal
+                # means that the machine has not registered in etcd yet.
+                is_refused_worker = error.permanent and not own.is_member
+                if error.status == REVOKED or is_refused_worker:
                     self._must_check_access = True
                     raise
             trust = self._trust or trust  # What the watch has seen meanwhile takes precedence.
@@ -148,14 +159,20 @@ class Renewal:
                 return wait
             await self._renew(own)
             own = _identity(self._paths)
-            if self._seconds_to_renewal(own, None) <= 0:  # The CA itself is about to expire.
+            # No certificate outlasts its CA. If the new one is due already, the CA is about to
+            # expire, and renewing again at once would not help.
+            if self._seconds_to_renewal(own, trust=None) <= 0:
                 self._not_before = time.monotonic() + min(own.certificate_lifetime / 10, 3600)
             else:
                 self._not_before = time.monotonic() + _MIN_RETRY_S
         return max(0.0, self._seconds_to_renewal(own, trust))
 
     def _seconds_to_renewal(self, own: Identity, trust: Trust | None) -> float:
-        """Return the time left. It is 0 if the certificate is missing or from an earlier CA."""
+        """Return the seconds until the certificate is due, which are 0 or less if it is due now.
+
+        It is due at once if it is missing, or is not from the CA that signs. For a member, that is
+        the CA in its own file. For a worker, it is the CA that `trust` names, if `trust` is known.
+        """
         try:
             current = certificate.read(self._paths.certificate.read_text())
         except (FileNotFoundError, ValueError):
@@ -180,7 +197,11 @@ class Renewal:
         log.info("renewed this machine's certificate, which is valid until %s", until)
 
     async def _ask_member(self, own: Identity, issue: bool) -> Admission:
-        """Ask a member, and install the certificate if it sends one. Raises JoinError."""
+        """Ask a member, and install the certificate if the member sends one. Raises JoinError.
+
+        If the member says that this machine has been evicted, the machine's units are stopped, and
+        the file `paths.problem` says why. That file is removed once the machine is admitted again.
+        """
         try:
             admission = await self._credentials.ask(own, issue)
         except JoinError as error:
@@ -202,7 +223,11 @@ class Renewal:
         return admission
 
     def _install(self, own: Identity, trust: Trust) -> Identity:
-        """Store the members' addresses, and the bundle unless it would shut this machine out."""
+        """Store the members' addresses and the bundle of CAs from `trust`. Return the new identity.
+
+        If the bundle lacks the CA of this machine's certificate, as after a missed rotation, it is
+        not stored yet. It is then stored together with the machine's next certificate.
+        """
         with suppress(FileNotFoundError, ValueError):
             if certificate.read(self._paths.certificate.read_text()).issuer_in(trust.bundle):
                 self._write_bundle(trust.bundle)
@@ -233,7 +258,8 @@ class Renewal:
     def _fail(self, error: Exception) -> None:
         self._metrics.add(FAILURES)
         hint = f" ({error.hint})" if isinstance(error, StrakeError) and error.hint else ""
-        # Each attempt may reach another member, whose address begins the message.
+        # Log an error only once. A message begins with a member's address, as in "10.0.0.1: ...",
+        # and each attempt may reach another member, so the comparison leaves that part out.
         if str(error).split(": ", 1)[-1] != self._error.split(": ", 1)[-1]:
             log.warning("cannot renew this machine's certificate: %s%s", error, hint)
             self._error = str(error)

@@ -30,6 +30,7 @@ from services.lib.transport.http import HttpResponse
 log = logging.getLogger("strake.fleet.authority")
 
 _VALID_S = 600.0
+"""How long a machine has to accept an order."""
 
 
 async def order(member: Member, request: Request) -> HttpResponse:
@@ -53,6 +54,8 @@ async def order(member: Member, request: Request) -> HttpResponse:
     await member.store.commit([Change(puts=((records.role_order_key(machine_id), value),))])
     caller = request.caller.name or "a local user"
     log.info("%s has told the machine %s to become a %s", caller, machine_id, role)
+    # A demotion rotates the CA. If the owner's own CA has signed the present CA, the response warns
+    # that the new one will be self-signed.
     return reply({"losesOwnCA": role == WORKER and rotation.has_own_ca(member)}, 202)
 
 
@@ -86,7 +89,8 @@ async def accept(member: Member, request: Request) -> HttpResponse:
     enrollment = _enrollment(state, machine_id)
     if role_order.role == MEMBER:
         rotation.require_none(state)
-        # An eviction has to know that this worker may have the key.
+        # The worker is about to get the CA's key. Record that, so that the CA is rotated if the
+        # worker is evicted before it has become a member.
         enrollment = replace(enrollment, knows=state.trust.issuer, demoted=False)
     change = state.change({records.MACHINES + machine_id: enrollment}, records.TRUST)
     put = unchanged.key, replace(role_order, accepted=True).encode()
@@ -157,7 +161,10 @@ def _enrollment(state: State, machine_id: str) -> Enrollment:
 
 
 async def _read_order(member: Member, machine_id: str) -> tuple[RoleOrder, Guard]:
-    """Return an order, which has expired if there is none, and the guard that it is unchanged."""
+    """Return a machine's order, and a transaction guard that requires the order to be unchanged.
+
+    If there is no valid order, the result is an empty one with `until=0`, which counts as expired.
+    """
     key, found = records.role_order_key(machine_id), RoleOrder()
     item = (await member.store.get([key])).get(key)
     with suppress(ValueError):

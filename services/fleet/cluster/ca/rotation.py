@@ -4,7 +4,7 @@
 that signs. A machine *follows* it once it has installed that bundle and a certificate from that CA.
 
 A rotation changes `Trust` three times. Before the second and the third change, the leader waits
-until the machines have reported that they follow the one before.
+until the machines have reported that they follow `Trust` as the previous change has left it.
 
 1. Every machine trusts the new CA as well as the old one. All join tokens are revoked, because they
    name the old CA.
@@ -13,7 +13,7 @@ until the machines have reported that they follow the one before.
 
 The leader waits for every member of etcd, because a member that stays behind loses its peers. A
 worker that stays behind catches up by itself, because `Trust.succession` has each new CA signed by
-the one before it.
+the CA before it. A worker that still trusts only CA 1 can thus verify CA 2, and with that CA 3.
 """
 
 from __future__ import annotations
@@ -42,14 +42,16 @@ def require_none(state: State) -> None:
 
 
 def is_due(state: State) -> bool:
-    """Return whether a machine that is no longer a member knows the key of the CA that signs."""
+    """Return whether a rotation must begin, because a former member may have the CA's key."""
     machines = state.machines.values()
     # The last CA whose key a machine may have is in `issuer` for an evicted member, and in `knows`
     # for a worker that was a member or was about to become one.
-    exposed_cas = [each.issuer for each in machines if each.revoked and each.role == MEMBER]
-    exposed_cas += [
-        each.knows for each in machines if each.knows and (each.revoked or each.demoted)
+    evicted_members = [
+        machine for machine in machines if machine.revoked and machine.role == MEMBER
     ]
+    evicted_or_demoted = [machine for machine in machines if machine.revoked or machine.demoted]
+    exposed_cas = [machine.issuer for machine in evicted_members]
+    exposed_cas += [machine.knows for machine in evicted_or_demoted if machine.knows]
     return state.rotation is None and state.trust.issuer in exposed_cas
 
 
@@ -61,14 +63,16 @@ def follows(state: State, machine_id: str) -> bool:
 
 def lagging_members(state: State, etcd_addresses: Mapping[str, str]) -> list[str]:
     """Return the addresses of those of etcd's members that do not follow yet."""
-    done = {each.etcd_id for key, each in state.machines.items() if follows(state, key)}
+    done = {machine.etcd_id for key, machine in state.machines.items() if follows(state, key)}
     return [address for etcd_id, address in etcd_addresses.items() if etcd_id not in done]
 
 
 def lagging_workers(state: State, live: Iterable[str]) -> list[str]:
     """Return the IDs of the live workers that do not follow yet."""
     workers = {
-        key for key, each in state.machines.items() if each.role == WORKER and not each.revoked
+        key
+        for key, machine in state.machines.items()
+        if machine.role == WORKER and not machine.revoked
     }
     return [key for key in live if key in workers and not follows(state, key)]
 
@@ -87,6 +91,10 @@ async def begin(member: Member, state: State, given_ca: str = "") -> bool:
     """Make the first change. Return False if the records have changed since `state` was read.
 
     The new CA is generated, unless `given_ca` has one. Raises SigningError or StoreError.
+
+    The signer returns the new CA in three forms: its self-signed `certificate`, the same `endorsed`
+    by the old CA's signature, and `sealed` together with its encrypted key. `previous` is the
+    fingerprint of the CA that this member has.
     """
     identity, trust = member.identity, state.trust
     prepared = await member.signer.call(
@@ -109,7 +117,11 @@ async def begin(member: Member, state: State, given_ca: str = "") -> bool:
 
 
 def has_own_ca(member: Member) -> bool:
-    """Return whether the owner's CA has signed the cluster's. Raises OSError."""
+    """Return whether the owner's CA has signed the cluster's. Raises OSError.
+
+    In that case, a member's CA file has the chain to the owner's CA after the cluster's
+    certificate.
+    """
     return len(token.fingerprints(member.identity.paths.authority.read_text())) > 1
 
 
@@ -132,7 +144,7 @@ async def start(member: Member, request: Request) -> HttpResponse:
             await etcd_members.addresses(member.etcd),
             await live_machines(member),
         )
-        up = {each.etcd_id for key, each in state.machines.items() if key in live}
+        up = {machine.etcd_id for key, machine in state.machines.items() if key in live}
         if down := [address for etcd_id, address in etcd_addresses.items() if etcd_id not in up]:
             hint = "a rotation needs every member: start it, or evict it"
             raise RequestError(409, f"the member {down[0]} is down", hint)

@@ -29,7 +29,7 @@ from services.lib.text.controls import drop_unprintable
 from services.lib.transport.http import HttpResponse
 
 _OVERDUE = 0.25
-"""A running machine renews its certificate before only this part of the lifetime is left."""
+"""The renewal of a running machine is overdue if less than this share of the lifetime is left."""
 _MAX_ERROR = 300
 
 
@@ -69,6 +69,11 @@ def create(member: Member) -> list[Route]:
 
 
 async def _list_machines(member: Member, _request: Request) -> HttpResponse:
+    """The route that lists every enrolled machine with the state of its certificate.
+
+    A member may be missing from etcd's member list without having been evicted. Its state is then
+    `replaced` if another member of etcd has its address, and otherwise `removed`.
+    """
     state, etcd_addresses = (
         await records.read(member.store),
         await etcd_members.addresses(member.etcd),
@@ -89,6 +94,7 @@ async def _list_machines(member: Member, _request: Request) -> HttpResponse:
 def _describe(state: State, machine_id: str, live: FleetMachine | None, member: Member) -> Json:
     """Return a machine's row. `live` is its registration in fleet, or None if it is down."""
     enrollment = state.machines[machine_id]
+    # If the machine has not reported a status yet, use the last certificate that it was issued.
     status = state.statuses.get(machine_id) or Status(enrollment.expires, enrollment.issuer)
     left, problem = status.expires - time.time(), ""
     if enrollment.revoked:
@@ -116,6 +122,7 @@ def _describe(state: State, machine_id: str, live: FleetMachine | None, member: 
 
 
 async def _member_seed(member: Member, request: Request) -> HttpResponse:
+    """The route that returns the file, with the CA's key, that makes a machine a member."""
     request.require_json()
     state = await records.read(member.store)
     rotation.require_none(state)

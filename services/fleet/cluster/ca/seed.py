@@ -1,4 +1,8 @@
-"""The seed: the one secret file with which a config makes a machine a member or a worker."""
+"""The seed: the one secret file with which a config makes a machine a member or a worker.
+
+A worker's seed is a join token. A member's is a `MemberSeed`, which has the cluster's settings and
+the CA's private key.
+"""
 
 from __future__ import annotations
 
@@ -92,7 +96,8 @@ class MemberSeed:
     subnet: str = ""
     """The subnet in which a member that is not listed in `members` has its address."""
     running: bool = False
-    """Whether the cluster ran when the seed was made, so that the machine must not found it."""
+    """Whether the cluster was already running when the seed was made. If so, the machine must join
+    that cluster, and never create a new one."""
     bootstrap: Bootstrap = field(default_factory=Bootstrap)
 
     @property
@@ -102,7 +107,8 @@ class MemberSeed:
     def encode(self) -> str:
         stored = {name: getattr(self, name) for name in self.__dataclass_fields__}
         stored["bootstrap"] = self.bootstrap.to_json()
-        # In a cloud-config, `$private_ipv4` and the like would be replaced.
+        # The seed may be embedded in a cloud-config, where `$private_ipv4` and the like are
+        # replaced. So `$` is written as a JSON escape.
         return json.dumps(stored, indent=1).replace("$", "\\u0024") + "\n"
 
     @classmethod
@@ -137,7 +143,10 @@ def subnet_file(paths: Paths) -> Path:
 
 
 def own_subnet(paths: Paths, directory: Path = DIRECTORY) -> str:
-    """Return a member's subnet. An older release has left it only in the seed. Raises OSError."""
+    """Return a member's `MemberSeed.subnet`, or "" if it has none. Raises OSError.
+
+    A member that was set up by an older release has no `subnet_file`, so its seed is read instead.
+    """
     with suppress(FileNotFoundError):
         return subnet_file(paths).read_text().strip()
     with suppress(StrakeError):

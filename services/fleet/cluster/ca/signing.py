@@ -51,10 +51,12 @@ def public_key(directory: str) -> str:
 
 
 def prepare_rotation(directory: str, cluster: str, given: str) -> dict[str, str]:
-    """Create the next CA, unless it is `given`. Return it in the forms that etcd stores.
+    """Create the next CA, or decode the `given` one. Return it in the forms that etcd stores.
 
-    `sealed` has its key, encrypted with a hash of the old CA's key. `endorsed` is its certificate
-    signed by the old CA, for clients that miss the rotation.
+    `certificate` is the new CA's self-signed certificate. `sealed` has the new CA's private key,
+    encrypted with a hash of the old CA's key, and its certificates. `endorsed` is the new CA's
+    certificate signed by the old CA, for clients that miss the rotation. `previous` is the old CA's
+    fingerprint.
     """
     old, now = _authority(directory), time.time()
     new = ClusterCa.decode(given) if given else new_authority(cluster, now)
@@ -85,7 +87,11 @@ def adopt(directory: str, sealed: str) -> None:
 
 
 def successor(bundle: str, succession: str) -> str:
-    """Return the CAs in `succession` to which a chain of signatures leads from one in `bundle`."""
+    """Return the CAs in `succession` to which a chain of signatures leads from one in `bundle`.
+
+    Both are PEM texts. If a client trusts CA 1, and `succession` has CA 2 signed by CA 1 and CA 3
+    signed by CA 2, the result has CA 2 and CA 3.
+    """
     found: list[x509.Certificate] = []
     with suppress(pki.PkiError):
         trusted = pki.load_certificates(bundle)
@@ -118,7 +124,7 @@ _FUNCTIONS: tuple[Callable[..., Any], ...] = (
 
 def run(name: str, arguments: list[Any]) -> dict[str, Any]:
     """Run one job. `invalid` in the result says that its input was at fault."""
-    function = next(each for each in _FUNCTIONS if each.__name__ == name)
+    function = next(candidate for candidate in _FUNCTIONS if candidate.__name__ == name)
     try:
         return {"value": function(*arguments)}
     except (StrakeError, OSError, ValueError) as error:

@@ -85,10 +85,18 @@ class Worker:
 
     @property
     def seed(self) -> Path:
+        """The file with the worker's join token."""
         return self.paths.directory / "join-token"
 
 
 class SecureCluster:
+    """A running cluster with one member. `cleanup` stops it.
+
+    `admin` is the directory with the administrator's credentials. `etcd` is a client with the
+    member's certificate, and `root` one with that of etcd's user `root`. `more_routes` returns
+    further routes for the member's API.
+    """
+
     def __init__(
         self,
         directory: Path,
@@ -171,6 +179,7 @@ class SecureCluster:
         self.port = listener.sockets[0].getsockname()[1]
         tls = TlsConfig(str(self.paths.certificate), str(self.paths.key), str(self.paths.ca))
         self._server = await serve(api, [listener], tls)
+        # Make this member the leader, with a guard that always holds, since that key never exists.
         leadership.begin(Guard("no-other-leader", exists=False))
         self._feature = asyncio.create_task(feature.run())
 
@@ -275,6 +284,6 @@ class SecureCluster:
         return ClusterCa.decode(self.paths.authority.read_text())
 
     def edit(self, key: str, record: records.Record, **fields: Any) -> None:
-        """Store a changed record."""
+        """Store `record` with other values for some `fields`, whatever the key has now."""
         change = records.State().change({key: replace(record, **fields)})
         self.run(self.store.commit([replace(change, guards=())]))

@@ -17,6 +17,12 @@ _KEEP_EXPIRED_S = 7 * 86400
 
 
 async def create(member: Member, request: Request) -> HttpResponse:
+    """The route that creates a token, and deletes those that expired over `_KEEP_EXPIRED_S` ago.
+
+    In the request, `ttl` is the token's lifetime in seconds, and `uses` is the number of machines
+    that may join with it. For both, 0 means no limit. `network` in the response says whether the
+    cluster has a container network.
+    """
     fields, now = request.json(), time.time()
     ttl, limit = wire.count(fields, "ttl", DEFAULT_TTL_S), wire.count(fields, "uses", 0)
     metadata, network = _metadata(fields), await admission.has_network(member)
@@ -71,6 +77,7 @@ def _metadata(fields: Json) -> dict[str, str]:
         raise RequestError(400, "metadata must be an object")
     for key, value in metadata.items():
         try:
+            # A value that is not a string is checked as an empty one, which is refused.
             check_metadata(key, value if isinstance(value, str) else "")
         except ValueError as error:
             raise RequestError(400, str(error)) from None

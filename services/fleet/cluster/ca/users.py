@@ -22,7 +22,14 @@ _PROOF_DIGEST = re.compile(r"[0-9a-f]{64}")
 
 
 async def add(member: Member, request: Request) -> HttpResponse:
-    """Enroll a person and issue a certificate, unless one for another key of that name is valid."""
+    """Enroll a person, and issue a certificate.
+
+    etcd knows a certificate only by its name. Suppose that alice was revoked, and is added again
+    with a new key while her old certificate has not expired: the old certificate would work again.
+    So a name is refused while a certificate for another key is valid under it. `root` is the
+    exception, because it cannot choose another name. For `root`, the response reports
+    `earlierCertificateValid`.
+    """
     name, fields, now = request.name, request.json(), time.time()
     role, proof_hash = fields.get("role"), str(fields.get("proofDigest"))
     ttl, key = wire.count(fields, "ttl", 0), records.USERS + name
@@ -47,7 +54,6 @@ async def add(member: Member, request: Request) -> HttpResponse:
             and previous.has_valid_certificate(state.trust, now)
         )
         if previous and other_key_is_valid and name != ADMIN_NAME:
-            # etcd knows a certificate only by its name, so the old one would work again.
             until = wire.timestamp(previous.expires)
             raise RequestError(
                 409,
@@ -88,10 +94,17 @@ async def revoke(member: Member, request: Request) -> HttpResponse:
 
 
 def _describe(name: str, user: Enrollment, trust: Trust, now: float) -> Json:
-    state = "valid" if user.issuer in trust.cas else "needs renewal"
+    if user.revoked:
+        state = "revoked"
+    elif user.expires <= now:
+        state = "expired"
+    elif user.issuer in trust.cas:
+        state = "valid"
+    else:  # The CA that signed the certificate has been rotated out.
+        state = "needs renewal"
     return {
         "name": name,
         "role": user.role,
-        "state": "revoked" if user.revoked else "expired" if user.expires <= now else state,
+        "state": state,
         "expires": wire.timestamp(user.expires),
     }

@@ -18,5 +18,5 @@ def count(fields: Json, name: str, default: int) -> int:
 
 
 def timestamp(seconds: float) -> str | None:
-    """Format a time as in RFC 3339. 0 means that there is none."""
+    """Format seconds since the epoch as in RFC 3339. Return None for 0, which means no time."""
     return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%SZ}" if seconds > 0 else None
