@@ -8,10 +8,11 @@ worker could claim any name that way. So a report alone gives no record:
 2. A registry that was emptied or restored lacks assignments. The machines *keep* such units
    running, and list them in their registration. A kept copy has a record if it had one before.
 3. After a restore, it is possible that no member remembers the earlier records. The first list of
-   kept units from each machine is then trusted, except for units assigned to another machine.
+   kept units from each machine is then trusted: the units in it get records, except for those that
+   are assigned to another machine.
 4. A unit that a machine has dropped from its list of kept units cannot come back by rule 2 or 3.
 5. Different *spellings* of a name, such as `My_Db` and `my-db`, can give the same DNS label. One of
-   the assigned units gets that label, and the others get it with a suffix.
+   the assigned units gets that label, here `my-db`, and the others get it with a hash as a suffix.
 
 For example, `web@1.service` moves from A to B. B is assigned the unit, but its copy gets the record
 `1.web` only when its health check passes. A and B then both have one. When the engine tells A to
@@ -65,14 +66,16 @@ class Catalog:
         self.is_restored = False
         """Whether rule 3 applies."""
         self._trusted: dict[str, set[str]] = {}
-        """For each machine, what is left of its first list of kept units."""
+        """For rule 3: by machine ID, the units of the machine's first list of kept units that it
+        has not dropped since."""
         self._machines: dict[str, _Machine] = {}
         self._serving: dict[str, dict[str, tuple[str, tuple[Port, ...]]]] = {}
         """The address and ports of the healthy units, by machine and unit."""
         self._assigned: dict[Copy, bool] = {}
-        """Whether each assignment is in force, as opposed to being withdrawn."""
+        """For each copy with an assignment: True, or False if the machine has been told to release
+        the unit."""
         self._claims: Counter[tuple[str, str]] = Counter()
-        """The number of assignments for each part of a name; see `_parts`."""
+        """The number of assignments that use each scope and spelling; see `_parts`."""
         self._spellings: dict[tuple[str, str], tuple[str, ...]] = {}
         """The spellings that compete for each scope and label."""
 
@@ -95,11 +98,13 @@ class Catalog:
         is_kept = not is_assigned and unit in machine.kept and self._may_keep(copy)
         if not (is_assigned or is_kept):
             return None
-        address, ports = serving[0] or machine.address, serving[1]
+        own_address, ports = serving
+        address = own_address or machine.address
         name = ".".join(self._label(*part) for part in reversed(list(_parts(unit))))
         return Record(unit, machine_id, name, address, ports, is_kept) if address else None
 
     def _may_keep(self, copy: Copy) -> bool:
+        """Return whether a kept copy without an assignment gets a record, by rule 2 or 3."""
         unit, machine_id = copy
         if copy in self._had_record:
             return True
@@ -156,13 +161,22 @@ class Catalog:
             if self._assigned[copy]:
                 self._had_record.discard(copy)
         self.changed.add(copy)
-        self.changed.update((copy[0], m) for m, kept in self._trusted.items() if copy[0] in kept)
-        if existed != (value is not None):
-            for scope, spelling in _parts(copy[0]):
+        # By rule 3, an assignment also affects the copies of this unit that other machines keep.
+        unit, _ = copy
+        self.changed.update(
+            (unit, keeper) for keeper, kept in self._trusted.items() if unit in kept
+        )
+        exists = value is not None
+        if existed != exists:
+            for scope, spelling in _parts(unit):
                 self._claim(scope, spelling, -1 if existed else 1)
 
     def _claim(self, scope: str, spelling: str, count: int) -> None:
-        """Count an assignment, so that a label does not change hands while its owner is down."""
+        """Add `count`, which is 1 or -1, to the number of assignments that use a spelling.
+
+        Spellings compete for a label as long as they are assigned, and not only while they are
+        healthy. So `My_Db` does not take over the label `my-db` while the unit `my-db` is down.
+        """
         self._claims[scope, spelling] += count
         key = scope, dns_names.label(spelling)
         before = self._spellings.pop(key, ())
@@ -174,12 +188,14 @@ class Catalog:
             del self._claims[scope, spelling]
         if after:
             self._spellings[key] = after
+        # A rival has come or gone, so the label may have a new owner. Check all records again.
         if others and len(after) != len(before):
             self.changed.update(
                 (unit, machine_id) for machine_id, units in self._serving.items() for unit in units
             )
 
     def _label(self, scope: str, spelling: str) -> str:
+        """Return a spelling's label by rule 5: plain for its owner, and otherwise with a suffix."""
         label = dns_names.label(spelling)
         rivals = self._spellings.get((scope, label), ())
         is_owner = dns_names.owner(label, (spelling, *rivals)) == spelling

@@ -1,8 +1,10 @@
 """The running containers of this machine, found without polling.
 
-An OCI runtime has a directory for each container. When one appears, the engine is asked once about
-that container. Its first process shows when it ends. The results of its health check come from a
-file of podman's, or are announced by `docker_events`.
+An OCI runtime, such as crun, has a directory for each container. When such a directory appears, the
+engine (podman or Docker) is asked once about that container. A pidfd for the container's first
+process tells when the container ends. podman writes the results of health checks to a file, which
+is watched. Docker has no such file, so it is asked again whenever `docker_events` announces a
+result.
 """
 
 from __future__ import annotations
@@ -49,9 +51,11 @@ class ContainerWatch:
         """The health of each running container, by ID."""
         self._engines, self._changed, self._path, self._run = engines, changed, path, run
         self._inspected: set[str] = set()
-        """The keys about which no engine has to be asked."""
+        """The keys of the containers about which the engine has been asked, and need not be
+        again."""
         self._retries: dict[str, tuple[float, int]] = {}
-        """For other keys, the time of the next attempt and the number of failed ones."""
+        """For a container whose inspection has to be repeated: the time of the next attempt, and
+        the number of failed attempts."""
         self._process_fds: dict[str, int] = {}
         self._followed_uids = {0}
         self._events: asyncio.Task[None] | None = None
@@ -69,7 +73,11 @@ class ContainerWatch:
         self._wakeup.set()
 
     def include_user(self, uid: int) -> None:
-        """Also follow a user's rootless containers. Other users must not keep fleetd busy."""
+        """Also follow a user's rootless containers.
+
+        By default only root's containers are inspected, so that an unprivileged user cannot keep
+        fleetd busy by starting containers.
+        """
         if uid not in self._followed_uids:
             self._followed_uids.add(uid)
             self._wakeup.set()
@@ -118,14 +126,26 @@ class ContainerWatch:
     def _paths(self) -> Iterator[Path]:
         yield self._run / "user/*"
         yield from (directory / "*" for _, directory in self._runtimes())
-        yield from (Path(c.health_file) for c in self.running.values() if c.health_file)
+        yield from (
+            Path(container.health_file)
+            for container in self.running.values()
+            if container.health_file
+        )
 
     def _list(self) -> dict[str, Engine]:
-        """Return each container's engine. A key is the ID and the inode of the directory."""
+        """Return the engine of each container that has a runtime directory, by the container's key.
+
+        A key is "ID INODE", with the inode of that directory. A container that is restarted keeps
+        its ID, but gets a new directory, and so a new key.
+        """
         found = dict[str, Engine]()
         for engine, directory in self._runtimes():
             with suppress(OSError), os.scandir(directory) as entries:
-                found |= {f"{e.name} {e.inode()}": engine for e in entries if _ID.fullmatch(e.name)}
+                found |= {
+                    f"{entry.name} {entry.inode()}": engine
+                    for entry in entries
+                    if _ID.fullmatch(entry.name)
+                }
         return found
 
     async def _inspect_due(self, present: Mapping[str, Engine]) -> bool:
@@ -147,8 +167,9 @@ class ContainerWatch:
                 if found and container_id in found:
                     self._add(key, found[container_id])
                 elif found is None or delay < _RETRY.longest:
-                    # The engine has failed, or the container may still be starting. After the
-                    # longest delay, its directory counts as a leftover.
+                    # Try again later. If the engine has failed (`found` is None), there is no
+                    # limit. If the container is not running, it may still be starting. Once the
+                    # delay has grown to its maximum, the directory is taken for a leftover.
                     self._inspected.discard(key)
                     self._retries[key] = loop.time() + delay, failures
         return bool(due)
@@ -170,8 +191,12 @@ class ContainerWatch:
             return None
 
     def _without_health_file(self) -> list[str]:
-        """Return the keys of the containers whose health is in no file."""
-        return [key for key, c in self.running.items() if c.health and not c.health_file]
+        """Return the keys of the containers that have a health check, but no file of results."""
+        return [
+            key
+            for key, container in self.running.items()
+            if container.health and not container.health_file
+        ]
 
     def _follow_docker(self, wanted: bool) -> None:
         if wanted and self._events is None:
@@ -181,6 +206,7 @@ class ContainerWatch:
             self._events = None
 
     def _on_event(self) -> None:
+        """Inspect again the containers whose health only the engine knows."""
         self._inspected.difference_update(self._without_health_file())
         self._wakeup.set()
 
@@ -211,7 +237,8 @@ class ContainerWatch:
                 try:
                     stored = json.loads(_read(container.health_file))
                     health = inspection.logged_health(stored, container.retries)
-                except (OSError, *inspection.ERRORS):  # podman rewrites the file in place.
+                except (OSError, *inspection.ERRORS):
+                    # podman rewrites the file in place, so it may be incomplete at this moment.
                     health = before.get(container.id, health)
             self.health[container.id] = health
         return before != self.health

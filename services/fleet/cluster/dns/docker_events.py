@@ -1,4 +1,4 @@
-"""Docker Engine's events about health checks. It keeps their results only in memory."""
+"""Docker Engine's events about health checks. Docker writes their results to no file to watch."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _RETRY_DELAY_S = 2.0
 
 
 def is_running(run: Path) -> bool:
-    """Return whether Docker Engine runs. Otherwise a request would start it through its socket."""
+    """Return whether Docker Engine runs. If it does not, a request to its socket would start it."""
     return (run / "docker.pid").exists()
 
 

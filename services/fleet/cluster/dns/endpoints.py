@@ -34,9 +34,12 @@ def is_up(state: UnitState) -> bool:
 
 
 def is_serving(state: UnitState) -> bool:
-    """Return whether a unit should have records. This suits the states of older fleetds too.
+    """Return whether a unit should have DNS records: it is up, and reports no health problem.
 
-    A service whose program has exited counts only if its machine has reported an address for it.
+    `state.health` is empty for a healthy unit, and also in the states from an older fleetd, which
+    reports no health. A service may be active although its program has exited, as after `docker run
+    -d` with `RemainAfterExit=`. Such a service gets records only if its machine has reported an
+    address for it.
     """
     return is_up(state) and not state.health and (state.sub != "exited" or bool(state.address))
 
@@ -46,13 +49,18 @@ def locate(
 ) -> tuple[str, tuple[str, ...]]:
     """Return the address and ports of a unit. The address is empty if it is the machine's.
 
+    If one of the unit's containers has an address in `subnet`, other machines reach that container
+    directly, so the unit gets that address and the ports inside the container. Containers that
+    expose ports are preferred, and among them the oldest. Otherwise the unit is reached at the
+    machine's address and the host's ports.
+
     Args:
         settings: the unit's settings.
         containers: its running containers.
         subnet: this machine's part of the container network, if there is one.
         machine: the machine's address.
     """
-    for container in sorted(containers, key=lambda c: (not c.exposed, c.started)):
+    for container in sorted(containers, key=lambda found: (not found.exposed, found.started)):
         for address in container.addresses:
             if subnet is not None and ip_address(address) in subnet:
                 return address, _container_ports(settings, container)
@@ -60,14 +68,22 @@ def locate(
 
 
 def _container_ports(settings: Discovery, container: Container) -> tuple[str, ...]:
-    """Return the ports inside a container. A port of the host stands for the one behind it."""
+    """Return the ports of a unit that is reached at its container's own address.
+
+    The settings may name a port of the host. It is then replaced by the container's port behind it:
+    with `-p 8080:80`, the named port `web:8080` becomes `web:80`.
+    """
     exposed = _ports(container.exposed)
     inside = {outside: port for port, _, outside in _published(container)}
     inside |= {port: port for port in exposed}
-    # `Ports=` is about the host, and `fleetctl run` writes it without a protocol.
+    # A reserved port that the container publishes is the host's, so it is left out. Only numbers
+    # are compared, because `fleetctl run` writes `Ports=` without a protocol.
     taken = {outside.number for _, _, outside in _published(container)}
     reserved = [port for port in settings.reserved if port.number not in taken]
-    named = [inside.get(_unnamed(p), p)._replace(name=p.name) for p in settings.named]
+    named = [
+        inside.get(_unnamed(declared), declared)._replace(name=declared.name)
+        for declared in settings.named
+    ]
     published = sorted(port for port, _, _ in _published(container))
     return _texts(
         named, [_well_known(port, port) for port in (*published, *reserved, *exposed)[:MAX_PORTS]]
@@ -77,7 +93,14 @@ def _container_ports(settings: Discovery, container: Container) -> tuple[str, ..
 def _machine_ports(
     settings: Discovery, containers: Sequence[Container], machine: str
 ) -> tuple[str, ...]:
-    """Return the ports at the machine's address. A container's port stands for the host's."""
+    """Return the ports of a unit that is reached at the machine's address.
+
+    The settings may name a port inside a container. It is then replaced by the host's port at which
+    it is published: with `-p 8080:80`, the named port `web:80` becomes `web:8080`. If all
+    containers have networks of their own, a named port that is neither published at this address
+    nor reserved cannot be reached, and is left out.
+    """
+    # Each pair is the port on which the program listens, and the host's port that leads to it.
     pairs, taken = list[tuple[Port, Port]](), set[int]()
     for container in containers:
         if container.network == "host":
@@ -98,7 +121,12 @@ def _machine_ports(
 
 
 def _texts(named: Sequence[Port], others: Sequence[Port]) -> tuple[str, ...]:
-    """List each port once, the named ones first. Their names are not given to other ports."""
+    """Return the ports as texts such as `http:80/tcp`, with the `named` ones first.
+
+    One of the `others` is left out if a named port has its number and protocol. It loses its name
+    if a named port has that name and protocol. With `http:8080/tcp` named, `http:80/tcp` becomes
+    `80/tcp`.
+    """
     numbers, names = set(map(_unnamed, named)), {(port.name, port.protocol) for port in named}
     rest = (
         _unnamed(port) if (port.name, port.protocol) in names else port
@@ -130,12 +158,17 @@ def _published(container: Container) -> list[tuple[Port, str, Port]]:
 
 
 def _well_known(port: Port, served: Port) -> Port:
-    """Name `port` as /etc/services names the port on which the program itself listens."""
+    """Give `port` the name that /etc/services has for `served`, on which the program listens.
+
+    With `-p 8080:80`, the host's port 8080 is named `http`, after port 80.
+    """
     return port._replace(name=_service_name(served))
 
 
 @lru_cache(256)
 def _service_name(port: Port) -> str:
+    """Return a port's name in /etc/services, or "" if it has none that is a valid port name."""
     with suppress(OSError, ValueError):
+        # Parsing "NAME:1" checks the name. The number 1 is only a placeholder.
         return discovery.port(f"{socket.getservbyport(port.number, port.protocol)}:1").name
     return ""

@@ -31,7 +31,7 @@ _RECORDS_ON_DISK = Path("/var/lib/fleet/dns-records")
 _PUBLISHER_TTL_S = 5
 _RETRY_DELAY_S = 0.5
 _RESOLVER_WAIT_S = 5.0
-"""Units start at most this much later so that they can resolve names from the beginning."""
+"""The longest time for which the start of units waits until the cluster's names can be resolved."""
 
 
 class ServiceDiscovery:
@@ -78,6 +78,7 @@ class ServiceDiscovery:
         self._host.units.amend(self._units.amend)
 
     def _on_unit(self, name: str) -> None:
+        """Forget a unit once it is no longer on this machine."""
         if name not in self._host.units.local:
             self._units.forget(name)
 
@@ -103,9 +104,11 @@ class ServiceDiscovery:
                 await self._resolves.wait()
 
     async def _publish(self) -> None:
+        """Stand for election as the publisher of the records, and publish them while elected."""
         from services.fleet.cluster.dns import publisher  # Workers do not need it.
 
-        # A publisher that has died must be replaced before the units of its machine move.
+        # If the publisher's machine dies, its units move after `agent_ttl` and need new records.
+        # The publisher's lease is shorter, so that there is a new publisher by then.
         ttl = min(_PUBLISHER_TTL_S, math.ceil(self._settings.agent_ttl / 2))
 
         async def publish(_lease: int) -> None:
@@ -117,7 +120,8 @@ class ServiceDiscovery:
                     )
                 await asyncio.sleep(_RETRY_DELAY_S)
 
-        # A machine has no lease while another one uses its ID.
+        # Publish only while this machine has its lease in the registry. It has none while another
+        # machine uses the same machine ID.
         await self._host.lease.run(publish)
 
 

@@ -22,7 +22,12 @@ _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/bin"
 async def follow(
     unit: str, settings: Discovery, address: str, health: Health, report: Callable[[Health], None]
 ) -> None:
-    """Check a unit whose health is `health` until cancelled, and `report` each change."""
+    """Check a unit until cancelled, and `report` each change from its initial `health`.
+
+    One check that passes makes the unit healthy. A unit that is still starting becomes unhealthy if
+    no check has passed within `START_PERIOD_S`. A healthy unit becomes unhealthy after `FAILURES`
+    failed checks in a row. The command gets `address` in the variable ADDRESS.
+    """
     loop, failures = asyncio.get_running_loop(), 0
     end_of_start = loop.time() + START_PERIOD_S
     while True:

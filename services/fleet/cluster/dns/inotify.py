@@ -14,6 +14,8 @@ _CLOSE_WRITE, _MOVED_FROM, _MOVED_TO, _CREATE, _DELETE, _DELETE_SELF = 8, 64, 12
 _EVENTS = _CLOSE_WRITE | _MOVED_FROM | _MOVED_TO | _CREATE | _DELETE | _DELETE_SELF
 _ONLY_DIRECTORY = 0x01000000
 _EVENT = struct.Struct("iIII")
+"""The header of `struct inotify_event`: watch, mask, cookie, and the length of the name after
+it."""
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
@@ -37,7 +39,8 @@ class Watcher:
         """
         names = dict[int, set[bytes]]()
         for path in paths:
-            # Going down from the root misses no directory that is created in the meantime.
+            # For /run/crun/*, watch / for `run`, /run for `crun`, and /run/crun for everything. In
+            # this order, a directory that is created meanwhile is either found or reported.
             for directory, name in zip(reversed(path.parents), path.parts[1:], strict=True):
                 mask = _EVENTS | _ONLY_DIRECTORY
                 if (watch := _libc.inotify_add_watch(self._descriptor, bytes(directory), mask)) < 0:

@@ -33,7 +33,8 @@ class Container:
     exposed: tuple[str, ...] = ()
     """The ports inside the container, such as `80/tcp`, including the published ones."""
     published: tuple[tuple[str, str, int], ...] = ()
-    """A port inside the container, with an address and a port of the host."""
+    """For each published port: the port inside the container, the host's address, and the host's
+    port, such as ("80/tcp", "0.0.0.0", 8080)."""
     health: str = ""
     """The engine's word for the result of its health check, or empty if it has none."""
     health_file: str = ""
@@ -54,6 +55,7 @@ def parse(row: Mapping[str, Any], uid: int = 0) -> Container | None:
     # A rootless container's networks are private, whatever addresses they use.
     networks = () if uid else (settings.get("Networks") or {}).values()
     has_check = (check.get("Test") or []) not in _NO_CHECK
+    is_podman = "OCIRuntime" in row
     return Container(
         row["Id"],
         row["Name"].removeprefix("/"),
@@ -65,7 +67,7 @@ def parse(row: Mapping[str, Any], uid: int = 0) -> Container | None:
         tuple({**(config.get("ExposedPorts") or {}), **ports}),
         tuple(_published(ports)),
         ((state.get("Health") or {}).get("Status") or "starting") if has_check else "",
-        _health_file(row) if has_check and "OCIRuntime" in row else "",
+        _health_file(row) if has_check and is_podman else "",
         check.get("Retries", 0),
         uid,
     )
@@ -83,9 +85,14 @@ def health(word: str) -> Health:
 
 
 def logged_health(stored: Mapping[str, Any], retries: int) -> Health:
-    """Interpret the content of a container's `health_file`. Raises one of `ERRORS`."""
+    """Interpret the content of a container's `health_file`. Raises one of `ERRORS`.
+
+    Docker Engine ends a container's start period at the first check that passes. podman ignores
+    failures for the whole period, so it may say `healthy` although every check since has failed. A
+    healthy container therefore counts as unhealthy here if the last `retries` checks in its log
+    have all failed.
+    """
     found = health(stored["Status"] or "starting")
-    # Unlike Docker Engine, podman ignores failures for the whole start period, even after a pass.
     failures = sum(bool(entry["ExitCode"]) for entry in (stored.get("Log") or [])[-retries:])
     return Health.UNHEALTHY if found is Health.OK and failures == retries > 0 else found
 
@@ -102,9 +109,11 @@ def _published(ports: Mapping[str, Any]) -> Iterator[tuple[str, str, int]]:
 
 
 def _health_file(row: Mapping[str, Any]) -> str:
+    """Return the file to which podman writes a container's health, or "" if it cannot be found."""
     if (destination := row["Config"].get("HealthLogDestination") or "").startswith("/"):
         return f"{destination}/{row['Id']}-healthcheck.log"
-    # podman names its directory for the container's runtime state only as part of other paths.
+    # By default the file is `.../ID/healthcheck.log`. podman does not report that directory, but it
+    # reports paths below it, such as `.../ID/userdata/pidfile`.
     for key in ("PidFile", "ConmonPidFile", "HostnamePath"):
         if (path := PurePath(row.get(key) or "")).parent.parent.name == row["Id"]:
             return str(path.parent.with_name("healthcheck.log"))

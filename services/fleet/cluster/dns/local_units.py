@@ -49,7 +49,8 @@ class _Run:
     container_names: frozenset[str]
     needs_container: bool
     uid: int = 0
-    """The unit's `User=`. The rootless containers of others cannot belong to it."""
+    """The UID of the unit's `User=`. Only this user's containers and root's can belong to the
+    unit."""
     wait_until: float = 0.0
     """The deadline for a container to appear, or 0 while none is being waited for."""
     checked: Health = Health.STARTING
@@ -59,7 +60,10 @@ class _Run:
 
 
 class LocalUnits:
-    """Amends the states of units. It calls `changed` if it would now amend one differently."""
+    """Adds the health, the address and the ports to the states of units.
+
+    It calls `changed` when one of those may have changed, so that the caller runs `amend` again.
+    """
 
     def __init__(
         self,
@@ -78,7 +82,9 @@ class LocalUnits:
         self._runs: dict[str, _Run] = {}
         self._checks, self._is_closed = Owner(), False
         self._saved: dict[str, tuple[str, Health, float]] = {}
-        """What the previous process knew about each run. Without it, records would flicker."""
+        """What the previous fleetd process knew, by unit: the run's `identity`, `checked` and
+        `wait_until`. Without it, a restart of fleetd would make healthy units count as starting,
+        and remove their DNS records for a moment."""
         with suppress(OSError, ValueError, TypeError, AttributeError):
             rows = json.loads(self._path.read_bytes()).items()
             self._saved = {name: (run, Health(found), end) for name, (run, found, end) in rows}
@@ -105,6 +111,9 @@ class LocalUnits:
         if run.settings.check:
             self._keep_checking(unit.name, run, address or machine)
             healths.append(run.checked)
+        # An empty address usually stands for the machine's. But a unit whose program has exited
+        # gets DNS records only with an explicit address. `machine` is empty unless the unit has a
+        # container or a health check, so a plain oneshot unit gets no records.
         if is_detached:
             address = address or machine
         health = min(healths, key=_WORST_FIRST.index, default=Health.OK)
@@ -138,13 +147,24 @@ class LocalUnits:
             is_named = found.unit == name or found.name in run.container_names
             if is_named and found.uid in (0, run.uid):
                 run.wait_until = 0.0
-                # A container that has joined another's network is reached through that one.
+                # With `--network container:OTHER`, the container has the addresses of OTHER.
                 joined = found.network.partition("container:")[2]
-                other = next((c for c in running if joined in (c.id, c.name) and not c.uid), found)
+                other = next(
+                    (
+                        candidate
+                        for candidate in running
+                        if joined in (candidate.id, candidate.name) and not candidate.uid
+                    ),
+                    found,
+                )
                 yield replace(found, addresses=other.addresses, network=other.network)
 
     def _awaits_container(self, run: _Run) -> bool:
-        """Return whether the machine's address would be wrong, because a container is to come."""
+        """Return whether a unit without a running container still counts as starting.
+
+        That is so for `CONTAINER_WAIT_S` if its unit file starts a container. Until the container
+        runs, the unit would be published with the machine's address, which may be wrong.
+        """
         if not run.needs_container:
             return False
         if not run.wait_until:
@@ -159,6 +179,7 @@ class LocalUnits:
             asyncio.get_running_loop().call_later(when - now() + 0.01, self._changed)
 
     def _keep_checking(self, name: str, run: _Run, address: str) -> None:
+        """Start a run's health check, or start it again if the unit's address has changed."""
         if not self._is_closed and (run.check is None or run.checked_address != address):
             self._stop_check(run)
             report = partial(self._on_checked, run)
@@ -186,6 +207,7 @@ class LocalUnits:
         return None
 
     def _save(self, changed: _Run) -> None:
+        """Save the runs for the next process, if `changed` has a check or awaits a container."""
         if changed.settings.check or changed.wait_until:
             rows = {
                 name: (run.identity, run.checked, run.wait_until)
@@ -209,6 +231,7 @@ def _new_run(unit: Unit, identity: str) -> _Run:
 
 
 def _uid(user: str) -> int:
+    """Return the UID for the value of `User=`, or 0 if that is empty or names no known user."""
     with suppress(KeyError, ValueError):
         return int(user) if user.isdecimal() else pwd.getpwnam(user).pw_uid if user else 0
     return 0

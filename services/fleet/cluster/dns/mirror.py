@@ -1,7 +1,9 @@
 """A machine's copy of the records, which outlasts restarts, reboots and the absence of etcd.
 
-A registry that is new or was restored knows too few records at first. The former ones are then
-*held* until their units are published again, or until the machines have had time to report.
+The registry is fleet's data in etcd. If it is replaced by an empty one, or restored from a backup,
+it lacks records at first although the units still run. This machine then *holds* the records that
+it had: it goes on answering with them. The held records of a unit are dropped when etcd has a
+record for that unit again, and the remaining ones after `HOLD_S`, once etcd can be reached.
 
 A registry counts as replaced if etcd's cluster ID has changed, if its revision has gone back, or if
 its *marker* has changed. That is a key with a random value, which is written once in a registry.
@@ -63,7 +65,10 @@ class Mirror:
             self._load_after_boot(machine_id)
 
     def former(self) -> list[tuple[str, str]]:
-        """Return the units and machines of the records in a registry that has just been lost."""
+        """Return the unit and the machine ID of each record from before the registry was replaced.
+
+        The list is empty except during the time for which records are held.
+        """
         return self._former
 
     async def run(self) -> None:
@@ -84,6 +89,8 @@ class Mirror:
                 await self._read()
                 self.is_current.set()
                 async for items in self._store.watch(records.MARKER, self._revision + 1):
+                    # The marker is deleted when the registry is emptied. Read everything again, so
+                    # that the records are held and not deleted.
                     if any(item.key == records.MARKER and item.value is None for item in items):
                         break
                     for item in items:
@@ -108,6 +115,7 @@ class Mirror:
 
         revision = await self._store.scan(records.MARKER, receive)
         cluster = await self._store.cluster_id(records.MARKER)
+        # An empty `_marker` or `_cluster` is not known yet, and so is no sign of a change.
         is_other_registry = self._marker not in ("", marker) or self._cluster not in ("", cluster)
         has_gone_back = revision < self._revision
         if is_other_registry or has_gone_back or await self._has_other_history(found):
@@ -123,8 +131,14 @@ class Mirror:
         self._unsaved.set()
 
     async def _has_other_history(self, found: Container[str]) -> bool:
-        """Return whether a record is gone that this etcd has never had, and so has not deleted."""
-        if not self._revision:
+        """Return whether etcd's history differs from the history that this machine has followed.
+
+        `found` has the keys that etcd has now. A record that is in the zone but not in `found` has
+        usually been deleted, and etcd's history then still shows it at `_revision`, the last
+        revision that this machine saw. If the history lacks the record there, the registry has been
+        replaced.
+        """
+        if not self._revision:  # This machine has not followed etcd since it booted.
             return False
         gone = [
             record.key
@@ -145,11 +159,13 @@ class Mirror:
             self._zone.delete(item.key)
 
     def _put(self, record: Record) -> None:
+        """Add a record from etcd. It replaces all the held records of its unit."""
         for key in self._held.pop(record.unit, ()):
             self._zone.delete(key)
         self._zone.put(record)
 
     def _hold(self) -> None:
+        """Begin to hold all records of the zone."""
         log.info("the registry is new or was restored: keeping its DNS records for %d s", HOLD_S)
         self._former = [(record.unit, record.machine) for record in self._zone]
         for record in self._zone:
@@ -158,6 +174,7 @@ class Mirror:
         self._holding.set()
 
     async def _release_held(self) -> None:
+        """Delete the records that are still held after `HOLD_S`, but never while etcd is away."""
         while True:
             await self._holding.wait()
             while (left := self._hold_until - now()) > 0:
@@ -173,7 +190,8 @@ class Mirror:
     async def _keep_saved(self) -> None:
         while True:
             await self._unsaved.wait()
-            await asyncio.sleep(_SAVE_DELAY_S + _SAVE_DELAY_PER_RECORD_S * self._save())
+            count = self._save()
+            await asyncio.sleep(_SAVE_DELAY_S + _SAVE_DELAY_PER_RECORD_S * count)
 
     async def _keep_copied(self) -> None:
         while True:
@@ -228,6 +246,7 @@ class Mirror:
 
 
 def _decode(item: Item) -> Record | None:
+    """Return an item's record, or None if it was deleted, is invalid or is under the wrong key."""
     if item.value is None or not item.key.startswith(f"{records.MARKER}/"):
         return None
     try:

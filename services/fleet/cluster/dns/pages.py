@@ -16,7 +16,11 @@ class PagedStore(GatewayStore):
     """A store that can also read in pages."""
 
     async def scan(self, prefix: str, receive: Callable[[Item], object]) -> int:
-        """Pass each item under `prefix` to `receive`, and return the revision of all of them."""
+        """Pass each item under `prefix` to `receive`, and return the revision of all of them.
+
+        The first page is read at the current revision, which etcd takes 0 to mean. The other pages
+        are read at that same revision, so together they are one consistent snapshot.
+        """
         request, revision = {**self._range(prefix), "limit": str(PAGE_KEYS)}, 0
         while True:
             page = await self._client.call("kv/range", {**request, "revision": str(revision)})
@@ -26,6 +30,7 @@ class PagedStore(GatewayStore):
                 receive(item)
             if not page.get("more"):
                 return revision
+            # The next page begins at the first possible key after this page's last one.
             request["key"] = b64encode(f"{self._prefix}{items[-1].key}\0".encode()).decode()
 
     async def cluster_id(self, key: str) -> str:
@@ -34,7 +39,10 @@ class PagedStore(GatewayStore):
         return str(found["header"].get("cluster_id", ""))
 
     async def lacked(self, key: str, revision: int) -> bool:
-        """Return whether etcd's history shows that a key did not exist at a revision."""
+        """Return whether etcd's history shows that a key did not exist at a revision.
+
+        If that revision has been compacted, the history shows nothing, and the result is False.
+        """
         request = {"key": self._key(key), "revision": str(revision)}
         try:
             return not (await self._client.call("kv/range", request)).get("kvs")

@@ -1,6 +1,6 @@
 """The one machine that writes the records to etcd.
 
-It has an election of its own, because the engine's leader may be a fleetd that knows no records.
+It has an election of its own, because the engine's leader may be an older fleetd without DNS.
 The records have no lease, so they stay while there is no publisher.
 
 A *copy* is one unit on one machine. `Catalog` takes in the machines, assignments and unit states,
@@ -57,6 +57,8 @@ class _Term:
     async def run(self, former: Callable[[], Iterable[Copy]]) -> None:
         log.info("this machine now publishes the DNS records")
         revision = await self._store.scan(f"{records.MARKER}/", self._note_published)
+        # A machine may keep a unit running without an assignment, after the registry was emptied or
+        # restored. Such a copy gets a record only if it had one, so tell the catalog which had.
         kept = (copy for copy, record in self._published.items() if record.kept)
         self._catalog = Catalog((*kept, *former()))
         self._catalog.changed.update(self._published)
@@ -69,11 +71,20 @@ class _Term:
         await until_first_error(*work, *map(self._follow, SOURCES, revisions))
 
     async def _follow_restored_key(self, revision: int) -> None:
-        """Stop trusting the machines' own lists of units when the key of a restore expires."""
+        """End the catalog's exception for a restore when the key `restored` expires.
+
+        While that key exists, nobody may remember the earlier records, so the catalog believes each
+        machine's own list of the units that it keeps running.
+        """
         async for _ in self._store.watch(records.RESTORED, revision + 1, only_deletes=True):
             self._catalog.is_restored = False
 
     def _note_published(self, item: Item) -> None:
+        """Remember a record that is in etcd, or mark its key for deletion.
+
+        A key is deleted if its value is invalid, belongs under another key, or is a copy's second
+        record.
+        """
         with suppress(*DECODE_ERRORS):
             record = records.decode(item.value or b"")
             copy = record.unit, record.machine
@@ -89,12 +100,19 @@ class _Term:
             self._wakeup.set()
 
     async def _until_replaced(self, revision: int) -> None:
-        """Raise once the leader key is gone. Its lease outlives a deletion of the key."""
+        """Raise StoreError once the key that makes this machine the publisher is deleted.
+
+        Deleting the key does not end its lease, so renewals of the lease would not reveal the loss.
+        """
         async for _ in self._store.watch(self._guard.key, revision + 1, only_deletes=True):
             raise StoreError("this machine no longer publishes the DNS records")
 
     async def _write(self) -> None:
-        """Delete invalid keys, write all records and this registry's marker, then each change."""
+        """Delete the invalid keys, write all records and the marker, and then write each change.
+
+        The marker is a random value that is written once in a registry. By a changed marker, the
+        other machines recognize that the registry has been replaced.
+        """
         await self._commit([Change((self._guard,), deletes=(key,)) for key in self._invalid])
         await self._publish()
         marker = ((records.MARKER, os.urandom(8).hex().encode()),)

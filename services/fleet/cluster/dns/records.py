@@ -3,7 +3,8 @@
     services/SERVICE/UNIT:MACHINE  {unit, machine, name, address, port, ports, kept}: one running,
                                    healthy copy of a unit. SERVICE is the last label of `name`
     services                       a random marker, by which readers recognize a new registry
-    publisher                      the machine that writes those keys and its lease, on that lease
+    publisher                      the machine that writes those keys, and the ID of its lease. The
+                                   key expires with that lease
 
 The keys under `services/` are a documented interface, so fields may only be added.
 """
@@ -29,7 +30,10 @@ MAX_PORTS = 64
 
 
 class Record(NamedTuple):
-    """One copy of a unit. Every machine holds all records, so they share what they can."""
+    """One copy of a unit: the unit on one machine.
+
+    Every machine has all records in memory, so records share equal strings and tuples of ports.
+    """
 
     unit: str
     machine: str
@@ -38,7 +42,8 @@ class Record(NamedTuple):
     address: str
     ports: tuple[Port, ...] = ()
     kept: bool = False
-    """Whether the machine keeps the unit without an assignment; see `agent.continuity`."""
+    """Whether the machine keeps the unit running without an assignment, as it does after the
+    registry was emptied or restored."""
 
     @property
     def service(self) -> str:
@@ -63,7 +68,10 @@ def to_json(record: Record) -> dict[str, Any]:
         "name": record.name,
         "address": record.address,
         "port": record.ports[0].number if record.ports else 0,
-        "ports": [{"name": p.name, "port": p.number, "protocol": p.protocol} for p in record.ports],
+        "ports": [
+            {"name": port.name, "port": port.number, "protocol": port.protocol}
+            for port in record.ports
+        ],
         **({"kept": True} if record.kept else {}),
     }
 
@@ -84,6 +92,7 @@ def decode(value: bytes) -> Record:
         ports(tuple(texts)),
         fields.get("kept", False),
     )
+    # The longest valid name is MACHINE.INSTANCE.SERVICE, and each part must be a valid DNS label.
     labels = record.target.split(".")
     if len(labels) > 3 or any(label(part) != part for part in labels):
         raise ValueError(f"{record.target} is not the name of a unit")

@@ -43,10 +43,13 @@ _PAUSE_S = 0.1
 
 
 def routed_domains(domain: str, upstream_conf: str) -> list[str]:
-    """Return the routing domains for resolved.
+    """Return the domains that resolved routes to fleetd, such as `~cluster.internal`.
 
-    A client that gets no address tries again with each search domain appended, so those names are
-    routed too. That is not safe for a single label: `prod.example.com` may well exist.
+    A client that gets no address tries again with each search domain appended. With the search
+    domain `example.com`, it asks for `db.cluster.internal.example.com`. So
+    `cluster.internal.example.com` is routed to fleetd too, and such queries do not leave the
+    machine. This is not done if `domain` is a single label, such as `prod`, because
+    `prod.example.com` may be a real domain.
     """
     searched = " ".join(_SEARCH.findall(upstream_conf)).split() if "." in domain else []
     appended = (f"{domain}.{suffix}" for suffix in searched if suffix != ".")
@@ -54,9 +57,11 @@ def routed_domains(domain: str, upstream_conf: str) -> list[str]:
 
 
 def upstream_servers(host_conf: str, upstream_conf: str, earlier: Sequence[str] = ()) -> list[str]:
-    """Return the servers whose queries to redirect, or none if the host bypasses resolved.
+    """Return the DNS servers that containers use, whose queries are redirected to resolved.
 
-    They include the `earlier` ones, because a container keeps the servers that it started with.
+    `host_conf` is the text of /etc/resolv.conf, and `upstream_conf` that of resolved's list of
+    upstream servers. If the host itself does not use resolved, nothing is redirected. The result
+    includes the `earlier` servers, because a container keeps the servers that it started with.
     """
     if _NAMESERVER.findall(host_conf) != [_STUB]:
         return []
@@ -98,6 +103,7 @@ async def maintain(domain: str, path: Path, applied: asyncio.Event) -> None:
     """Set everything up, and follow the host's settings until cancelled. Raises StrakeError.
 
     `path` keeps the redirected servers for the next process, in the format of resolv.conf.
+    `applied` is set once everything has been set up.
     """
     changed, routed, loaded = asyncio.Event(), None, None
     servers = _NAMESERVER.findall(_read(path))
@@ -115,6 +121,7 @@ async def maintain(domain: str, path: Path, applied: asyncio.Event) -> None:
                 await _run("resolvectl", "domain", NAME, *domains)
                 routed = domains
             servers = upstream_servers(host_conf, upstream_conf, servers)
+            # Load the rules again if the servers have changed, or somebody has changed the table.
             if (servers, await _listed_table()) != loaded:
                 await _run("nft", "--file", "-", stdin=rules(servers))
                 loaded = servers, await _listed_table()
@@ -164,7 +171,11 @@ async def _listen_for_containers() -> None:
 
 
 async def _pass_iptables() -> None:
-    """The redirection turns forwarded packets into input, which the owner's firewall may drop."""
+    """Accept the redirected queries in iptables' INPUT chain, if the machine has that chain.
+
+    A container's query to an upstream server would be forwarded. Once it is redirected to this
+    machine, it passes the INPUT chain instead, where the owner's firewall may drop it.
+    """
     if (await _run("nft", "list", "chain", "ip", "filter", "INPUT", check=False)).returncode:
         return
     if (await _run("iptables", "--check", *_ACCEPT, check=False)).returncode:

@@ -40,6 +40,7 @@ def open_sockets(address: str = ADDRESS, port: int = PORT) -> list[socket.socket
 
 async def serve(zone: Zone, sockets: Sequence[socket.socket]) -> None:
     """Answer queries until cancelled. The sockets stay open."""
+    # systemd may pass the two sockets in either order.
     udp, tcp = sorted(sockets, key=lambda sock: sock.type != socket.SOCK_DGRAM)
     loop, connections = asyncio.get_running_loop(), dict[asyncio.StreamWriter, None]()
 

@@ -64,6 +64,15 @@ class Answer:
     additional: Sequence[ResourceRecord] = ()
 
 
+class _Edns(NamedTuple):
+    """The fields of a query's OPT record."""
+
+    udp_bytes: int
+    """The size of the largest UDP response that the client accepts."""
+    ttl: int
+    """The TTL field, which here has 8 bits of response code, 8 of EDNS version and 16 of flags."""
+
+
 @dataclass(frozen=True, slots=True)
 class _Query:
     name: Name = ()
@@ -71,8 +80,7 @@ class _Query:
     class_: int = _IN
     question: bytes = b""
     """The question section as it was sent, because the response must keep its case."""
-    edns: tuple[int, int] | None = None
-    """The client's UDP size, and the TTL field with its EDNS version and flags."""
+    edns: _Edns | None = None
 
 
 def encode_name(name: Name) -> bytes:
@@ -94,13 +102,15 @@ def respond(message: bytes, look_up: Callable[[Name, int], Answer], *, tcp: bool
     else:
         code = _error_code(query, flags)
         answer = Answer(code) if code else look_up(query.name, query.type)
-    udp_bytes = min(max(query.edns[0], _UDP_BYTES), _EDNS_BYTES) if query.edns else _UDP_BYTES
+    udp_bytes = _UDP_BYTES
+    if query.edns:
+        udp_bytes = min(max(query.edns.udp_bytes, _UDP_BYTES), _EDNS_BYTES)
     return _encode(identifier, flags, query, answer, _TCP_BYTES if tcp else udp_bytes)
 
 
 def _error_code(query: _Query, flags: int) -> Code:
     """Return the code with which to refuse a query, or NOERROR."""
-    if query.edns and query.edns[1] >> 16 & 0xFF:  # The EDNS version is not 0.
+    if query.edns and query.edns.ttl >> 16 & 0xFF:  # The EDNS version is not 0.
         return Code.BADVERS
     if flags & _OPCODE:
         return Code.NOTIMP
@@ -117,15 +127,19 @@ def _parse(message: bytes) -> _Query:
     type_, class_ = _QUESTION.unpack_from(message, offset)
     offset += _QUESTION.size
     question, edns = message[_HEADER.size : offset], None
-    for index in range(-answers - authorities, additionals):  # From 0 on, the additional section.
+    # Go through all records. Those of the answer and authority sections have a negative index.
+    for index in range(-answers - authorities, additionals):
         start = offset
         _, offset = _read_name(message, offset, may_point=True)
         kind, size, ttl, length = _RECORD.unpack_from(message, offset)
         offset += _RECORD.size + length
         if kind == Type.OPT:
-            if edns or index < 0 or message[start]:
+            # There may be only one, in the additional section, and with the root as its name.
+            is_additional = index >= 0
+            has_root_name = message[start] == 0
+            if edns or not is_additional or not has_root_name:
                 raise ValueError("a misplaced OPT record")
-            edns = size, ttl
+            edns = _Edns(size, ttl)
     if offset != len(message):
         raise ValueError("the length does not match the content")
     return _Query(name, type_, class_, question, edns)
@@ -145,17 +159,22 @@ def _read_name(message: bytes, start: int, *, may_point: bool) -> tuple[Name, in
 
 
 def _encode(identifier: int, flags: int, query: _Query, answer: Answer, limit: int) -> bytes:
+    """Encode a response of at most `limit` bytes. `identifier` and `flags` are the query's."""
     opt = b""
     if query.edns:
-        ttl = answer.code >> 4 << 24 | query.edns[1] & _DNSSEC_OK
+        # The header has only the low 4 bits of the response code. The others go into this field.
+        ttl = (answer.code >> 4 << 24) | (query.edns.ttl & _DNSSEC_OK)
         opt = b"\0" + _RECORD.pack(Type.OPT, _EDNS_BYTES, ttl, 0)
     writer = _Writer(query, limit - len(opt))
     answers, authorities = writer.add(answer.records), writer.add(answer.authority)
     flags = _RESPONSE | flags & _ECHOED_FLAGS | answer.code & 0xF
     if answer.code in (Code.NOERROR, Code.NXDOMAIN):
         flags |= _AUTHORITATIVE
-    # Missing additional records are no truncation, and over TCP the client cannot get more.
-    if answers + authorities < len(answer.records) + len(answer.authority) and limit < _TCP_BYTES:
+    # The flag makes the client ask again over TCP, so it is useless in a TCP response. It is also
+    # not set if only additional records are left out.
+    is_incomplete = answers + authorities < len(answer.records) + len(answer.authority)
+    is_udp = limit < _TCP_BYTES
+    if is_incomplete and is_udp:
         flags |= _TRUNCATED
     additionals = (0 if flags & _TRUNCATED else writer.add(answer.additional)) + bool(opt)
     counts = bool(query.question), answers, authorities, additionals
@@ -184,6 +203,7 @@ class _Writer:
         return len(records)
 
     def _name(self, name: Name) -> bytes:
+        """Encode a name. The longest suffix that it shares with the question becomes a pointer."""
         for index in range(len(name)):
             if offset := self._offsets.get(name[index:]):
                 return encode_name(name[:index])[:-1] + (_POINTER | offset).to_bytes(2)

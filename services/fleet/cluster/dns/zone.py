@@ -6,7 +6,9 @@
     _PORT._PROTOCOL.any of them   SRV records for one port, by its name or its number (RFC 2782)
     _SERVICE._PROTOCOL            SRV records for all ports of a service with that protocol
 
-The first three have address records, and SRV records for all ports.
+The first three have address records, and SRV records for all ports. For `web@1.service` with the
+port `http:80/tcp`, on a machine whose ID begins with 3f2a9c1b, the names are `web`, `1.web` and
+`3f2a9c1b.1.web`, then `_http._tcp.web`, `_80._tcp.1.web` and so on, and `_web._tcp`.
 
 A *copy* is one unit on one machine, and has one `Record`.
 """
@@ -65,7 +67,8 @@ class Zone:
     def look_up(self, name: Name, type_: int) -> Answer:
         """Answer a question."""
         if name[-len(self._origin) :] != self._origin:
-            # A client may append a search domain to one of these names; see `resolver`.
+            # The name is outside the zone. A client may have appended its search domain, as in
+            # `db.cluster.internal.example.com`. That gets NXDOMAIN, and any other name is refused.
             is_ours = any(name[at:][: len(self._origin)] == self._origin for at in range(len(name)))
             return Answer(Code.NXDOMAIN if is_ours else Code.REFUSED)
         labels = [label.decode("latin-1") for label in name[: -len(self._origin)]]
@@ -86,13 +89,22 @@ class Zone:
         return self._existing([record for record in records if type_ in (record.type, Type.ANY)])
 
     def _look_up_port(self, name: Name, labels: list[str], type_: int) -> Answer:
-        """Answer for a name that has a protocol as its first or second label."""
+        """Answer for a name that has a protocol as its first or second label.
+
+        `service` is the label before the protocol, and `rest` has the labels after it:
+
+            _http._tcp.web  both: the TCP port `http` of `web`. A number, such as `_80`, works too
+            _web._tcp       only `service`: all TCP ports of `web`
+            _tcp.web        only `rest`: no records, but the name exists if `web` has a TCP port
+            _tcp            neither: no records, but the name always exists
+        """
         service = "" if labels[0] in _PROTOCOLS else labels.pop(0)
         protocol, *rest = labels
         if not (service or rest):
             return self._existing(())
 
         def matches(port: Port) -> bool:
+            # A port without a name is compared as `_0`, so that a bare `_` does not match it.
             named = not (service and rest) or service in (f"_{port.number}", f"_{port.name or 0}")
             return named and port.protocol == _PROTOCOLS[protocol]
 
@@ -106,14 +118,18 @@ class Zone:
         return self._srv_answer(name, copies, matches)
 
     def _copies(self, labels: Sequence[str]) -> list[Record]:
+        """Return the records that a name selects, given as its labels without the domain."""
         records = self._services.get(labels[-1], {}).values()
         if len(labels) == 1:
             return list(records)
+        # A label may contain a dot. The single label `a.b` must not match the two labels a and b.
         if any("." in label for label in labels):
             return []
         name = ".".join(labels)
         return [
-            r for r in records if r.name == name or (name.endswith(r.name) and r.target == name)
+            copy
+            for copy in records
+            if copy.name == name or (name.endswith(copy.name) and copy.target == name)
         ]
 
     def _srv_answer(
@@ -139,6 +155,7 @@ class Zone:
 
 
 def _service(key: str) -> str:
+    """Return SERVICE from a record's key, which is `services/SERVICE/UNIT:MACHINE`."""
     return key.partition("/")[2].partition("/")[0]
 
 
