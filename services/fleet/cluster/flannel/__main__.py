@@ -29,7 +29,8 @@ from services.lib.systemd.notify import sd_notify
 
 _PROGRAM = "/usr/bin/flanneld"
 _MAX_SAID = 50
-"""How many logged messages fleetd is told not to repeat. More could exceed its limit for a line."""
+"""At the handover, flanneld tells fleetd which messages it has logged, so that they are not logged
+again. It sends at most this many, because fleetd limits the length of the request's line."""
 
 
 def _say(message: str) -> None:
@@ -79,6 +80,9 @@ def _start(argv: Sequence[str]) -> None:
         raise StrakeError("flanneld is already running", command="systemctl status flanneld")
     Path("/proc/self/comm").write_text("flanneld")
     if handover.RESUMED not in os.environ:
+        # This is a real start of the service, and not a return from fleetd. Without `settled`, the
+        # subnet is checked against the config again. Without `stopped`, the next boot restores the
+        # network.
         PATHS.settled.unlink(missing_ok=True)
         PATHS.stopped.unlink(missing_ok=True)
         for note in notes:

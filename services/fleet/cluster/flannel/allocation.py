@@ -4,8 +4,12 @@
     subnets/SUBNET    a lease. Without a TTL, it is a reservation
     owners/SUBNET     the ID of the machine that leased the subnet last. flannel has no such key
 
-flannel recognizes a machine by its address. The owner lets it keep its subnet when the address
-changes. The owner outlives the lease, so that an absent machine's subnet is given away last.
+flannel recognizes a machine only by its address. With the key under `owners/`, a machine also keeps
+its subnet when its address changes. That key stays when the lease expires, so that an absent
+machine's subnet is given away only if no unused subnet is free.
+
+A subnet's *name* is SUBNET in those keys, such as `10.1.5.0-24`. `secure` says that the cluster is
+a secure one, in which members allocate the subnets and do not trust what workers claim.
 """
 
 from __future__ import annotations
@@ -23,7 +27,8 @@ from services.lib.errors import StrakeError
 
 CONFIG, SUBNETS, OWNERS = "config", "subnets/", "owners/"
 _CANDIDATES = 100
-"""A new subnet is a random one of the first so many, so that machines seldom race for one."""
+"""A new subnet is chosen at random from this many free ones, so that machines that start together
+seldom choose the same."""
 
 
 class ExhaustedError(StrakeError):
@@ -58,7 +63,12 @@ class Snapshot:
         return entry.value.decode(errors="replace") if entry else ""
 
     def owner(self, name: str) -> str:
-        """Return the machine that wrote a subnet's present lease, if that is known."""
+        """Return the machine that wrote a subnet's present lease, or "" if that is not known.
+
+        An owner that was written before the lease's key was created belongs to an earlier lease.
+        The present lease then comes from somebody who writes no owner, such as flannel or an
+        administrator.
+        """
         lease, owner = self.entries.get(SUBNETS + name), self.entries.get(OWNERS + name)
         return self.last_owner(name) if lease and owner and owner.modified >= lease.created else ""
 
@@ -101,27 +111,45 @@ def choose(snapshot: Snapshot, config: NetworkConfig, claim: Claim, *, secure: b
         claim.previous,
         *map(leases.subnet_of, once_owned),
     )
-    usable = (s for s in preferred if s and config.admits(s) and not any(map(s.overlaps, taken)))
+    usable = (
+        option
+        for option in preferred
+        if option and config.admits(option) and not any(map(option.overlaps, taken))
+    )
     subnet = next(usable, None) or _pick(config, taken, owners, claim)
+    # The machine gives up its other subnets. Outside a secure cluster, it keeps its reservations.
     kept = {leases.name_of(subnet), *(() if secure else reserved)}
-    return Choice(subnet, tuple(n for n in dict.fromkeys((*mine, *once_owned)) if n not in kept))
+    return Choice(
+        subnet,
+        tuple(own_name for own_name in dict.fromkeys((*mine, *once_owned)) if own_name not in kept),
+    )
 
 
 def holds(snapshot: Snapshot, name: str, machine: str, *, secure: bool) -> bool:
-    """Return whether a subnet's lease exists and is a machine's.
+    """Return whether a subnet's lease exists and belongs to `machine`.
 
-    A worker can delete and recreate its key. In a secure cluster, that does not make it another's.
+    In a secure cluster, a worker can delete the key of its lease and create it again, after which
+    `Snapshot.owner` is unknown. The subnet must remain that worker's, so the last owner counts
+    there.
     """
     owner = snapshot.last_owner(name) if secure else snapshot.owner(name)
     return SUBNETS + name in snapshot.entries and owner == machine
 
 
 def _is_mine(snapshot: Snapshot, name: str, claim: Claim, secure: bool) -> bool:
+    """Return whether an existing lease belongs to the machine that makes the claim.
+
+    A lease belongs to its owner. In two cases, it also belongs to the machine with its address:
+
+    - The lease has no known owner, as when flannel or an administrator has written it.
+    - It is a reservation, whose machine may have been reinstalled with a new ID. This does not
+      apply in a secure cluster, where a worker could claim another machine's address.
+    """
     if holds(snapshot, name, claim.machine, secure=secure):
         return True
     entry = snapshot.entries[SUBNETS + name]
-    # A reservation follows its address to a reinstalled machine, unless the claim may be a lie.
-    by_address = not snapshot.owner(name) or not (entry.lease or secure)
+    is_reservation = not entry.lease
+    by_address = not snapshot.owner(name) or (is_reservation and not secure)
     return by_address and leases.address_of(entry.value) == claim.endpoint.address
 
 
@@ -143,9 +171,12 @@ def _pick(
 
 
 def _free(config: NetworkConfig, taken: Sequence[IPv4Network]) -> Iterator[IPv4Network]:
+    """Yield the subnets of the config's range that overlap nothing in `taken`."""
     size = 1 << (32 - config.subnet_len)
     start, end = int(config.subnet_min), int(config.subnet_max) + size
     spans = sorted((int(net.network_address), int(net.broadcast_address)) for net in taken)
+    # Yield the subnets in the gap before each taken span, and go on at the first subnet boundary
+    # after the span. The extra span at `end` covers the gap after the last real one.
     for first, last in (*spans, (end, end)):
         while start + size <= min(first, end):
             yield IPv4Network((start, config.subnet_len))

@@ -41,7 +41,8 @@ _PAUSE_S = 0.1
 _RETRY = Backoff(0.5, 5.0)
 _UPLINK_TIMEOUT_S = 10.0
 _KEEP_PEERS_S = 60.0
-"""After losing its lease, a machine gives the others this long to restore theirs too."""
+"""How long the routes to peers without a lease are kept after etcd has lost this machine's lease;
+see `_update_peers`."""
 
 
 class Controller:
@@ -62,15 +63,18 @@ class Controller:
         self.ready, self._changed = asyncio.Event(), asyncio.Event()
         self.state: State | None = None
         self.must_claim = False
-        """Whether to acquire even a current lease, because a member has yet to grant its key."""
+        """Whether to acquire the lease again even if etcd has it as it should be. A worker needs
+        that until a member has given it write access to the lease's key. It is also set during each
+        attempt, so that an attempt that fails is repeated."""
         self._snapshot: Snapshot | None = None
         self._etcd_error = ""
         self._written_at = 0
         """A snapshot before this revision does not show this machine's last write."""
         self._next_claim = self._renew_at = self._keep_peers_until = 0.0
         self._renewed = 0
-        """The etcd lease that `_renew_at` refers to."""
+        """The ID of the etcd lease that was renewed last, and is due again at `_renew_at`."""
         self._peers: set[Lease] | None = None
+        """The leases that are routed now, or None until a state has been applied."""
         self.notes: set[str] = set()
         """The messages that have been said and still hold."""
 
@@ -106,19 +110,26 @@ class Controller:
                         delays = _RETRY.delays()
                         self.wake()
             except StoreError as error:
+                # Record only the first error of an outage, so that it is logged once.
                 if self._snapshot or not self._etcd_error:
                     self._snapshot, self._etcd_error = None, describe(error)
                     self.wake()
             await asyncio.sleep(next(delays))
 
     async def _reconcile(self, follower: asyncio.Task[None]) -> None:
-        """Make a pass after each change or deadline, and retry a failed one with backoff."""
+        """Make a pass after each change or deadline, and retry a failed one with backoff.
+
+        Once the network is ready, an error is only a warning. Before that, it ends the controller.
+        The exception is a missing network interface, which may take `_UPLINK_TIMEOUT_S` to appear.
+        """
         loop, failures = asyncio.get_running_loop(), 0
         wait_until = loop.time() + _UPLINK_TIMEOUT_S
         while not follower.done():
             self._changed.clear()
             notes: list[str] = []
-            began = loop.time()  # A deadline may be reached after this pass has checked it.
+            # Deadlines are compared with the start of the pass. One that is reached during the
+            # pass may have been missed by it, and so causes another pass.
+            began = loop.time()
             try:
                 succeeded = await self._pass(notes)
             except (StrakeError, OSError) as error:
@@ -127,6 +138,7 @@ class Controller:
                     raise
                 notes.append(f"warning: {describe(error)}")
                 succeeded = False
+            # A pass that succeeds before etcd has been tried has incomplete notes, so skip those.
             if self._snapshot or self._etcd_error or not succeeded:
                 self._report(notes)
             deadlines = [at for at in (self._renew_at, self._keep_peers_until) if at > began]
@@ -144,7 +156,9 @@ class Controller:
         """Compare everything once. Return False if something must be tried again."""
         survey, succeeded = await _in_thread(self._local.survey), True
         if self.state and self._peers is None:
-            # Traffic must not wait for etcd. This also tells `local` the previous network.
+            # On the first pass, apply the saved state, so that traffic does not wait for etcd.
+            # `local` thereby also learns the saved network, whose routes it has to remove if the
+            # config now has another one.
             with suppress(StrakeError, OSError):
                 await self._apply(self.state, survey, [])
             survey = await _in_thread(self._local.survey)
@@ -159,7 +173,8 @@ class Controller:
                 if not self.state:
                     raise
                 notes.append(f"warning: keeping {self.state.subnet}: {describe(error)}")
-                succeeded = isinstance(error, ConfigError)  # The watch reports a new config.
+                # An invalid config needs no retry, because the watch reports when it changes.
+                succeeded = isinstance(error, ConfigError)
         elif self._etcd_error:
             notes.append(f"waiting for etcd: {self._etcd_error}")
         if self.state:
@@ -206,16 +221,19 @@ class Controller:
             return True
         endpoint = await _in_thread(self._local.endpoint, config.backend, survey.uplink)
         is_current = own_entry is not None and own_entry.value == endpoint.encode()
+        # Nothing has to be written if etcd has the lease as it should be, and this machine has
+        # acquired it since flanneld started.
         if self.state and is_current and not self.must_claim and self._paths.settled.exists():
             self.state = replace(self.state, config=config)
             return True
         now = asyncio.get_running_loop().time()
-        if now < self._next_claim:  # Another writer of the key must not cause a storm.
+        # Limit the rate of writes, in case another machine keeps overwriting the lease.
+        if now < self._next_claim:
             return False
         self._next_claim, self.must_claim = now + _RETRY.first, True
         host_networks = survey.host.attached(config.network, survey.uplink, previous)
         acquired = await self._acquire(Claim(self._machine_id, endpoint, previous, host_networks))
-        if not config.admits(acquired.subnet):
+        if not config.admits(acquired.subnet):  # It was chosen under a newer config.
             config = self._parse(await self._subnets.read())
         if previous and previous != acquired.subnet:
             self._say(f"warning: the subnet changes from {previous} to {acquired.subnet}")
@@ -234,7 +252,13 @@ class Controller:
         return snapshot.owner(name) == self._machine_id
 
     def _update_peers(self, snapshot: Snapshot) -> None:
-        """Copy the leases into the state. If etcd has lost ours, keep missing ones for a while."""
+        """Copy the leases from etcd into the state.
+
+        If this machine's own lease is missing, etcd has probably been emptied or restored, and the
+        other machines need time to write their leases again. So the state keeps the leases that
+        etcd lacks, until `_KEEP_PEERS_S` after this machine's lease was last seen missing. A lease
+        is not kept if etcd has another one for the same subnet or the same address.
+        """
         if self.state is None:
             return
         now, values = asyncio.get_running_loop().time(), _values(snapshot)
@@ -253,7 +277,11 @@ class Controller:
     def _config(
         self, snapshot: Snapshot, has_lease: bool, notes: list[str]
     ) -> NetworkConfig | None:
-        """Return the config to run under, or None if there is none."""
+        """Return the config from etcd, or None if the machine has to go on as it is.
+
+        That is the case if etcd has no config, or if the config excludes the subnet that this
+        machine's containers are using. `notes` then gets the reason.
+        """
         key = self._subnets.prefix + CONFIG
         if CONFIG not in snapshot.entries:
             example = f"etcdctl put {key} '{network_config.EXAMPLE}'"
@@ -282,7 +310,10 @@ class Controller:
             raise ConfigError(f"{where} is invalid: {error.message}", error.hint) from None
 
     async def _renew(self, lease: int) -> None:
-        """Renew the etcd lease of this machine's subnet if that is due. A reservation has none."""
+        """Renew the etcd lease of this machine's subnet if that is due.
+
+        `lease` is its ID, or 0 for a reservation, which never expires.
+        """
         now = asyncio.get_running_loop().time()
         if lease and (lease != self._renewed or now >= self._renew_at):
             ttl = await self._subnets.renew(lease)
@@ -303,7 +334,11 @@ def _values(snapshot: Snapshot) -> tuple[tuple[str, bytes], ...]:
 
 
 async def _in_thread(function: Callable[..., T], *arguments: object) -> T:
-    """Call a blocking function. Even a cancelled caller waits for it, since it holds the lock."""
+    """Call a blocking function in a thread. If the caller is cancelled, still wait for its end.
+
+    Otherwise this process would release the lock on the network while the thread is still changing
+    it.
+    """
     future = asyncio.get_running_loop().run_in_executor(None, function, *arguments)
     try:
         return await asyncio.shield(future)

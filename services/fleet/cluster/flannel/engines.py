@@ -1,8 +1,12 @@
 """Gives the machine's subnet to podman and to Docker Engine.
 
-podman's default network is redefined under its own name, so existing containers join it. If
-Docker Engine or another bridge has the subnet's gateway, podman takes the upper half, which is the
-more specific route, and Docker's bridge answers ARP requests for it.
+podman's default network is redefined under its own name, so existing containers join it. It gets
+the whole subnet, unless Docker Engine is installed or another bridge has the subnet's gateway.
+
+In that case the subnet is shared. With 10.1.5.0/24, Docker's bridge has 10.1.5.1/24 but gives its
+containers only addresses in 10.1.5.0/25. podman gets 10.1.5.128/25, whose route wins because it is
+more specific. Docker's containers take podman's for neighbours on their own bridge, so that bridge
+answers ARP requests for podman's addresses (proxy ARP).
 
 Both engines read files that survive a reboot, so containers need not wait for flanneld at boot.
 """
@@ -35,6 +39,7 @@ _NETWORK_ID = "2f259bab93aaaaa2542ba43ef33eb990d0999ee1b9924b557b7be53c0b7a1bb9"
 """The ID that podman gives its default network."""
 _MOVE_ATTEMPTS = 5
 _SMALLEST_SHARED = 29
+"""The prefix length of the smallest subnet that can be divided between the two engines."""
 
 
 class EngineError(StrakeError):
@@ -64,7 +69,7 @@ def docker_opts_env(state: State, mtu: int) -> str:
 
 
 def halves(subnet: IPv4Network) -> tuple[IPv4Network, IPv4Network]:
-    """Return Docker's and podman's parts of a subnet. The smallest one cannot be divided."""
+    """Return Docker's and podman's halves of a subnet. A /30 is too small: both get all of it."""
     lower, upper = subnet.subnets() if subnet.prefixlen <= _SMALLEST_SHARED else (subnet, subnet)
     return lower, upper
 
@@ -96,7 +101,12 @@ class Engines:
         return any((self.paths.root / marker).exists() for marker in markers)
 
     def configure_docker(self, subnet: IPv4Network, mtu: int, host: HostNetwork) -> None:
-        """Write the flags for the `dockerd` wrapper, and restart an idle Docker Engine."""
+        """Write the flags for the `dockerd` wrapper, and restart an idle Docker Engine.
+
+        If Docker's bridge has the subnet already, proxy ARP is turned on there. If it has another
+        subnet, Docker is restarted, but only if the flags have just changed and no container is on
+        the bridge. Otherwise EngineError tells the owner what to do.
+        """
         flags = f"bip={gateway(subnet)}\nfixed_cidr={halves(subnet)[0]}\nmtu={mtu}\n"
         changed = write_if_changed(self.paths.saved / "docker.env", flags, 0o600)
         bridge = host.interface(DOCKER_BRIDGE)
@@ -133,7 +143,8 @@ class Engines:
         present = _read_json(link, {})
         try:
             if present != wanted:
-                # Only a new MTU can be given to a network that containers are using.
+                # If only the options differ, which hold the MTU, the containers can stay
+                # connected. Any other change needs them to be disconnected first.
                 in_place = present | {"options": wanted["options"]} == wanted
                 self._redefine(link, target, wanted, in_place)
         finally:
@@ -141,7 +152,12 @@ class Engines:
         return moved
 
     def _redefine(self, link: Path, target: Path, network: dict[str, Any], in_place: bool) -> None:
-        """Change the definition while no container uses it, since podman needs it for teardown."""
+        """Write the network's definition to `target`, and make `link` point to it.
+
+        podman needs the old definition to disconnect a container. So unless `in_place` is set, all
+        containers are disconnected first, and the definition changes only once the bridge is gone.
+        A new container may connect in between, which is why there are several attempts.
+        """
         bridge = self.paths.root / "sys/class/net" / PODMAN_BRIDGE
         link.parent.mkdir(parents=True, exist_ok=True)
         for _ in range(_MOVE_ATTEMPTS):
@@ -164,7 +180,11 @@ class Engines:
 
     @property
     def _moving(self) -> Path:
-        """The names of the disconnected containers. podman would remember them as disconnected."""
+        """The file with the names of the containers that have been disconnected for a move.
+
+        podman remembers a disconnection. If this process ends before it has connected the
+        containers again, the next process finds their names here.
+        """
         return self.paths.saved / "moving.json"
 
     def _disconnect(self) -> None:
@@ -178,6 +198,7 @@ class Engines:
             podman.run("network", "disconnect", _NETWORK, name, check=False, timeout=TIMEOUT_S)
 
     def _reconnect(self) -> bool:
+        """Connect the containers that `_disconnect` has listed. Return whether there were any."""
         names = list(dict.fromkeys(_read_json(self._moving, [])))
         for name in names:
             result = podman.run(

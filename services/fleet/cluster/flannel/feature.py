@@ -39,12 +39,16 @@ class Flannel:
         self._allocating, self._handed_over = asyncio.Lock(), asyncio.Event()
 
     async def await_network(self) -> None:
-        """Give a flanneld that is starting some time, so that units get their final addresses."""
+        """Delay units by up to `_BARRIER_S` while flanneld starts for the first time.
+
+        Containers that start before the machine has a subnet would get addresses that change later.
+        If there is a saved state, the container engines have the subnet already, and nothing waits.
+        """
         status = (await self._host.systemd.status([_SERVICE])).get(_SERVICE)
         if status and status.active == "activating":
             from services.fleet.cluster.flannel.state import PATHS
 
-            if not PATHS.state.exists():  # Otherwise the container engines have the subnet.
+            if not PATHS.state.exists():
                 with suppress(TimeoutError):
                     async with asyncio.timeout(_BARRIER_S):
                         await self._handed_over.wait()
@@ -85,7 +89,9 @@ class Flannel:
             loop.call_soon_threadsafe(write, message)
 
         def started(controller: Controller) -> None:
-            controller.ready.set()  # flanneld has seen to that, so no error is fatal any more.
+            # flanneld has brought the network up. A controller that is ready retries after errors
+            # instead of ending. It also does not repeat the messages that flanneld has logged.
+            controller.ready.set()
             controller.notes = set(request["said"])
             self._handed_over.set()
             moves.announce()

@@ -17,9 +17,14 @@ _JUMP = f"-A FORWARD -j {_CHAIN}"
 def nat_rules(state: State, host_networks: Sequence[IPv4Network]) -> str:
     """Return an `nft` script that replaces the table.
 
-    podman and Docker masquerade whatever leaves their bridge. The first translation of a
-    connection is final, so a chain before theirs translates the source to itself. Connections to a
-    published port are left to the engines, which must masquerade those that return to the bridge.
+    Traffic between containers must keep its source address, but podman and Docker masquerade
+    whatever leaves their bridge. Only the first translation of a connection counts. So this chain
+    runs before theirs, and "translates" the source of such traffic to itself. `host_networks` are
+    the parts of flannel's network that the host uses for something else, and they are excluded from
+    that rule.
+
+    Connections to a published port (`ct status dnat`) are left to the engines, which must
+    masquerade those that return to the same bridge.
     """
     network, subnet, options = state.config.network, state.subnet, state.options
     inside = "".join(f" ip daddr != {other}" for other in host_networks)
@@ -31,6 +36,8 @@ def nat_rules(state: State, host_networks: Sequence[IPv4Network]) -> str:
         action = "masquerade" if options.ip_masq_fully_random_disable else "masquerade fully-random"
         rules.append(f"ip saddr {subnet} ip daddr != 224.0.0.0/4 {action}")
         if device := state.config.backend.device:
+            # Also masquerade what enters the tunnel from outside the container network, so that the
+            # replies come back through the tunnel.
             rules.insert(0, f'ip saddr != {network} oifname "{device}" {action}')
     hook = "type nat hook postrouting priority srcnat - 10"
     lines = (
@@ -46,9 +53,13 @@ def nat_rules(state: State, host_networks: Sequence[IPv4Network]) -> str:
 
 
 def forward_rules(network: IPv4Network | None, present: Sequence[str]) -> list[str]:
-    """Return the `iptables-restore` lines that accept a network's traffic, or that of none.
+    """Return the `iptables-restore` lines that make FORWARD accept the traffic of `network`.
 
-    Docker sets the policy DROP in iptables' table, which a rule in another table cannot override.
+    If `network` is None, the lines remove those rules. `present` is the output of `iptables
+    --list-rules`, and the result is empty if nothing has to change.
+
+    The rules have to be in iptables' own table. Docker sets the policy DROP there, and a rule in
+    another table cannot override that.
     """
     wanted = [f"-A {_CHAIN} {side} {network} -j ACCEPT" for side in ("-s", "-d") if network]
     lines = []

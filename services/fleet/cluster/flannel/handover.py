@@ -5,7 +5,8 @@ copies fleetd's messages to the log. fleetd runs the network for as long as the 
 If flanneld is stopped, the connection ends, and fleetd stops. If fleetd ends, the shell becomes
 flanneld again. The unit's main process stays the same throughout.
 
-A fleetd that starts later sends a datagram to flanneld's socket, to make it try again.
+If fleetd is not running, flanneld goes on running the network itself. When fleetd starts, it sends
+a datagram to flanneld's socket, and flanneld then tries again to connect.
 """
 
 from __future__ import annotations
@@ -22,7 +23,8 @@ from typing import NoReturn
 FLEETD_SOCKET = Path("/run/fleet/flannel.sock")
 FLANNELD_SOCKET = Path("/run/flannel/flanneld.sock")
 RESUMED = "FLANNEL_RESUMED"
-"""The variable that tells flanneld that it was not restarted."""
+"""The variable that is set when the shell becomes flanneld again. It tells flanneld that it only
+takes the network back from fleetd, and that the service was not restarted."""
 
 _WAIT = """\
 printf flanneld >/proc/self/comm
@@ -72,6 +74,8 @@ def wait(
     """Send the request, and become the shell. It keeps `lock`, and runs `argv` afterwards."""
     with suppress(OSError):  # If fleetd has just ended, the shell notices.
         sock.sendall(json.dumps(request).encode() + b"\n")
+    # The script `_WAIT` expects the socket as descriptor 3, and the lock as 4. Both are first
+    # copied to 10 or above, because either may have the number 3 or 4 now.
     copies = [fcntl.fcntl(source, fcntl.F_DUPFD_CLOEXEC, 10) for source in (sock.fileno(), lock)]
     for target, source in enumerate(copies, 3):
         os.dup2(source, target)

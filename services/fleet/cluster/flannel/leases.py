@@ -21,6 +21,8 @@ from typing import Any
 from services.fleet.cluster.flannel.network_config import NetworkConfig, decode_key
 
 _NAME = re.compile(r"([0-9.]+)-([0-9]+)(&[0-9a-f:]+-[0-9]+)?")
+"""The last part of a key: the address, the prefix length, and the IPv6 subnet that a dual-stack
+flannel appends, which is ignored."""
 _MAC = re.compile(r"[0-9a-f][02468ace](:[0-9a-f]{2}){5}")
 
 
@@ -111,9 +113,10 @@ def select_peers(
     own: Lease,
     host_networks: Sequence[IPv4Network],
 ) -> tuple[list[Lease], list[str]]:
-    """Return the leases to route, and a message for each of the others.
+    """Return the leases to route, and a message for each lease that is ignored.
 
-    `values` has the least recently written lease first, which wins if two claim one MAC or key.
+    `values` has the names and values of all leases, the least recently written first. If leases
+    with different addresses have the same VtepMAC or PublicKey, only the first of them is routed.
     """
     peers: dict[IPv4Network, Lease] = {}
     notes, identities = list[str](), dict[str | bytes, IPv4Address]()
@@ -139,6 +142,7 @@ def select_peers(
 def _check(
     lease: Lease, config: NetworkConfig, own: Lease, host_networks: Sequence[IPv4Network]
 ) -> None:
+    """Raise ValueError, with the reason, if this machine must not route another machine's lease."""
     subnet, endpoint, backend = lease.subnet, lease.endpoint, config.backend
     if not subnet.subnet_of(config.network):
         raise ValueError(f"it is outside of the network {config.network}")
@@ -168,6 +172,7 @@ def _load(value: bytes) -> object:
 
 
 def _field(fields: object, name: str, default: Any) -> Any:
+    """Return a JSON field, which must have the type of `default`, or be missing or null."""
     if not isinstance(fields, dict):
         raise ValueError("its value is not a JSON object")
     value = fields.get(name)

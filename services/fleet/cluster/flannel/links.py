@@ -1,9 +1,13 @@
 """The tunnel device and the routes, neighbours and forwarding entries of the three backends.
 
 The layout is flannel's. The device has the first address of the machine's subnet. With VXLAN, a
-peer's subnet is routed to its first address, which a neighbour entry maps to the peer's VtepMAC,
-which a forwarding entry maps to the peer's PublicIP. Only differences are applied, so a change
-does not disturb the traffic to other peers.
+peer with the subnet 10.1.5.0/24 needs three entries:
+
+    route       10.1.5.0/24 via 10.1.5.0, the address of the peer's device
+    neighbour   10.1.5.0 has the VtepMAC from the peer's lease
+    forwarding  frames for that MAC are sent to the PublicIP from the peer's lease
+
+Only differences are applied, so a change does not disturb the traffic to other peers.
 
 All routes have the protocol `kernel`. With `ManageForeignRoutes=yes`, networkd deletes any other
 foreign route when it reconfigures an interface.
@@ -30,7 +34,8 @@ from services.lib import proc
 from services.lib.errors import StrakeError
 
 _MARK = "flanneld: "
-"""The start of a device's alias. The rest records the parameters that cannot be changed."""
+"""The start of the alias of each device that this module creates. The rest of the alias lists the
+parameters with which the device was created. If those differ now, the device is created again."""
 
 
 class LinkError(StrakeError):
@@ -60,6 +65,7 @@ def tables(config: NetworkConfig, peers: Sequence[Lease], host: HostNetwork) -> 
         subnet, address = peer.subnet, peer.endpoint.address
         direct = backend.type == "host-gw" or backend.direct_routing
         route = route_to(own_routes, address) if direct else None
+        # The peer is on a directly attached network, so its subnet needs no tunnel.
         if route and route.device and not route.gateway:
             result.routes[subnet] = Route(subnet, route.device, str(address))
         elif backend.type == "vxlan":
@@ -107,6 +113,7 @@ def device_commands(backend: Backend, own: Lease, uplink: Uplink, host: HostNetw
 
 
 def _kind(backend: Backend, uplink: Uplink) -> str:
+    """Return the arguments that follow `type` in the `ip link add` command for the device."""
     if backend.type != "vxlan":
         return backend.type
     return (
@@ -123,7 +130,8 @@ def route_commands(
     networks: Sequence[IPv4Network],
 ) -> Iterator[str]:
     """Yield the `ip` commands that correct the routes into the present and previous `networks`."""
-    # These are the routes that this module may have added.
+    # These are the routes that this module may have added. They have the protocol `kernel` and no
+    # metric, and either use the tunnel device, or lead through a gateway into one of `networks`.
     present = {
         route.destination: route
         for route in host.routes
@@ -145,7 +153,11 @@ def apply_vxlan_entries(device: str, wanted: Tables) -> None:
     """Correct the neighbours and the forwarding entries. Raises LinkError or ProgramError."""
     entries = ip_json("bridge", "fdb", "show", "dev", device)
     # The forwarding entries map MACs to PublicIPs.
-    present = {e["mac"]: e["dst"] for e in entries if e.get("state") == "permanent" and "dst" in e}
+    present = {
+        row["mac"]: row["dst"]
+        for row in entries
+        if row.get("state") == "permanent" and "dst" in row
+    }
     commands = [
         f"fdb delete {mac} dev {device}" for mac in present.keys() - wanted.forwarding.keys()
     ]

@@ -63,14 +63,19 @@ class Local:
         self._firewall, self._wireguard = firewall.Firewall(), wireguard.Device()
         self._keys: wireguard.KeyPair | None = None
         self._networks: dict[IPv4Network, None] = {}
-        """The networks that this process has routed."""
+        """Every network that this process has routed, so that the routes into an earlier network
+        are removed when the config changes."""
 
     def survey(self) -> Survey:
         host = uplink.read()
         return Survey(host, uplink.choose(host, self._options, self._members))
 
     def endpoint(self, backend: Backend, chosen: Uplink) -> Endpoint:
-        """Return the value of this machine's lease. Only the address ever changes."""
+        """Return the value of this machine's lease.
+
+        The MAC is derived from the machine ID, and WireGuard's key is stored. Both therefore stay
+        the same across reboots, and when the machine's address changes.
+        """
         if backend.type == "vxlan":
             digest = hashlib.sha256(f"flannel {self._machine_id}".encode()).digest()
             mac = bytes((digest[0] & 0xFC | 0x02, *digest[1:6])).hex(":")  # local and unicast
@@ -95,6 +100,7 @@ class Local:
         """Make the machine match a state. The subnet file is written last."""
         config, chosen_uplink = state.config, survey.uplink
         own = Lease(state.subnet, self.endpoint(config.backend, chosen_uplink))
+        # The parts of flannel's network that the host uses for something else, such as its LAN.
         attached = survey.host.attached(config.network, chosen_uplink, state.subnet)
         peers, notes = leases.select_peers(state.leases, config, own, attached)
         notes += _warnings(state, survey)

@@ -13,11 +13,16 @@ _ROUTE_GROUPS = 0x1 | 0x10 | 0x40
 """Links, IPv4 addresses and IPv4 routes."""
 _NFTABLES_GROUP = 1 << 6
 _LINK_MESSAGES = (16, 17)
+"""RTM_NEWLINK and RTM_DELLINK."""
 
 
 def concerns_routing(data: bytes) -> bool:
-    """Return False for the link messages that the start or stop of any container causes."""
-    return struct.unpack_from("=H", data, 4)[0] not in _LINK_MESSAGES or b"veth" not in data
+    """Return whether a routing message may affect the network's configuration.
+
+    Every message may, except those about veth devices, which come and go with each container.
+    """
+    (message_type,) = struct.unpack_from("=H", data, 4)  # It follows the 4 bytes of the length.
+    return message_type not in _LINK_MESSAGES or b"veth" not in data
 
 
 def concerns_firewall(data: bytes) -> bool:
@@ -27,7 +32,10 @@ def concerns_firewall(data: bytes) -> bool:
 
 @contextmanager
 def watching(changed: Callable[[], object]) -> Iterator[None]:
-    """Call `changed` from the running event loop after such a change. Raises OSError."""
+    """Call `changed` when links, addresses, routes or flannel's firewall rules change.
+
+    The calls come from the running event loop. Raises OSError.
+    """
     with (
         _listening(socket.NETLINK_ROUTE, _ROUTE_GROUPS, concerns_routing, changed),
         watching_firewall(concerns_firewall, changed),

@@ -43,6 +43,7 @@ def call(family: str, command: int, payload: bytes, *, dump: bool = False) -> li
     """Send a command of version 1, and return the attributes of each reply. Raises OSError."""
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_GENERIC) as sock:
         sock.settimeout(_TIMEOUT_S)
+        # A family's number is assigned at run time, so first ask the controller for it.
         name = attribute(_FAMILY_NAME, family.encode() + b"\0")
         (description,) = _exchange(sock, _CONTROLLER, _GET_FAMILY, name, _ACK)
         (number,) = struct.unpack("=H", dict(attributes(description))[_FAMILY_ID])
@@ -52,6 +53,7 @@ def call(family: str, command: int, payload: bytes, *, dump: bool = False) -> li
 def _exchange(
     sock: socket.socket, family: int, command: int, payload: bytes, flags: int
 ) -> list[bytes]:
+    """Send one request, and collect the replies until its acknowledgement or the end of a dump."""
     body = _COMMAND.pack(command, 1) + payload
     sock.send(_HEADER.pack(_HEADER.size + len(body), family, _REQUEST | flags, 1, 0) + body)
     replies: list[bytes] = []

@@ -81,6 +81,7 @@ class _Fields:
         self._left = {key.lower(): (key, item) for key, item in value.items() if item is not None}
 
     def take(self, name: str, default: Any) -> Any:
+        """Remove a setting and return its value, which must have the type of `default`."""
         value = self._left.pop(name.lower(), (name, default))[1]
         if type(value) is not type(default):
             kinds = {str: "a string", int: "a whole number", bool: "true or false"}
@@ -90,6 +91,7 @@ class _Fields:
         return value
 
     def number(self, name: str, default: int, low: int, high: int) -> int:
+        """Like `take`, for a number from `low` to `high`. A value of 0 selects the default."""
         value: int = self.take(name, default) or default
         if value != default and not low <= value <= high:
             raise ConfigError(f"{self._prefix}{name} is {value}, not between {low} and {high}")
@@ -114,6 +116,8 @@ def parse(data: bytes) -> NetworkConfig:
     network = _network(fields.take("Network", ""))
     length = _subnet_len(network, fields.take("SubnetLen", 0))
     size = 1 << (32 - length)
+    # As in flannel, the default range leaves out the network's first subnet. For 10.1.0.0/16 with
+    # subnets of /24, it is 10.1.1.0 to 10.1.255.0.
     low = _bound(fields, "SubnetMin", network, size) or network.network_address + size
     high = _bound(fields, "SubnetMax", network, size) or network.broadcast_address - (size - 1)
     if low > high:
@@ -138,6 +142,10 @@ def _network(text: str) -> IPv4Network:
 
 
 def _subnet_len(network: IPv4Network, given: int) -> int:
+    """Return the subnets' prefix length. `given` is SubnetLen, or 0 if that is not set.
+
+    The default is 24, or more if the network would otherwise have fewer than four subnets.
+    """
     shortest = network.prefixlen + 2
     if shortest > 30:
         raise ConfigError(f"Network {network} is too small", "the smallest network is a /28")
@@ -199,7 +207,7 @@ def _backend(fields: _Fields, notes: list[str]) -> Backend:
 
 
 def _vni(fields: _Fields) -> int:
-    vni: int = fields.take("VNI", 1)  # Unlike the other numbers, 0 is a value.
+    vni: int = fields.take("VNI", 1)  # Here 0 is a valid value, and does not select the default.
     if not 0 <= vni <= _MAX_VNI:
         raise ConfigError(f"Backend.VNI is {vni}, not between 0 and {_MAX_VNI}")
     return vni

@@ -84,7 +84,8 @@ def _pattern(text: str) -> str:
 
 
 def _path(text: str) -> str:
-    return os.path.abspath(text) if text else ""  # (symbolic links must stay)
+    """Make a path absolute, without resolving symbolic links, whose targets may change."""
+    return os.path.abspath(text) if text else ""
 
 
 def _flag(name: str, description: str, convert: Callable[[str], Any] = str) -> Flag:
@@ -125,6 +126,8 @@ _FLAGS = (
     _flag("version", "print the version", boolean),
     _flag("help", "print this text", boolean)._replace(short="h"),
 )
+# The original flannel also has the following flags. `--kube-subnet-mgr` is refused if it is true.
+# The others are accepted with a warning, so that existing unit files keep working.
 _KUBERNETES = "kube-subnet-mgr"
 _IGNORED_SWITCHES = "ip-blackhole-route set-node-network-unavailable logtostderr alsologtostderr"
 _IGNORED_VALUES = """iptables-resync public-ipv6 net-config-path kube-api-url kube-annotation-prefix
@@ -152,6 +155,7 @@ def parse(argv: Sequence[str], variables: Mapping[str, str]) -> tuple[Options, l
         OptionError: a setting is invalid.
     """
     declared = flags.with_variables("FLANNELD_", (*_FLAGS, *_IGNORED))
+    # An empty variable counts as unset. Values are stripped of white space, except the password.
     given = {
         name.upper(): value if name.upper() == "FLANNELD_ETCD_PASSWORD" else value.strip()
         for name, value in variables.items()

@@ -16,6 +16,7 @@ from services.lib.systemd.machine_id import read as read_machine_id
 def main() -> int:
     """Return the exit status."""
     try:
+        # If the lock is taken, flanneld or fleetd runs the network already.
         if state.try_lock(PATHS.owner_lock) is not None and (saved := state.load(PATHS)):
             members = member_addresses(identity.load())
             local = Local(read_machine_id(), saved.options, members, PATHS, print)

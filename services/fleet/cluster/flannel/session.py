@@ -1,4 +1,7 @@
-"""One process's turn at running the network: its etcd client, the lock and the health endpoint."""
+"""Runs the network in this process, with an etcd client, a lock and the health endpoint.
+
+flanneld and fleetd take turns at running the network. The lock ensures that only one of them does.
+"""
 
 from __future__ import annotations
 
@@ -24,6 +27,7 @@ from services.lib.machine.identity import Identity
 
 LEASE_ROUTE = "flannel/lease"
 NO_SUBNET = 409
+"""The HTTP status with which a member says that it has no subnet to give."""
 _LOCAL_ETCD = ("http://127.0.0.1:2379", "http://127.0.0.1:4001")
 _LOCK_RETRY_S = 0.1
 _HEALTH_TIMEOUT_S = 5.0
@@ -46,7 +50,10 @@ def etcd_config(options: Options, identity: Identity | None) -> GatewayConfig:
 
 
 def is_left_from_open_cluster(options: Options) -> bool:
-    """Return whether all endpoints are plain HTTP, as in a config from before the cluster's TLS."""
+    """Return whether etcd's endpoints are given, and are all plain HTTP.
+
+    In a secure cluster, such endpoints are left over from the time before it used TLS.
+    """
     urls = options.etcd_endpoints
     return bool(urls) and all(url.startswith("http://") for url in urls)
 
@@ -82,10 +89,11 @@ async def run(
         say("warning: ignoring --etcd-endpoints: this machine is in a secure cluster, with HTTPS")
         options = replace(options, etcd_endpoints=(), etcd_username="", etcd_password="")
     config = etcd_config(options, identity)
-    # With other credentials or another prefix, the owner has granted the permissions.
+    # In a secure cluster, only a member allocates subnets, and it gives each worker write access to
+    # the key of its lease. That does not apply if the options have their own credentials or prefix:
+    # the owner has then set up etcd's permissions, and each machine writes its own lease.
     is_owners_setup = _has_credentials(options) or options.etcd_prefix.rstrip("/") != PREFIX
-    # Otherwise a secure cluster's rule applies: only a member allocates subnets, and it grants each
-    # worker the key of its lease.
+    # `secure` is the machine's identity if members allocate the subnets, and otherwise None.
     secure = None if is_owners_setup else identity
     async with AsyncExitStack() as stack:
         while (lock := try_lock(PATHS.owner_lock)) is None:
@@ -102,6 +110,8 @@ async def run(
         if secure and not is_member:
             acquire = partial(_ask_member, MemberClient(secure.paths, etcd))
         controller = Controller(machine_id, options, subnets, acquire, local, PATHS, say)
+        # A worker asks a member once in each boot, even if its lease is current, so that the member
+        # gives it write access to the lease's key.
         controller.must_claim = bool(secure) and not (is_member or PATHS.granted.exists())
         stack.enter_context(monitor.watching(controller.wake))
         if options.healthz_port:

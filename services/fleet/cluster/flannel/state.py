@@ -45,7 +45,10 @@ class Paths:
 
     @property
     def settled(self) -> Path:
-        """Exists once flanneld has compared its subnet with the config since it was started."""
+        """Exists once this machine has acquired its lease since flanneld.service was started.
+
+        From then on, the machine keeps its subnet even if a new config excludes it.
+        """
         return self.run / "settled"
 
     @property
@@ -101,7 +104,10 @@ def load(paths: Paths) -> State | None:
 
 
 def write_if_changed(path: Path, text: str, mode: int = 0o644) -> bool:
-    """Give a file its content, and return whether it had another. Raises OSError."""
+    """Write a file unless it has this content already. Return whether it was written.
+
+    Raises OSError.
+    """
     if path.exists() and path.read_bytes() == text.encode():
         return False
     path.parent.mkdir(parents=True, exist_ok=True)

@@ -57,6 +57,7 @@ class Subnets:
         self._etcd, self._permissions = etcd, permissions
         self._secure = permissions is not None
         self.prefix = f"{prefix.rstrip('/')}/"
+        # All keys below the prefix. "0" is the character after "/".
         self._range = {"key": self._key(""), "range_end": _base64(f"{self.prefix[:-1]}0".encode())}
 
     async def read(self) -> Snapshot:
@@ -94,7 +95,8 @@ class Subnets:
             config = network_config.parse(snapshot.entries[CONFIG].value)
             choice = allocation.choose(snapshot, config, claim, secure=self._secure)
             name = leases.name_of(choice.subnet)
-            # The chosen subnet's previous owner loses its key, and this machine its other subnets'.
+            # Take away the write permissions that no longer apply: that of another machine that had
+            # the chosen subnet before, and those for the subnets that this machine gives up.
             for subnet_name in (name, *choice.dropped):
                 owner = snapshot.last_owner(subnet_name)
                 if owner and (subnet_name, owner) != (name, claim.machine):
@@ -127,7 +129,13 @@ class Subnets:
     async def _write(
         self, snapshot: Snapshot, claim: Claim, name: str, dropped: Sequence[str]
     ) -> int:
-        """Return a revision at which the lease is written, or 0 if the snapshot is outdated."""
+        """Write the lease `name` and its owner, and delete the `dropped` subnets, atomically.
+
+        Return a revision at which etcd has the lease, or 0 if a key has changed since `snapshot`.
+        The owner of a dropped subnet is always deleted. Its lease is deleted only if it belongs to
+        this machine or has this machine's address, because another machine may have leased the
+        subnet since.
+        """
         entries, key, value = snapshot.entries, SUBNETS + name, claim.endpoint.encode()
         old = entries.get(key)
         if old and old.value == value and snapshot.owner(name) == claim.machine and not dropped:
@@ -141,6 +149,8 @@ class Subnets:
         ]
         guarded = (CONFIG, key, OWNERS + name, *deletes)
         revisions = {guard: entries.get(guard, Entry(b"")).modified for guard in guarded}
+        # An existing key keeps its etcd lease, so a reservation, which has none, stays a
+        # reservation.
         lease = old.lease if old else await self._grant()
         puts = [
             {"key": self._key(key), "value": _base64(value), "lease": str(lease)},
@@ -148,7 +158,9 @@ class Subnets:
         ]
         revision = await self._transact(revisions, puts, deletes)
         if not (revision or old):
-            with suppress(StoreError):  # It has no keys, and expires anyway.
+            # The transaction has failed, so the new etcd lease is unused. It expires by itself if
+            # it cannot be revoked.
+            with suppress(StoreError):
                 await self._etcd.call("lease/revoke", {"ID": str(lease)})
         return revision
 

@@ -34,5 +34,5 @@ def endpoint(number: int) -> Endpoint:
 
 
 def lease(number: int) -> Lease:
-    """Return that machine's lease of 10.1.NUMBER.0/24."""
+    """Return the lease of 10.1.NUMBER.0/24 by the machine 192.0.2.NUMBER."""
     return Lease(IPv4Network(f"10.1.{number}.0/24"), endpoint(number))

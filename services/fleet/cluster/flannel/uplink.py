@@ -73,9 +73,16 @@ class HostNetwork:
     def attached(
         self, network: IPv4Network, uplink: Uplink, subnet: IPv4Network | None
     ) -> tuple[IPv4Network, ...]:
-        """Return the parts of flannel's network that the host uses for something else.
+        """Return the parts of flannel's `network` that the host uses for something else.
 
-        Of a host network that is larger than flannel's, these are only the host and its gateways.
+        Suppose that `network` is 10.1.0.0/16. If an interface has 10.1.7.5/24, the result has
+        10.1.7.0/24. If it has 10.1.7.5/8, that network would cover all of flannel's, so the result
+        has only 10.1.7.5/32. The gateways of the default routes are included as single addresses
+        too.
+
+        The devices of flannel and the container engines are ignored. So is any other interface but
+        the uplink whose network is within this machine's own `subnet`, such as a bridge for
+        containers.
         """
         found = [
             address.network if address.network.subnet_of(network) else IPv4Network(address.ip)
@@ -84,11 +91,19 @@ class HostNetwork:
             for address in interface.addresses
             if interface == uplink.interface or not (subnet and address.network.subnet_of(subnet))
         ]
-        found += [IPv4Network(r.gateway) for r in self.routes if r.gateway and _is_default(r)]
+        found += [
+            IPv4Network(route.gateway)
+            for route in self.routes
+            if route.gateway and _is_default(route)
+        ]
         return tuple(dict.fromkeys(net for net in found if net.subnet_of(network)))
 
     def own_routes(self) -> list[Route]:
-        """Return the routes that lead to no container, in the kernel's order of preference."""
+        """Return the routes that lead to no container, in the kernel's order of preference.
+
+        A route with a gateway and the protocol `kernel` is left out too: flanneld adds such routes
+        to the subnets of other machines.
+        """
         routes = (
             route
             for route in self.routes
@@ -142,8 +157,9 @@ def _route(fields: dict[str, Any]) -> Route:
 def choose(host: HostNetwork, options: Options, members: Sequence[IPv4Address] = ()) -> Uplink:
     """Return the interface that the options name.
 
-    The default is the one with the public address, the one that reaches a secure cluster's
-    `members`, that of the default route, or else the first one with an address.
+    If they name none, the first of these is used: the interface with the address in `--public-ip`,
+    the one that reaches a secure cluster's `members`, that of the default route, and the first one
+    with an address.
 
     Raises:
         UplinkError: no interface matches.
@@ -177,11 +193,12 @@ _Candidates = Sequence[tuple[Interface, IPv4Address]]
 def _named(
     host: HostNetwork, options: Options, candidates: _Candidates
 ) -> Iterator[tuple[Interface, IPv4Address]]:
+    """Yield the matches of `--iface`, `--iface-regex` and `--iface-can-reach`, in that order."""
     for name in options.iface:
-        yield from (pair for pair in candidates if name in (pair[0].name, str(pair[1])))
+        yield from ((link, ip) for link, ip in candidates if name in (link.name, str(ip)))
     for pattern in options.iface_regex:
-        yield from (pair for pair in candidates if re.search(pattern, str(pair[1])))
-        yield from (pair for pair in candidates if re.search(pattern, pair[0].name))
+        yield from ((link, ip) for link, ip in candidates if re.search(pattern, str(ip)))
+        yield from ((link, ip) for link, ip in candidates if re.search(pattern, link.name))
     if options.iface_can_reach:
         yield from _reaching(host, IPv4Address(options.iface_can_reach), candidates)
 
@@ -189,7 +206,7 @@ def _named(
 def _defaults(
     host: HostNetwork, options: Options, members: Sequence[IPv4Address], candidates: _Candidates
 ) -> Iterator[tuple[Interface, IPv4Address]]:
-    yield from (pair for pair in candidates if str(pair[1]) == options.public_ip)
+    yield from ((link, ip) for link, ip in candidates if str(ip) == options.public_ip)
     for member in members:
         yield from _reaching(host, member, candidates)
     for route in filter(_is_default, host.own_routes()):
@@ -202,13 +219,15 @@ def _defaults(
 
 
 def _reaching(host: HostNetwork, target: IPv4Address, candidates: _Candidates) -> _Candidates:
-    own = [pair for pair in candidates if pair[1] == target]
+    """Return the candidates that have the address `target`, or else those on the route to it."""
+    own = [(link, ip) for link, ip in candidates if ip == target]
     route = route_to(host.own_routes(), target)
     return own or (_on_route(route, candidates) if route else [])
 
 
 def _on_route(route: Route, candidates: _Candidates) -> _Candidates:
-    on_device = (pair for pair in candidates if pair[0].name == route.device)
+    """Return the candidates on a route's device, with the route's source address first."""
+    on_device = ((link, ip) for link, ip in candidates if link.name == route.device)
     return sorted(on_device, key=lambda pair: str(pair[1]) != route.source)
 
 

@@ -70,6 +70,7 @@ def load_keys(path: Path) -> KeyPair:
         ) from None
     argv = ["openssl", "pkey", "-inform", "DER", "-pubout", "-outform", "DER"]
     result = proc.run(argv, stdin=_PKCS8_X25519 + private, timeout=TIMEOUT_S)
+    # The public key is the last 32 bytes of its DER encoding.
     return KeyPair(private, result.stdout[-32:])
 
 
@@ -91,7 +92,8 @@ class Device:
 
     def __init__(self) -> None:
         self._written: Mapping[bytes, Peer] = {}
-        """The last peers. The kernel's endpoints may differ, since it follows a peer that roams."""
+        """The peers as they were last written. Changes are found by comparing with these, and not
+        with the kernel's endpoints, because the kernel updates those itself when a peer roams."""
 
     def configure(self, backend: Backend, keys: KeyPair, peers: Mapping[bytes, Peer]) -> None:
         """Set the key, the port and the peers. Raises WireGuardError."""
@@ -105,8 +107,10 @@ class Device:
             present = _allowed_ips(netlink.call(_FAMILY, _GET_DEVICE, name, dump=True))
             changes = [_removal(key) for key in present if key not in peers]
             for key, peer in peers.items():
-                if (moved := present.get(key) != peer.subnets) or self._written.get(key) != peer:
-                    changes.append(_update(key, peer, _REPLACE_ALLOWED_IPS if moved else 0))
+                has_other_subnets = present.get(key) != peer.subnets
+                if has_other_subnets or self._written.get(key) != peer:
+                    flags = _REPLACE_ALLOWED_IPS if has_other_subnets else 0
+                    changes.append(_update(key, peer, flags))
             for start in range(0, len(changes), _PEERS_PER_MESSAGE):
                 batch = nested(_PEERS, *changes[start : start + _PEERS_PER_MESSAGE])
                 netlink.call(_FAMILY, _SET_DEVICE, name + batch)
@@ -126,7 +130,9 @@ def _allowed_ips(replies: Sequence[bytes]) -> dict[bytes, frozenset[IPv4Network]
             for _, allowed in attributes(peer.get(_ALLOWED_IPS, b"")):
                 fields = dict(attributes(allowed))
                 if fields[_IP_FAMILY] == _u16(socket.AF_INET):
-                    networks.add(IPv4Network((fields[_IP_ADDRESS], fields[_IP_PREFIX][0]), False))
+                    networks.add(
+                        IPv4Network((fields[_IP_ADDRESS], fields[_IP_PREFIX][0]), strict=False)
+                    )
     return {key: frozenset(networks) for key, networks in found.items()}
 
 
