@@ -1,7 +1,9 @@
 """Whether a worker can put itself into a group with its own metadata, and so get its secrets.
 
-With the key `records.BOUND_GROUPS`, only a worker's token and an administrator decide its groups.
-New clusters have the key. Older ones get it from `fleetctl config claims deny`.
+A worker that reports `role=db` about itself *claims* the group `role=db`. While the key
+`records.BOUND_GROUPS` exists in etcd, claims are denied: only the metadata from the worker's join
+token or from an administrator decides its groups. New clusters have the key. Older ones get it from
+`fleetctl config claims deny`.
 """
 
 from __future__ import annotations
@@ -21,7 +23,11 @@ async def show(registry: Store, _request: Request) -> HttpResponse:
 
 
 async def change(registry: Store, request: Request) -> HttpResponse:
-    """Allow or deny claims. Without `force`, a denial may take no config off a worker."""
+    """Allow or deny claims.
+
+    If a worker has a group's config only through a claim, denying claims would remove that config
+    from the worker. The request is then refused, unless it has `force`.
+    """
     fields = request.json()
     if not isinstance(allowed := fields.get("allowed"), bool):
         raise RequestError(400, "allowed must be true or false")
@@ -43,7 +49,7 @@ async def change(registry: Store, request: Request) -> HttpResponse:
 
 
 def _describe(snapshot: Snapshot) -> Json:
-    """List the groups with a config that a worker is in only by its own metadata."""
+    """Return whether claims are allowed, and each claim of a group that has a config."""
     claims = [
         {"id": node.id, "primaryIP": node.status.address, "group": group}
         for node in snapshot.nodes().values()

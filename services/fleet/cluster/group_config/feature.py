@@ -17,6 +17,9 @@ class Configs:
     def __init__(self, host: FeatureHost) -> None:
         self._host = host
         self.routes: Sequence[Route] = ()
+        # A machine without an identity is in an open cluster, where every machine serves the API.
+        # In a secure cluster only members do, and only there can workers' claims of groups be
+        # denied.
         if host.identity is None or host.identity.is_member:
             from services.fleet.cluster.group_config.readers import ungranted
             from services.fleet.cluster.group_config.routes import ConfigApi

@@ -38,8 +38,12 @@ def parse(text: str) -> str:
 
 
 def doubt(group: str) -> str:
-    """Return why a group probably does not select what its author means, or ""."""
-    warnings = (merged_pairs(*pair.partition("=")[::2]) for pair in group.split(","))
+    """Return why a group probably does not select what its author means, or "".
+
+    For example, `role=web zone=a` lacks a comma, and so asks for the role "web zone=a".
+    """
+    pairs = (pair.partition("=") for pair in group.split(","))
+    warnings = (merged_pairs(key, value) for key, _, value in pairs)
     return next(filter(None, warnings), "")
 
 
@@ -50,7 +54,7 @@ def selects(group: str, metadata: Mapping[str, str]) -> bool:
 
 
 def names(group: str, keys: Collection[str]) -> bool:
-    """Return whether a group has a condition on one of some metadata keys."""
+    """Return whether a group's name uses one of `keys`, as `role=web,zone=a` uses `zone`."""
     return any(pair.partition("=")[0] in keys for pair in group.split(","))
 
 

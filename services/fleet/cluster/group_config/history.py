@@ -47,7 +47,9 @@ class Revision:
     machine: str = ""
     """The ID of the machine on which it failed."""
     address: str = ""
+    """The address of that machine."""
     reason: str = ""
+    """Why the revision failed there."""
 
 
 @dataclass(frozen=True)
@@ -57,10 +59,9 @@ class History:
     group: str
     revisions: tuple[Revision, ...] = ()
     lost: Mapping[str, Layer] = field(default_factory=dict)
-    """By machine ID, the layer that a machine had, and that a new or restored registry lacks.
-
-    The machine goes back to it if the first rollout after that loss fails.
-    """
+    """By machine ID, a layer that the machine ran, but whose revision is not in this history
+    because etcd was emptied or restored. The leader notes the layer here before it gives the
+    machine a pending revision. If that revision fails, the machine goes back to the noted layer."""
 
     @cached_property
     def good(self) -> Revision | None:
@@ -89,7 +90,12 @@ class History:
         return Layer(self.group, revision.number, revision.digest, revision.time)
 
     def has_lost(self, layer: Layer) -> bool:
-        """Return whether a machine's layer stems from before the registry was lost or restored."""
+        """Return whether a machine's layer is from a revision that etcd has lost.
+
+        For example, a machine runs revision 5, and etcd is restored from a backup that ends with
+        revision 3. Layer 5 is then unknown here, and newer than the good revision. An unknown layer
+        that is older than the good revision is merely outdated.
+        """
         return layer not in self.outcomes and (self.good is None or layer.time > self.good.time)
 
     def find(self, number: int) -> Revision:
@@ -113,7 +119,8 @@ class History:
         number = 1
         if self.revisions:
             number = self.revisions[-1].number + 1
-            now = max(now, self.revisions[-1].time + 0.001)  # The members' clocks may differ.
+            # Times must increase with the revisions, even if the members' clocks differ.
+            now = max(now, self.revisions[-1].time + 0.001)
         older = [
             replace(r, outcome=Outcome.SUPERSEDED) if r is self.pending else r
             for r in self.revisions
@@ -124,9 +131,11 @@ class History:
         return replace(self, revisions=(*older, new))
 
     def previous(self) -> Revision | None:
-        """Return the revision that undoes the newest one, or None for no config at all.
+        """Return the revision that a rollback goes back to, or None for no config at all.
 
-        Raises GroupError if the newest revision is the only one that was applied.
+        If the newest revision is pending or has failed, that is the good revision, if there is one.
+        If the newest revision is the good one, it is the last applied revision with another config.
+        Raises GroupError if there is no such revision.
         """
         if self.revisions[-1] is not self.good:
             return self.good
@@ -155,17 +164,17 @@ def decode(group: str, value: bytes) -> History:
     fields = load(value)
     revisions = tuple(
         Revision(
-            int(each["number"]),
-            str(each["digest"]),
-            float(each["time"]),
-            each["author"],
-            Outcome(each["outcome"]),
-            each["restores"],
-            each["machine"],
-            each["address"],
-            each["reason"],
+            int(entry["number"]),
+            str(entry["digest"]),
+            float(entry["time"]),
+            entry["author"],
+            Outcome(entry["outcome"]),
+            entry["restores"],
+            entry["machine"],
+            entry["address"],
+            entry["reason"],
         )
-        for each in fields["revisions"]
+        for entry in fields["revisions"]
     )
     if not revisions:
         raise ValueError("no revisions")

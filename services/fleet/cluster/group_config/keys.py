@@ -6,10 +6,12 @@
     config/turn             {machine, serial, group, revision}: the step that a rollout is at
     config/target/MACHINE   {serial, layers}: written by the leader, read by that machine
     config/status/MACHINE   {serial, state, layers, ...}: written by that machine; no lease
-    config/live/MACHINE     empty, on the machine's lease: its fleetd takes part
+    config/live/MACHINE     empty, on the machine's lease: its fleetd runs and supports configs
 
-A worker can read only the last three, and only its own. It gets texts from a member's API, which
-serves those that its target names. Decoders ignore unknown JSON keys.
+A *target* is the leader's order to a machine to run some *layers*, which are revisions of groups'
+configs. The machine's *status* has the serial number of the last target that it took.
+A worker can read only its own target, status and `live` key. It gets texts from a member's API,
+which serves those that the worker's target names. Decoders ignore unknown JSON keys.
 """
 
 from __future__ import annotations
@@ -31,7 +33,9 @@ STATUSES = "config/status/"
 LIVE = "config/live/"
 
 BINDS_GROUPS = "binds_groups"
-"""A field of every status whose fleetd, when it leads, obeys `cluster/bound-groups`."""
+"""A field that this release writes into every status. It shows that the machine's fleetd would obey
+the key `cluster/bound-groups` if it became the leader, and so would not let workers choose their
+own groups. An older fleetd ignores that key, and lacks the field."""
 
 DECODE_ERRORS = (ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError)
 """The exceptions that decoding a malformed value can raise."""
@@ -78,6 +82,8 @@ def decode_turn(value: bytes) -> Turn:
 def decode_layers(entries: Iterable[dict[str, Any]]) -> tuple[Layer, ...]:
     """Convert the JSON form of layers, which is `dataclasses.asdict` of each."""
     return tuple(
-        Layer(str(each["group"]), int(each["revision"]), str(each["digest"]), float(each["time"]))
-        for each in entries
+        Layer(
+            str(entry["group"]), int(entry["revision"]), str(entry["digest"]), float(entry["time"])
+        )
+        for entry in entries
     )

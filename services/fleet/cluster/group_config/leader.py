@@ -45,7 +45,8 @@ class Leader:
             items, self._read_at[prefix] = await self._store.read(prefix)
             for item in items:
                 self._snapshot.observe(item)
-        watched = (keys.PREFIX, *(each for each in PREFIXES if not each.startswith(keys.PREFIX)))
+        # One watch covers all prefixes below `config/`, so that their events arrive in order.
+        watched = (keys.PREFIX, *(other for other in PREFIXES if not other.startswith(keys.PREFIX)))
         await until_first_error(self._decide(), *map(self._watch, watched))
 
     async def _watch(self, prefix: str) -> None:
@@ -79,13 +80,21 @@ class Leader:
             await asyncio.sleep(pause)
 
     async def _commit(self, changes: Sequence[Change]) -> None:
-        """Commit transactions, and wait until the snapshot shows their effects or conflicts."""
-        await self._store.commit([replace(c, guards=(self._guard, *c.guards)) for c in changes])
+        """Commit transactions, and wait until the snapshot shows their effects or conflicts.
+
+        Each transaction is guarded by the revisions that some keys have in the snapshot. Whether it
+        has succeeded or met a conflict, one of those keys has a new revision in etcd. Until the
+        watch has delivered that revision, another step would only produce the same transaction
+        again.
+        """
+        await self._store.commit(
+            [replace(wanted, guards=(self._guard, *wanted.guards)) for wanted in changes]
+        )
         with suppress(TimeoutError):
             async with asyncio.timeout(_CONFLICT_S):
                 for change in changes:
                     while change.guards == self._snapshot.unchanged(
-                        *(g.key for g in change.guards)
+                        *(guard.key for guard in change.guards)
                     ):
                         self._changed.clear()
                         await self._changed.wait()

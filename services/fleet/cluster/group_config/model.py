@@ -3,8 +3,9 @@
 1. Whenever a machine gets a new lease, it writes its status and its `live` key.
 2. A target is an order that is carried out once: only if its serial is greater than that of the
    machine's status. A missing or older target changes nothing, so an empty or restored etcd takes
-   nothing away. A machine without stored state adopts the serial of a target that it finds before
-   it first writes its status, because that order was meant for the machine before its reset.
+   nothing away. After a factory reset, a machine has no stored status, but etcd may still have a
+   target from before. The machine copies that serial into its first status, and so does not carry
+   out the old target.
 3. The machine writes `APPLYING` before it changes anything, in a transaction that requires the
    target to be unchanged. The leader blames a config for a machine's silence only after that.
 4. The machine writes `APPLIED` once it is healthy. If it is not, or if it cannot write that in
@@ -35,7 +36,8 @@ class Layer:
     digest: str
     """The SHA-256 of the file, which is stored exactly as it was given."""
     time: float = 0.0
-    """When the revision was set. It shows that a machine knows more than a restored etcd."""
+    """When the revision was set. After a restore of etcd, the time shows that a machine's layer is
+    newer than the revisions that etcd still has."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +56,8 @@ class Turn:
     machine: str
     serial: int
     group: str = ""
-    """The group whose pending revision is on trial. It is empty if the machine catches up."""
+    """The group whose new revision the machine tries. Empty if the machine only gets revisions that
+    have been rolled out already, as after it was down."""
     revision: int = 0
 
 
@@ -116,6 +119,9 @@ def shadow(
 
     `before` and `after` are the machine's metadata around one target, and `shadowed` is the
     previous result. An empty value stands for a missing key.
+
+    For example, if a layer changes `role` from `web` to `db` and adds `disk=ssd`, the result is
+    `{"role": "web", "disk": ""}`. A key leaves the result once it has its original value again.
     """
     changed = {key for key in (*before, *after) if before.get(key) != after.get(key)}
     original = {key: before.get(key, "") for key in changed} | dict(shadowed)
@@ -125,6 +131,8 @@ def shadow(
 def own_metadata(current: Mapping[str, str], shadowed: Mapping[str, str]) -> dict[str, str]:
     """Return the metadata that a machine would have without its layers.
 
-    Only this selects groups. Otherwise a config could deselect itself, over and over.
+    Only this metadata selects groups. Otherwise a config for `role=web` that sets `role=db` would
+    take its machine out of the group. The config would be removed, the machine would be in the
+    group again, and so on forever.
     """
     return {key: value for key, value in {**current, **shadowed}.items() if value}

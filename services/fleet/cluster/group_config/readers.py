@@ -1,4 +1,7 @@
-"""Which keys of templates the workers of a secure cluster cannot read."""
+"""Finds the etcd keys that a config's templates use, but that workers may not read.
+
+This concerns only secure clusters, where a worker needs a grant to read an application's keys.
+"""
 
 from __future__ import annotations
 
@@ -19,10 +22,13 @@ async def ungranted(host: FeatureHost, names: Sequence[str]) -> list[str]:
 
 
 def uncovered(names: Iterable[str], held: Sequence[Permission]) -> list[str]:
-    """Return the names for which no permission includes the keys below them."""
+    """Return the names for which no permission in `held` includes all keys below the name.
+
+    For the name `/app/db`, a permission for the prefix `/app/` or `/app/db/` is enough.
+    """
 
     def is_covered(name: str) -> bool:
         below = permissions.under("READ", name.rstrip("/") + "/")
-        return any(each.key <= below.key and below.range_end <= each.range_end for each in held)
+        return any(grant.key <= below.key and below.range_end <= grant.range_end for grant in held)
 
     return [name for name in names if not is_covered(name)]

@@ -46,8 +46,13 @@ def status_json(
     """Describe the groups in `only`, or else all, in the order of their layers."""
     nodes = snapshot.nodes()
     wanted = {node.id: snapshot.wanted(node) for node in nodes.values()}
-    # A released fleetd registers its machine, but has no `live` key.
-    older = {m.id: m for m in registered if not (m.id in nodes and nodes[m.id].live)}
+    # These machines are registered, but have no `live` key, because their fleetd is from a release
+    # without group configs.
+    older = {
+        machine.id: machine
+        for machine in registered
+        if not (machine.id in nodes and nodes[machine.id].live)
+    }
     held = {layer.group for node in nodes.values() for layer in node.status.layers}
     found = []
     for group in sorted(only or snapshot.histories.keys() | held, key=groups.precedence):
@@ -59,15 +64,34 @@ def status_json(
             if node.layer(group) or groups.selects(group, node.metadata)
         ]
         machines += [
-            _machine_json(m.id, m.address, m.hostname, None, "unsupported", "its fleetd is too old")
-            for m in older.values()
-            if groups.selects(group, m.metadata) and not snapshot.is_evicted(m.id)
+            _machine_json(
+                machine.id,
+                machine.address,
+                machine.hostname,
+                None,
+                "unsupported",
+                "its fleetd is too old",
+            )
+            for machine in older.values()
+            if groups.selects(group, machine.metadata) and not snapshot.is_evicted(machine.id)
         ]
-        found.append(_group_json(history, sorted(machines, key=lambda each: each["id"])))
+        found.append(_group_json(history, sorted(machines, key=lambda row: row["id"])))
     return found
 
 
 def _group_json(history: History, machines: list[Json]) -> Json:
+    """Describe a group, given the descriptions of its machines. The group's state is one of:
+
+    absent       it has no revisions, and no machine runs a config of it
+    kept         etcd has lost its revisions, but machines still run one
+    waiting      a revision is pending, but no machine has it or is about to get it
+    rolling out  a revision is pending, and machines have it or are getting it
+    reverting    the newest revision has failed, and machines are still changing
+    failed       the newest revision has failed, and no machine is changing
+    removed      the newest revision removes the config, and no machine has it any more
+    catching up  the newest revision was applied, but machines are still changing
+    applied      the newest revision was applied, and no machine is changing
+    """
     states = {machine["state"] for machine in machines}
     busy = not states.isdisjoint(_BUSY)
     is_on_a_machine = any(machine["revision"] for machine in machines)
@@ -93,6 +117,7 @@ def _group_json(history: History, machines: list[Json]) -> Json:
 
 def _node_json(snapshot: Snapshot, history: History, node: Node, wanted: Iterable[Layer]) -> Json:
     goal = _find(wanted, history.group)
+    # If the pending revision has yet to reach the machine, that revision is its goal.
     if awaits(node, history):
         goal = history.layer(history.pending)
     status, state, detail = node.status, *_describe(snapshot, history, node, goal)
@@ -117,6 +142,9 @@ def _describe(
     if status.state is State.UNSUPPORTED:
         return "unsupported", status.detail
     if not (layer or node.belongs_to(history.group)):
+        # The machine's own metadata selects the group, but is not trusted. `granted` is set if a
+        # worker's own metadata never counts. Otherwise its join token had metadata, and the group's
+        # name uses none of the keys in `assigned`, which the token or an administrator has set.
         if node.granted is not None:
             command = f"fleetctl metadata set {node.id[:8]} {history.group}"
             return "excluded", f"its join token does not name this group; to add it: {command}"
@@ -125,12 +153,15 @@ def _describe(
     if not node.live:
         return "down", failure
     undoing = last is not None and last.outcome is Outcome.FAILED
-    if node.busy and (node.target is None or _find(node.target.layers, history.group) != layer):
+    # A machine may be busy with a target that changes only its other groups.
+    may_change_group = node.target is None or _find(node.target.layers, history.group) != layer
+    if node.busy and may_change_group:
         return "reverting" if undoing and layer else "applying", failure
     if layer == goal:
         if layer and history.has_lost(layer):
             return "kept", "the registry has lost this revision"
         return "reverted" if failure else "current", failure
+    # The machine has failed with the layers that it should have, and no new revision is to come.
     if snapshot.has_given_up(node) and not awaits(node, history):
         return "failed", status.detail
     if node.unresponsive:

@@ -9,13 +9,21 @@ and the machine answers in its status. A machine is
     ordered       while it has a target that it has not taken yet
     unresponsive  if it did not take its target in time, so that the target was withdrawn
     passed over   if it is unresponsive, or has postponed its target, as during a reboot
-    stuck         if it has failed with layers that are good elsewhere
+    stuck         if it has failed with a target that was not a trial (see below)
 
-At most one machine has the *turn*. It is given, in this order, to a machine that has a failed
-revision, to one that has missed a good revision, and to the next one of a pending revision. Only
-the last is a *trial*, whose failure fails the revision. A machine gets a pending revision only in
-a trial, so a failed revision reaches no further machine. A machine that joins or leaves a group
-needs no turn, because it gets only good revisions.
+Machines change one at a time, and the machine that is changing has the *turn*. The turn goes to
+
+1. a machine that runs a revision that has since failed, so that it goes back, or else
+2. a machine that has missed a good revision, as while it was down, or else
+3. the next machine that has yet to get a pending revision. This is called a *trial*.
+
+Only a failed trial marks the revision as failed. A machine gets a pending revision only in a trial,
+so a failed revision reaches no further machine. A machine that joins or leaves a group needs no
+turn, because it gets only good revisions.
+
+For example, A, B and C run revision 1, and revision 2 is set. A applies it in a trial. B's trial
+fails, so B reverts by itself, and revision 2 is marked as failed. A then gets the turn to go back
+to revision 1, and C is never touched.
 
 All decisions follow from the snapshot, and each transaction requires the keys that it depends on to
 be unchanged. A new leader therefore continues where the last one stopped. Only its timeouts start
@@ -88,12 +96,15 @@ class Rollout:
         self.timers = Timers()
         self._snapshot, self._leader = snapshot, leader
         self._retries: dict[str, tuple[int, int]] = {}
-        """For each machine that was passed over: the revision of its `live` key, and a count."""
+        """For each machine that was passed over: the etcd revision of its `live` key, and how often
+        it has been given a target again. The count starts again when that revision changes, which
+        means that the machine's fleetd has registered again."""
 
     def step(self, now: float) -> list[Change]:
         """Return the transactions that are due. `now` is in seconds, on a monotonic clock."""
         self.timers.begin_step(now)
         snapshot, nodes = self._snapshot, self._snapshot.nodes()
+        # A machine that has a status but is not among the nodes has been evicted.
         changes = [self._forget(m) for m in snapshot.statuses if m not in nodes]
         survey = _Survey(list(nodes.values()))
         for node in nodes.values():
@@ -119,7 +130,7 @@ class Rollout:
         elif finished := list(self._finish(survey)):
             changes += finished
         elif queue := [*survey.behind, *self._trials(survey)]:
-            order = min(queue, key=lambda each: each.node.passed_over)
+            order = min(queue, key=lambda queued: queued.node.passed_over)
             changes.append(self._give(order, turn=True))
             survey.immediate.pop(order.node.id, None)
         return changes + [self._give(order, turn=False) for order in survey.immediate.values()]
@@ -133,9 +144,11 @@ class Rollout:
         if not node.passed_over:
             self._retries.pop(node.id, None)
             return True
-        target, live = (self._snapshot.revision(p + node.id) for p in (keys.TARGETS, keys.LIVE))
-        # A fleetd that has ignored one target would probably hold up the others again.
-        first = 2 * ANSWER_S if node.unresponsive and live < target else RETRY_S
+        target = self._snapshot.revision(keys.TARGETS + node.id)
+        has_registered_since = self._snapshot.revision(keys.LIVE + node.id) >= target
+        # A fleetd that has ignored a target will probably ignore the next one too, and hold up the
+        # other machines for `ANSWER_S` again. So it waits longer, unless it has registered again.
+        first = 2 * ANSWER_S if node.unresponsive and not has_registered_since else RETRY_S
         delay = Backoff(first, MAX_RETRY_S).delay(self._retried(node) + 1)
         return self.timers.expired(delay, "resting", node.id, target)
 
@@ -158,7 +171,12 @@ class Rollout:
         return count if registration == self._snapshot.revision(keys.LIVE + node.id) else 0
 
     def _position(self, node: Node) -> tuple[bool, ...]:
-        """Return the sort key for turns. The machines that the cluster depends on come last."""
+        """Return the sort key for turns, in which False comes first.
+
+        Machines that were passed over come after all others. Apart from that, the machines with a
+        failed revision come first, and then those with a revision that was superseded during its
+        rollout. The members come late and the leader last, because the cluster depends on them.
+        """
         outcomes = set(map(self._snapshot.outcome, node.status.layers))
         return (
             node.passed_over,
@@ -175,7 +193,10 @@ class Rollout:
         own, new = ({layer.group for layer in layers} for layers in (node.status.layers, wanted))
         for group in new - own:
             last = self._snapshot.history(group).revisions[-1]
-            if last.digest or last.outcome is not Outcome.FAILED:  # Or a removal is being undone.
+            # A machine also gains a layer when the removal of a group's config has failed, and it
+            # gets the config back. It has not joined the group then, and waits for its turn.
+            is_failed_removal = not last.digest and last.outcome is Outcome.FAILED
+            if not is_failed_removal:
                 return True
         return any(not node.belongs_to(group) for group in own - new)
 
@@ -192,8 +213,8 @@ class Rollout:
         if trial and trial.pending:
             record = Turn(node.id, serial, trial.group, trial.pending.number)
             guarded_keys.append(keys.GROUPS + trial.group)
-            # The registry has lost this machine's layer. Record it, to go back to it after a
-            # failure.
+            # If etcd was emptied or restored, the history may lack the revision that the machine
+            # runs. Record that layer, so that the machine can go back to it if the rollout fails.
             if (own := node.layer(trial.group)) and trial.has_lost(own):
                 noted = replace(trial, lost={**trial.lost, node.id: own})
                 puts.append((keys.GROUPS + trial.group, history.encode(noted)))
@@ -221,19 +242,22 @@ class Rollout:
     def _end_turn(self, turn: Turn, node: Node | None) -> Iterator[Change]:
         """End the turn if its machine has answered, has been passed over, or is overdue.
 
-        If it was a trial and the machine has failed or is lost, mark the revision as failed.
+        If the turn was a trial, and the machine has failed or `_why_lost` gives it up, also mark
+        the revision as failed. The machine's target is then deleted, so that it does not count as
+        stuck.
         """
         reason = ""
-        if node and node.ordered:
+        if node and node.ordered:  # It has not taken the target yet.
             return
         if node and node.status.serial == turn.serial:
             if node.status.state is State.FAILED:
                 reason = node.status.detail or "the machine gave no reason"
             elif node.status.state is State.APPLYING:
                 reason = self._why_lost(node)
-                if not reason:
+                if not reason:  # It is still applying the target.
                     return
         guarded_keys = (keys.TURN, keys.STATUSES + turn.machine, keys.TARGETS + turn.machine)
+        # `reason` is empty unless the machine has failed, and `turn.group` unless it was a trial.
         if not (node and reason and turn.group):
             yield Change(self._snapshot.unchanged(*guarded_keys), (), (keys.TURN,))
             return
@@ -264,7 +288,7 @@ class Rollout:
         """Mark the pending revisions as applied that have no machine left to wait for."""
         for revision, stored in self._pending():
             if _has_worked_once(stored, survey) and not any(
-                awaits(n, stored) for n in survey.expected
+                awaits(node, stored) for node in survey.expected
             ):
                 done = replace(stored, lost={}).update(replace(revision, outcome=Outcome.APPLIED))
                 key = keys.GROUPS + stored.group
@@ -272,23 +296,35 @@ class Rollout:
                 yield Change(guards, ((key, history.encode(done)),))
 
     def _trials(self, survey: _Survey) -> Iterator[_Order]:
-        """Yield the next trial of each pending revision."""
+        """Yield the next trial of each pending revision.
+
+        The trial goes to the first ready machine that lacks the revision, that the rollout waits
+        for, and that gets no other target in this step. If there is none, and no machine has
+        applied the revision yet, the rollout could never end. A machine that is just joining is
+        then used too. If the rollout waits for no machine at all, so is one that is stuck or was
+        passed over.
+        """
         for revision, stored in self._pending():
             expected = {node.id for node in survey.expected if awaits(node, stored)}
             ready = [node for node in survey.ready if awaits(node, stored)]
             regular = [node for node in ready if node.id in expected]
             candidates = [node for node in regular if node.id not in survey.immediate]
             if not candidates and not _has_worked_once(stored, survey):
-                # Somebody has to be first, even a new machine or one that has failed before.
                 candidates = regular if expected else ready
             for node in candidates[:1]:
+                # A stuck machine keeps its present layers of the other groups. It has failed with
+                # the wanted ones, and that failure must not be blamed on this revision.
                 base = node.status.layers if node.stuck else self._snapshot.wanted(node)
                 others = [layer for layer in base if layer.group != stored.group]
                 yield _Order(node, in_order((*others, stored.layer(revision))), stored)
 
     def _pending(self) -> list[tuple[Revision, History]]:
         """Return the pending revisions, oldest first."""
-        found = [(each.pending, each) for each in self._snapshot.histories.values() if each.pending]
+        found = [
+            (stored.pending, stored)
+            for stored in self._snapshot.histories.values()
+            if stored.pending
+        ]
         return sorted(found, key=lambda pair: (pair[0].time, pair[1].group))
 
 

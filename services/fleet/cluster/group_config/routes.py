@@ -21,7 +21,7 @@ from services.lib.text.controls import drop_unprintable
 from services.lib.transport.http import HttpResponse
 
 MAX_GROUPS = 32
-"""The limit for one request, which is one transaction."""
+"""The most groups that one request may set, because they are stored in one etcd transaction."""
 _MAX_AUTHOR = 100
 
 Validate = Callable[[bytes], Awaitable[Validation]]
@@ -29,7 +29,11 @@ Ungranted = Callable[[Sequence[str]], Awaitable[list[str]]]
 
 
 class ConfigApi:
-    """The request handlers. `ungranted` returns those of some keys that workers cannot read."""
+    """The request handlers.
+
+    `ungranted` is given the etcd keys that a config's templates use, and returns those that workers
+    may not read.
+    """
 
     def __init__(
         self, registry: Registry, ungranted: Ungranted, check: Validate = validate
@@ -46,6 +50,7 @@ class ConfigApi:
         )
 
     async def _status(self, request: Request) -> HttpResponse:
+        """Describe the groups. `stalled` in the response is why no rollout can go on, or ""."""
         only = set(map(groups.parse, request.query.get("group", ())))
         snapshot, machines = await store.read(self._store), await self._registry.machines()
         engine = (await self._store.get(["engine"])).get("engine")
@@ -72,7 +77,9 @@ class ConfigApi:
         ]:
             raise RequestError(422, "\n".join(errors), "nothing was stored")
         author = _author(request.caller, fields.get("author"))
-        remarks = {data: await self._findings_json(each) for data, each in checked.items()}
+        remarks = {
+            data: await self._findings_json(validation) for data, validation in checked.items()
+        }
         edits = await store.set_configs(self._store, configs, author, time.time())
         return reply({"configs": [asdict(edit) | remarks[configs[edit.group]] for edit in edits]})
 
@@ -124,6 +131,7 @@ class ConfigApi:
         return reply(asdict(await store.roll_back(self._store, group, number, author, time.time())))
 
     async def _text(self, request: Request) -> HttpResponse:
+        """Return a config by its digest, to a caller who may fetch it."""
         if not await store.may_fetch(self._store, request.caller.machine, request.name):
             raise RequestError(403, "this config is not meant for this machine")
         return reply({"data": b64encode(await store.read_text(self._store, request.name)).decode()})
@@ -158,7 +166,12 @@ def _read_revision(value: object) -> int | None:
 
 
 def _author(caller: Caller, claimed: object) -> str:
-    """Return the name on the caller's certificate, or else the one that it gives for itself."""
+    """Return the author to record for a change.
+
+    That is the name on the caller's certificate. Without a certificate, it is the name that the
+    caller has `claimed`, with the caller's address: "alice from 10.0.0.7". A local caller has no
+    address, and is recorded as "local" if it claims no name.
+    """
     name = drop_unprintable(str(claimed or ""))[:_MAX_AUTHOR]
     if caller.name or not caller.address:
         return caller.name or name or "local"

@@ -46,12 +46,20 @@ class Node:
     metadata: Mapping[str, str]
     is_member: bool = False
     assigned: Collection[str] = ()
-    """If its join token had metadata, the keys that the token or an administrator has set."""
+    """If the machine's join token had metadata: the keys that the token or an administrator has
+    set. Otherwise it is empty."""
     granted: Mapping[str, str] | None = None
-    """If only its token and an administrator decide its groups, the metadata that they have set."""
+    """For a worker in a cluster that ignores workers' own metadata: the metadata that its token or
+    an administrator has set. Otherwise it is None."""
 
     def belongs_to(self, group: str) -> bool:
-        """Return whether a group selects it. With `assigned`, its own claims are not enough."""
+        """Return whether the machine is in a group.
+
+        A worker could declare any metadata in order to get a group's secrets, so two limits exist.
+        If `granted` is set, only that metadata counts. Otherwise, if `assigned` has keys, the group
+        must be `all` or use one of those keys. A worker whose token has `role=web`, and that
+        declares `zone=a`, is then in `role=web,zone=a`, but not in `zone=a`.
+        """
         if self.granted is not None:
             return groups.selects(group, self.granted)
         is_permitted = (
@@ -70,7 +78,10 @@ class Node:
 
     @property
     def unresponsive(self) -> bool:
-        """Whether its last target was withdrawn."""
+        """Whether the leader has withdrawn its last target, because it did not take it in time.
+
+        A withdrawn target has the serial 0.
+        """
         return self.target is not None and self.target.serial == 0
 
     @property
@@ -87,9 +98,11 @@ class Node:
 
     @property
     def stuck(self) -> bool:
-        """Whether it has failed with layers that are good elsewhere.
+        """Whether it has failed with a target whose revisions were not on trial.
 
-        After a failed trial, the leader deletes the target.
+        A *trial* gives a pending revision to a machine. If a trial fails, the revision is blamed,
+        and the leader deletes the machine's target. So a failed target that still exists had only
+        revisions that work on other machines.
         """
         answered = self.target is not None and self.target.serial == self.status.serial
         return answered and self.status.state is State.FAILED
@@ -173,7 +186,10 @@ class Snapshot:
         return records.BOUND_GROUPS in self._revisions
 
     def granted(self, machine: str) -> Mapping[str, str] | None:
-        """Return the metadata that a worker cannot choose, or None for another machine."""
+        """Return the metadata that a worker's token or an administrator has set.
+
+        The result is None for a machine that is not a worker of a secure cluster.
+        """
         is_worker = machine in self._enrollments and not self._enrollments[machine].is_member
         return self._overrides.get(machine, {}) if is_worker else None
 
@@ -212,17 +228,26 @@ class Snapshot:
 
 
 def _wanted(node: Node, stored: History) -> Layer | None:
-    """Return the layer of one group that a machine should have, or None for none."""
+    """Return the layer of one group that a machine should have, or None for no layer.
+
+    That is usually the good revision if the machine is in the group. The comments give the
+    exceptions.
+    """
     own = node.layer(stored.group)
-    if own and stored.has_lost(own):  # The machine knows more than a new or restored registry.
+    # etcd was emptied or restored, and lacks the revision that the machine runs. It keeps that.
+    if own and stored.has_lost(own):
         return own
     failed = stored.outcomes.get(own) is Outcome.FAILED
-    if failed and node.id in stored.lost:  # It goes back to the layer that the registry had lost.
+    # The machine gave up such a revision for a new one, which has failed. It goes back to the old.
+    if failed and node.id in stored.lost:
         return stored.lost[node.id]
     if not node.belongs_to(stored.group):
         return None
+    # During a rollout, a machine keeps what it has, because only its turn may change that. But a
+    # machine with a failed revision gets the good one. So does a machine without a layer, unless
+    # the pending revision removes the config (it has no digest).
     if stored.pending and not failed and (own or not stored.pending.digest):
-        return own  # The rollout has changed this machine, or is going to.
+        return own
     return stored.layer(stored.good)
 
 
@@ -232,7 +257,9 @@ def awaits(node: Node, stored: History) -> bool:
     if pending is None or own == stored.layer(pending):
         return False
     if own and own.time > pending.time:
-        return False  # A restored registry is repeating an old rollout.
+        # etcd was restored from a backup made during a rollout. The machine has a later revision.
+        return False
+    # A revision without a digest removes the config, from every machine that has it.
     return not pending.digest or node.belongs_to(stored.group)
 
 

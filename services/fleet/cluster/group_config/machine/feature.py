@@ -8,7 +8,7 @@ from services.fleet.cluster.hosting import Feature, FeatureHost
 
 
 def create(host: FeatureHost) -> Feature:
-    """Return the feature. Without a config service, it only reports that."""
+    """Return the feature. If the image has no config service, the feature only reports that."""
     follower = Follower(host, Jobs())
     host.start_barrier.append(follower.first_config)
     host.on_reload.append(follower.refresh)

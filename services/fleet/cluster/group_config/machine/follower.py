@@ -4,8 +4,9 @@ A *target* is such an order. It has a serial number, and one *layer* for each of
 groups: a revision of that group's config, whose file, the *text*, is named by its digest.
 
 1. With each new lease, the machine writes its status, and a `live` key on that lease.
-2. It takes a target only if the serial is greater than its status's. A new machine adopts the
-   serial of a target that exists already, because that was meant for it before its reset.
+2. It takes a target only if the target's serial is greater than the serial in its status. After a
+   factory reset, the machine has no stored status, but etcd may still have a target from before.
+   The machine copies that serial into its status, and so does not carry out the old target.
 3. It fetches the texts, and writes `APPLYING` in a transaction that requires the same target.
 4. A job of the config service applies the layers, checks the machine's health, and reverts if that
    is bad. The result becomes the status.
@@ -51,6 +52,8 @@ class Follower:
         )
         stored = record.load(jobs) if jobs.exist else Record(Status(state=State.UNSUPPORTED))
         self._record, self._is_new = stored or Record(), stored is None
+        """`_is_new` says that there was no stored record, and is cleared at the first contact with
+        etcd."""
         self._started_new = self._is_new
         self._target, self._target_revision = Target(0), 0
         self._published: bytes | None = None
@@ -68,7 +71,12 @@ class Follower:
         self._changed.set()
 
     async def first_config(self) -> None:
-        """Wait, for a limited time, until a new machine has become what its groups are."""
+        """Delay units, for a limited time, until a new machine has its first config.
+
+        A new machine waits until it has written its status, until the leader has sent a target, and
+        until that target has been applied. If fleetd was restarted while it applied the machine's
+        first layers, only the last wait remains. Any other machine does not wait.
+        """
         status = self._record.status
         with suppress(TimeoutError):
             if self._started_new:
@@ -106,6 +114,7 @@ class Follower:
 
         `is_live` says that the key has been written with this lease before.
         """
+        # This read only gets etcd's current revision, so that the watch misses no later change.
         _, response = await ranges.read(
             self._host.etcd, self._full_target_key, {"count_only": True}
         )
@@ -128,6 +137,7 @@ class Follower:
         return self._host.settings().etcd_key_prefix + self._target_key
 
     async def _read_target(self) -> None:
+        """Read the machine's target. If it is missing or invalid, its serial and revision are 0."""
         item = (await self._store.get([self._target_key])).get(self._target_key)
         self._target, self._target_revision = Target(0), 0
         if item:
@@ -141,7 +151,8 @@ class Follower:
         async with aclosing(watch) as batches:
             async for _ in batches:
                 await self._read_target()
-                if not self._target_revision:  # the status may have been deleted with it
+                # If the target was deleted, the status and the `live` key may be gone too.
+                if not self._target_revision:
                     await self._announce(lease, is_live=True)
                 self._target_read.set()
 
@@ -158,7 +169,13 @@ class Follower:
                 self._published = value
 
     def _encode(self, state: Record) -> bytes:
-        """Return the status to publish. Its metadata omits what configs have set."""
+        """Return the status to publish.
+
+        Its metadata selects the machine's groups, so it leaves out what configs have set. Otherwise
+        a config could move its machine into or out of a group. `state.shadowed` has the original
+        values of the keys that configs have changed. While a target is being applied, the metadata
+        from before that target is used.
+        """
         machine, status = self._host.machine(), state.status
         metadata = status.metadata if status.state is State.APPLYING else machine.metadata
         set_by_configs = sorted(
@@ -189,7 +206,13 @@ class Follower:
                 await self._take(self._target, self._target_revision)
 
     async def _take(self, target: Target, revision: int) -> None:
-        """Answer a target at once, or prepare everything for `_finish`."""
+        """Begin to carry out a target, which etcd has at `revision`. This is step 3 of the module.
+
+        If the machine has the target's layers already, it reports `APPLIED` at once. If the texts
+        cannot be fetched or stored, it reports `POSTPONED`. If the target has changed in etcd
+        meanwhile, nothing happens. Otherwise the status becomes `APPLYING`, and `_finish` runs the
+        job.
+        """
         self._target_taken.set()
         status = self._record.status
         if target.layers == status.layers:
@@ -205,7 +228,7 @@ class Follower:
             async with self._writing:
                 put = self._status_key, self._encode(begun)
                 guard = Guard(self._target_key, revision=revision)
-                self._published = None
+                self._published = None  # If the commit raises, etcd may have either status.
                 if all(await self._store.commit([Change((guard,), (put,))])):
                     self._jobs.request(target)
                     record.save(begun, self._jobs)
@@ -231,7 +254,7 @@ class Follower:
     def _drop_texts(self) -> None:
         """Delete the stored texts, except the recent ones, which a revert may need."""
         with suppress(OSError):
-            self._jobs.keep_texts({digest for each in self._record.recent for digest in each})
+            self._jobs.keep_texts({digest for digests in self._record.recent for digest in digests})
 
     def _answer_at_once(self, status: Status) -> None:
         self._update(replace(self._record, status=status))
@@ -239,7 +262,11 @@ class Follower:
         self._drop_texts()
 
     def _update(self, new: Record) -> None:
-        """Replace the record. On a full disk, the job's own result stands in after a restart."""
+        """Replace the record, save it, and have the status published.
+
+        If the disk is full, the saved record stays at `APPLYING`. After a restart, fleetd then
+        reads the job's result again, of which there is a copy in /run.
+        """
         self._record = new
         self._changed.set()
         try:

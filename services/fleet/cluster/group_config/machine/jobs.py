@@ -31,6 +31,7 @@ class Jobs:
         self.directory = root / "var/lib/strake/cluster-config"
         self.runtime = root / "run/strake/cluster-config"
         self.exist = (root / "usr/lib/systemd/system" / APPLY).exists()
+        """Whether this image has the config service."""
         self._texts, self._request = self.directory / "texts", self.runtime / "request.json"
 
     def write(self, path: Path, data: bytes) -> None:
@@ -57,8 +58,14 @@ class Jobs:
         self.write(self._request, json.dumps(asdict(target)).encode())
 
     async def apply(self, serial: int) -> dict[str, Any]:
-        """Run the request to its end, or wait for it if it is running. Return its result, or {}."""
-        for _ in range(_MAX_STARTS):  # systemctl gives up early if the config restarts the bus
+        """Start the job for the request, or join it if it is running, and return its result.
+
+        If there is no result for `serial`, a failed unit gives the state `failed`. If the unit has
+        succeeded, the job was interrupted before it changed anything, and the result is {}.
+        """
+        # If the config restarts D-Bus, systemctl returns before the job has ended. The request
+        # then still exists, and another `systemctl start` waits for the same job.
+        for _ in range(_MAX_STARTS):
             succeeded = await self.start(APPLY)
             if not self._request.exists():
                 break
@@ -66,7 +73,9 @@ class Jobs:
             if (result := _read(directory / "result.json")).get("serial") == serial:
                 return result
         if await self.is_stopping():
-            await asyncio.Event().wait()  # the next boot knows what has become of the job
+            # The shutdown has cancelled the job, which says nothing about the config. Never
+            # return, and leave it to the next boot to find the job's result.
+            await asyncio.Event().wait()
         detail = f"{APPLY} has failed: see `journalctl -u {APPLY}`"
         return {} if succeeded else {"state": "failed", "detail": detail}
 

@@ -14,7 +14,7 @@ _FORBIDDEN = 403
 
 
 class DeniedError(StoreError):
-    """This machine may read nothing of a key."""
+    """This machine may read neither a key nor the keys below it."""
 
 
 def covers(name: str, key: str) -> bool:
@@ -37,9 +37,17 @@ def _encode(text: str) -> str:
 
 
 async def read(etcd: GatewayClient, name: str, options: Json) -> tuple[Json, Json]:
-    """Return the widest permitted range for `name`, and etcd's response for it.
+    """Read the key `name` and the keys below it. Return the range that was used, and the response.
 
-    A grant of `/app/` does not include `/app` itself. A range may also have `/app-2`.
+    etcd refuses a whole range if the machine may not read a part of it. So for `/app`, three ranges
+    are tried in turn:
+
+    1. `/app` and everything below it. This range also has keys such as `/app-2`, which the caller
+       has to filter out with `covers`.
+    2. Only the keys below `/app/`, which is what a grant of `/app/` permits.
+    3. Only the key `/app`.
+
+    `options` are further fields of the request.
 
     Raises:
         StoreError: etcd cannot be read. It is a DeniedError if no range is permitted.

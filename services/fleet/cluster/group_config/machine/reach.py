@@ -39,17 +39,23 @@ _DISCARD_PORT = 9
 
 async def examine(host: FeatureHost, is_member: bool) -> Results:
     """Test every path. `is_member` is whether etcd runs here. Raises StoreError."""
-    others = [each for each in await host.registry.machines() if each.id != host.machine_id]
+    others = [
+        machine for machine in await host.registry.machines() if machine.id != host.machine_id
+    ]
     parts = _ports(host, others, is_member), _containers(host, others)
     return {name: text for part in await until_first_error(*parts) for name, text in part.items()}
 
 
 async def _ports(host: FeatureHost, others: Sequence[FleetMachine], is_member: bool) -> Results:
-    """Test the ports of etcd and the API: from a worker outwards, and on a member inwards."""
+    """Test the ports of etcd and the API.
+
+    A worker of a secure cluster connects to the members' API. A member has other machines connect
+    to its own ports. A machine of an open cluster that runs no etcd has nothing to test.
+    """
     identity = host.identity
     if identity and not identity.is_member:
         reached = await until_first_error(
-            *(can_connect(each, API_PORT) for each in identity.members)
+            *(can_connect(member, API_PORT) for member in identity.members)
         )
         return {"api": "" if any(reached) else f"it cannot reach port {API_PORT} of any member"}
     if not (is_member or identity):
@@ -59,8 +65,14 @@ async def _ports(host: FeatureHost, others: Sequence[FleetMachine], is_member: b
     address = (identity.address if identity else "") or host.machine().address
     ask = partial(_ask_to_connect, host, address)
     found = await until_first_error(
-        ask("the other members", [m for m in others if m.address in members], (*served, PEER_PORT)),
-        ask("the workers", [m for m in others if m.address not in members], served),
+        ask(
+            "the other members",
+            [machine for machine in others if machine.address in members],
+            (*served, PEER_PORT),
+        ),
+        ask(
+            "the workers", [machine for machine in others if machine.address not in members], served
+        ),
     )
     return found[0] | found[1]
 
@@ -81,6 +93,8 @@ async def _ask_to_connect(
 
     replies = await until_first_error(*map(ask, machines[:_TRIED]))
     reached = {port for reply in replies for port in reply}
+    # If no port was reached, the response itself may have been blocked, so it is not known which
+    # of the ports is closed.
     if machines and not reached:
         text = f"{who} cannot reach at least one of its TCP ports {', '.join(map(str, ports))}"
         return {f"{who} {port}": text for port in ports}
@@ -91,14 +105,16 @@ async def _ask_to_connect(
 
 
 async def _containers(host: FeatureHost, others: Sequence[FleetMachine]) -> Results:
-    """Test the container network from the host, and it and DNS from some containers."""
+    """Test the container network from the host, and both it and DNS from some containers."""
+    # A test has its network namespace (None for the host's), its function, and the text for a
+    # failure.
     peers, tests = _peers(others), dict[str, tuple[Path | None, Callable[[], bool], str]]()
     reaches = partial(_reaches_any, peers)
     if peers:
         text = "it cannot reach the other machines' container network (UDP 8472 or 51820)"
         tests["network"] = None, reaches, text
     servers = _redirected_servers()
-    for path in sorted(path for each in _NAMESPACES for path in each.glob("*"))[:_TRIED]:
+    for path in sorted(path for directory in _NAMESPACES for path in directory.glob("*"))[:_TRIED]:
         if peers:
             tests[f"network {path}"] = path, reaches, "its containers cannot reach other machines"
         if servers:
@@ -115,7 +131,10 @@ def _results(texts: Mapping[str, str], passed: Sequence[bool | None]) -> Results
 
 
 def _peers(others: Sequence[FleetMachine]) -> list[str]:
-    """Return addresses that running machines have inside the container network."""
+    """Return addresses that running machines have inside the container network.
+
+    For the subnet 10.1.5.0/24, they are 10.1.5.0 on the tunnel device and 10.1.5.1 on the bridge.
+    """
     running, found = {machine.address for machine in others}, []
     with suppress(state.StateError):
         saved = state.load(state.PATHS)
@@ -128,12 +147,17 @@ def _peers(others: Sequence[FleetMachine]) -> list[str]:
 def _redirected_servers() -> list[str]:
     """Return the containers' name servers, whose queries fleetd redirects to this machine."""
     with suppress(OSError):
+        # Each line of the file is `nameserver ADDRESS`.
         return (STATE_DIR / "dns-upstream").read_text().split()[1::2]
     return []
 
 
 async def _run_in(namespace: Path | None, call: Callable[[], bool]) -> bool | None:
-    """Run a test in a thread that ends with it. The result is None if the namespace is gone."""
+    """Run a test in a network namespace, or in the host's for None. Return whether it has passed.
+
+    The result is None if the namespace is gone. Entering a namespace changes the whole thread, so
+    each test has a new thread.
+    """
     result: Future[bool | None] = Future()
 
     def run() -> None:
@@ -156,7 +180,11 @@ def _enter(namespace: Path) -> bool:
 
 
 def _reaches_any(addresses: Sequence[str]) -> bool:
-    """Return whether an address answers a ping, or refuses a connection. Raises OSError."""
+    """Return True if an address can be reached, and otherwise raise OSError.
+
+    All addresses are pinged. A firewall may drop pings, so if none replies, a TCP connection to the
+    first address is tried. A refusal also shows that packets get there and back.
+    """
     with socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ICMP) as sock:
         for address in addresses:
             with suppress(OSError):
@@ -177,6 +205,8 @@ def _reaches_any(addresses: Sequence[str]) -> bool:
 def _resolves(server: str, domain: str) -> bool:
     """Ask for the SOA record of the cluster's domain. Raises OSError if nothing answers."""
     name = b"".join(bytes((len(label),)) + label for label in domain.encode().split(b"."))
+    # The header has the ID 1, Recursion Desired and one question. The name ends with a zero byte,
+    # and is followed by the type SOA (6) and the class IN (1).
     query = struct.pack("!6H", 1, 0x0100, 1, 0, 0, 0) + name + struct.pack("!BHH", 0, 6, 1)
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
         sock.settimeout(TIMEOUT_S)

@@ -37,7 +37,11 @@ class Record:
         return replace(self, status=status, pending=target.layers)
 
     def end(self, result: Mapping[str, Any], metadata: Mapping[str, str]) -> Record:
-        """Return the record after the pending target, given its result and the metadata now."""
+        """Return the record after the pending target, given its result and the metadata now.
+
+        `result` is what the config service's job has reported. It is empty if the job was
+        interrupted before it changed anything, and the target then counts as postponed.
+        """
         state = State(result.get("state", State.POSTPONED))
         detail = result.get("detail", "" if result else "it was interrupted before any change")
         notes = tuple(result.get("notes", ())[:_MAX_NOTES])
@@ -45,12 +49,17 @@ class Record:
         if state is not State.APPLIED:
             return replace(self, status=status, pending=())
         digests = tuple(layer.digest for layer in self.pending)
+        # `concerns_metadata` says that the old or the new configs may set fleet's metadata. Every
+        # change of the metadata while the target was applied is then attributed to the configs.
+        # Otherwise no config sets any, and all of the metadata is the machine's own.
         shadowed = {}
         if result.get("concerns_metadata", True):
             shadowed = model.shadow(self.shadowed, self.status.metadata, metadata)
-        # The config of a group that the machine has left may contain that group's secrets.
-        left = {each.group for each in self.status.layers} - {each.group for each in self.pending}
-        earlier = () if left else (each for each in self.recent if each != digests)
+        # If the machine has left a group, forget the earlier sets of layers, so that their files
+        # are deleted. The config of that group may contain its secrets.
+        groups_before = {layer.group for layer in self.status.layers}
+        groups_left = groups_before - {layer.group for layer in self.pending}
+        earlier = () if groups_left else (older for older in self.recent if older != digests)
         return Record(
             replace(status, layers=self.pending),
             shadowed=shadowed,

@@ -1,8 +1,14 @@
 """Reads from etcd for the jobs of the config service; see `services.config.group_config.agent`.
 
-A job sends one line of JSON, and gets one back. With names in `keys`, it gets the values of those
-keys and of all below them. With none, it learns whether etcd is reachable and runs on this machine.
-With `paths`, the network paths that a config must not cut are tested too.
+A job sends one line of JSON, and gets one line back:
+
+    {"keys": ["/app"]}           returns the values of `/app` and of all keys below it. If they
+                                 cannot be read, a message takes the place of the values
+    {"keys": []}                 tests that etcd is reachable. `is_member` in the response says
+                                 whether a healthy etcd runs on this machine
+    {"keys": [], "paths": true}  also tests the network paths that a config must not cut
+
+If etcd cannot be reached, the response has only `error`.
 """
 
 from __future__ import annotations
@@ -54,11 +60,12 @@ async def _probe(host: FeatureHost) -> Json:
     await host.registry.store.get([keys.TARGETS + host.machine_id])
     own = (*_LOOPBACK, host.machine().address)
     local = [url for url in host.etcd.servers if urlsplit(url).hostname in own]
-    return {"keys": {}, "is_member": "" in await until_first_error(*map(host.etcd.health, local))}
+    problems = await until_first_error(*map(host.etcd.health, local))
+    return {"keys": {}, "is_member": "" in problems}  # A healthy etcd has the problem "".
 
 
 async def _read(host: FeatureHost, names: Sequence[str]) -> Json:
-    """Read all keys at one revision, so that no file mixes two states."""
+    """Read all keys at one revision, so that a template never mixes old values with new ones."""
     found: dict[str, dict[str, str] | str] = {}
     options = {"limit": str(_MAX_KEYS)}
     for name in names:

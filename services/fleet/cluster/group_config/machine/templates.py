@@ -1,4 +1,8 @@
-"""Has the templates rendered whenever one of their keys changes."""
+"""Has the templates rendered whenever one of their keys changes.
+
+A template is a file in a config whose content is filled in from keys in etcd. A job of the config
+service renders the templates, and this module watches their keys.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +19,8 @@ from services.lib.runtime.tasks import until_first_error
 
 _DEBOUNCE_S = 0.2
 _PAUSE_S = 2.5
-"""Follows each rendering. systemd gives up on a unit that is restarted six times in 10 seconds."""
+"""The pause after each rendering. A rendering may restart units, and systemd gives up on a unit
+that is started six times in 10 seconds."""
 _RETRY = Backoff(2.0, 60.0)
 _GRANT_RETRY_S = 5.0
 """etcd has no watch for permissions, so a denied key is asked for again."""
@@ -46,10 +51,15 @@ class Templates:
                 await until_first_error(self._wait(), self._render(), *map(self._watch, names))
 
     async def _wait(self) -> None:
+        """Raise `_ReplacedError` once another config has been applied, to end the watches."""
         await self._replaced.wait()
         raise _ReplacedError
 
     async def _watch(self, name: str) -> None:
+        """Ask for a rendering whenever the key `name`, or a key below it, may have changed.
+
+        If access to the key is denied, one rendering is requested, which reports that as a problem.
+        """
         was_denied = False
         while True:
             try:
