@@ -1,4 +1,7 @@
-"""The API's routes that report on containers and environments, and housekeeping."""
+"""The API's routes that report on containers and environments, and housekeeping.
+
+gear implements the HTTP API of geard, an earlier container daemon, and keeps its defaults.
+"""
 
 from __future__ import annotations
 
@@ -24,6 +27,11 @@ def list_containers(request: Request) -> Response:
 
 
 def container(request: Request) -> Response:
+    """Describe a container. With `directories`, add what a backup needs to know.
+
+    `Directories` says where each mount leads and who else writes there. `Peers` names the
+    containers of the deployments to which this container belongs.
+    """
     record = store.get(request.params["id"])
     document = status.describe(record)
     if request.flag("directories"):
@@ -43,12 +51,19 @@ def ports(request: Request) -> Response:
 
 
 def log(request: Request) -> Response:
-    """Without the parameter `follow`, the log is followed for 30 seconds, as in geard."""
+    """Stream the journal of containers, Compose projects or services, separated by commas.
+
+    A request without the parameter `follow` gets what geard sent: the log, followed for 30 seconds.
+    With `follow=1` the log is followed without a limit, and with `follow=0` it is not followed.
+    """
     members: list[str] = []
     for name in request.params["id"].split(","):
+        # A container of that name comes before a project or a service. If the name means none of
+        # the three, `store.get` raises the error for an unknown container.
         found = [] if store.find(name) else deployments.containers_named(name)
         members += found or [store.get(name).container.name]
-    # journalctl reads `+` as "or". Each container adds its release step and its own output.
+    # journalctl reads `+` as "or". Each container adds its own output, and that of its release
+    # step: the one-off command, such as a migration, that runs before a new version starts.
     matches = []
     for member in members:
         matches += ["+", f"CONTAINER_NAME={release_name(member)}"]
@@ -64,12 +79,16 @@ def log(request: Request) -> Response:
     argv += ["--follow"] if like_geard or request.flag("follow") else []
     if since := request.query.get("since"):
         argv.append(f"--since={_journal_time(since)}")
+    argv += matches[1:]  # The first match needs no `+` before it.
     seconds = _GEARD_LOG_S if like_geard else None
-    return Response(stream=output_of([*argv, *matches[1:]], seconds=seconds))
+    return Response(stream=output_of(argv, seconds=seconds))
 
 
 def _journal_time(text: str) -> str:
-    """Return a duration before now, or a time, as journalctl takes it. Raises Invalid."""
+    """Return a duration before now, or a time, as journalctl takes it. Raises Invalid.
+
+    `1h30m` becomes `-1h30m`, and a time in ISO format becomes `@` with the Unix time.
+    """
     if re.fullmatch("([0-9]{1,9}[dhms])+", text):
         return f"-{text}"
     try:

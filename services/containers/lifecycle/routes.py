@@ -1,4 +1,8 @@
-"""The API's routes that change containers and environments."""
+"""The API's routes that change containers and environments.
+
+An *environment* is a named set of variables, which several containers can share. The routes are
+those of geard, an earlier container daemon whose API gear implements.
+"""
 
 from __future__ import annotations
 
@@ -26,6 +30,7 @@ def install(request: Request) -> Response:
 
 
 def run(request: Request) -> Response:
+    """Run a container's command once, without installing the container."""
     operations.run(
         documents.install_request(request.params["id"], request.json()), request.progress
     )
@@ -52,7 +57,11 @@ def restart(request: Request) -> Response:
 
 
 def restart_together(request: Request) -> Response:
-    """Restart running containers at once, and return the result of each that runs again."""
+    """Restart running containers in one step.
+
+    The response maps the name of each container that runs again to the JSON and the text that
+    `restart` would have returned for it. The client has to restart the missing ones singly.
+    """
     names = known_fields(request.json(), "the request", Containers=list).get("Containers", ())
     restarted = group_restart.restart(list(map(str, names)), request.progress) if names else []
     results = (
@@ -69,6 +78,7 @@ def roll_back(request: Request) -> Response:
 
 
 def stop(request: Request) -> Response:
+    """Stop a container. It stays stopped after a reboot, unless `temporary` is set."""
     wait = known_fields(request.json(), "the request", Id=str, Wait=bool).get("Wait", True)
     if request.flag("temporary"):
         container = operations.interrupt(request.params["id"], request.progress)
@@ -89,6 +99,11 @@ def delete(request: Request) -> Response:
 
 
 def purge(request: Request) -> Response:
+    """Delete all containers, and gear's records of deployments and of mounted directories.
+
+    With `volumes`, the volumes that gear has named for containers are deleted too, including those
+    of containers that were deleted earlier.
+    """
     volumes = request.flag("volumes")
     with store.locked(request.progress):
         for name in store.names():
@@ -96,6 +111,7 @@ def purge(request: Request) -> Response:
         for name in inventory.volumes_by_owner() if volumes else ():
             operations.delete(name, request.progress, volumes=True)
         if (deployments := paths.real(paths.DEPLOYMENTS)).exists():
+            # Afterwards, `podman prune` may remove what only these records have needed.
             with holds.maintained(request.progress):
                 files.remove_tree(deployments)
         if (directories := paths.real(paths.DIRECTORIES)).exists():
@@ -116,6 +132,7 @@ def set_environment(request: Request) -> Response:
 
 
 def _overrides(request: Request) -> frozenset[str]:
+    """Return the flags with which the user starts a container despite a check of its data."""
     shared, empty = request.flag("shared"), request.flag("empty")
     return data_rules.given_flags(allow_shared=shared, allow_empty=empty)
 
@@ -127,6 +144,7 @@ def _state(result: Result) -> str:
 
 
 def _changed(result: Result, state: str) -> Response:
+    """Return the response to a change. `state` completes "Container NAME", as in "is running"."""
     container = result.container
     ports = ",".join(map(str, container.ports))
     document = {

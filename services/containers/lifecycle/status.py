@@ -30,7 +30,7 @@ from services.containers.units import quadlet, sockets
 from services.lib.machine import podman
 from services.lib.text.controls import drop_unprintable
 
-# Files whose loss at a restart is not worth a warning.
+# Files that need no warning although a restart discards them, such as /tmp/x or /app/web.pid.
 _DISPOSABLE = re.compile(
     r"^/(dev|proc|run|sys|tmp|var/(cache|log|run|tmp)|etc(/(hostname|hosts|mtab|resolv.conf))?$)(/|$)"
     r"|/(__pycache__|\.cache)(/|$)|\.(pid|sock)$"
@@ -52,9 +52,14 @@ def summaries(*, include_inactive: bool) -> list[dict[str, Any]]:
 
 
 def as_it_runs(container: Container) -> Container:
-    """Return a container with the image that runs, which an unfinished change may have replaced."""
+    """Return a container's record, corrected to name the image that really runs.
+
+    A change writes the unit file first and the record last. If it is interrupted on the way from
+    web:1 to web:2, the record says web:1 and the unit file says web:2. The result then has web:1 if
+    podman still runs that image, and otherwise web:2.
+    """
     name, image_id = quadlet.image_in(str(read(quadlet.path(container.name))))
-    if image_id in ("", container.image_id):
+    if image_id in ("", container.image_id):  # The unit file is missing, or agrees.
         return container
     words = ("container", "inspect", "--format={{.Image}}", container.podman_name)
     if podman.run(*words, check=False).text.strip() == container.image_id:
@@ -103,6 +108,7 @@ def report(name: str, *, probe: bool) -> tuple[dict[str, Any], str]:
 
 
 def _warnings(container: Container, *, probe: bool) -> Iterator[str]:
+    """Yield warnings of an unfinished change and, with `probe`, of data and of swapped ports."""
     name = container.name
     try:
         if is_unfinished(container, store.find_variables(container.environment_id) or {}):
@@ -117,7 +123,8 @@ def _warnings(container: Container, *, probe: bool) -> Iterator[str]:
     if probe and (pid := network.process_of(name)):
         listening = network.listening_ports(pid)
         for port in container.ports:
-            if not port.suffix and port.external in listening and port.internal not in listening:
+            seems_swapped = port.external in listening and port.internal not in listening
+            if port.protocol == "tcp" and seems_swapped:
                 yield (
                     f"{name} listens on port {port.external}, but not on {port.internal}; ports are"
                     f" written INTERNAL:EXTERNAL, so you may mean {port.external}:{port.internal}"
@@ -126,21 +133,25 @@ def _warnings(container: Container, *, probe: bool) -> Iterator[str]:
 
 def _unsaved_files(container: Container) -> list[str]:
     """Return the files that a container has created outside of its volumes."""
+    # podman prints `A /PATH` for each file or directory that has been added to the image.
     shown = podman.run("diff", container.podman_name, check=False).text
-    added = {line[2:] for line in shown.splitlines() if line.startswith("A /")}
+    added = {line.removeprefix("A ") for line in shown.splitlines() if line.startswith("A /")}
     mounted = [mount.path for mount in container.mounts]
     mounted += (secret.path for secret in container.settings.secrets)
     mounted += (option.partition(":")[0] for option in container.settings.tmpfs)
     mounted.append(container.settings.working_directory)
+    # That includes the mount points and their parents, which hold nothing that could be lost.
     directories = {
         str(parent) for path in (*added, *mounted) for parent in PurePosixPath(path).parents
     }
     leaves = filterfalse(_DISPOSABLE.search, added.difference(directories, mounted))
+    # Only empty directories are left among the files. Leave those out too.
     root = paths.real(PurePosixPath(f"/proc/{network.process_of(container.name)}/root"))
     return sorted(path for path in leaves if not os.path.isdir(f"{root}{path}"))
 
 
 def _unsaved_text(files: Sequence[str]) -> str:
+    """Return the text that names the first unsaved files, or "" if there are none."""
     more = f" and {len(files) - _MAX_NAMED} more" if len(files) > _MAX_NAMED else ""
     named = drop_unprintable(", ".join(files[:_MAX_NAMED]))
     return named and f"{named}{more} (in no volume, so gone after a restart or a reboot)"
@@ -164,8 +175,10 @@ def _setting_rows(container: Container) -> Iterator[tuple[str, object]]:
 def _summary(
     name: str, container: Container | None, states: Mapping[str, UnitState]
 ) -> dict[str, Any]:
+    """Return one row of the list of containers. `container` is None if its record is damaged."""
     state = states[service_name(name)]
     if container and container.socket_activated and not state.is_up:
+        # The container is waiting for a connection, so its first socket stands for it.
         state = states[sockets.socket_names(container)[0]]
     return {
         "Id": name,
@@ -179,6 +192,7 @@ def _summary(
 
 
 def _text(record: Record, document: Mapping[str, Any], link_lines: list[str]) -> str:
+    """Return the status as text. A row whose value is empty or false is left out."""
     container, previous, *_ = record
     on_demand = " (socket-activated)" if container.socket_activated else ""
     pending = " (changed; restart the container to apply it)" if document["RestartNeeded"] else ""

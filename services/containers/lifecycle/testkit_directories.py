@@ -5,8 +5,13 @@ through a symbolic link. The owner changes those links, and a disk is sometimes 
 rules always hold:
 
 - The database starts only with all its rows, and neither starts without its disk.
-- While the links lead to that data, no deployment is refused, and a reboot brings all back. That
-  also holds after a directory was replaced by a smaller one, or moved.
+- While both links lead to the current data and both disks are mounted, no deployment is refused,
+  and a reboot starts each service that was running. That is also true after the owner has replaced
+  a directory by a smaller one, or has moved the data.
+
+A *history* is a series of random steps. Each step is a gear command (`_OPERATIONS`) or an event
+around gear (`_SURROUNDINGS`). The base class runs the commands on a simulated host, and `_check`
+records a broken rule.
 """
 
 from __future__ import annotations
@@ -30,9 +35,13 @@ _SURROUNDINGS = (
     "unmount",
     "repair",
 )
+# These are added to the choice of steps, so that they are drawn more often.
 _FREQUENT = ("deploy", "deploy", "deploy", "repair", "repair", "rollback", "reboot")
 EVENTS = frozenset((*_OPERATIONS, *_SURROUNDINGS, "db", "web", "back", "refusal", "held back"))
-"""What a search must have done or checked at least once."""
+"""The steps and the checks that a run of many histories must each reach at least once.
+
+"held back" counts the starts that `gear check-data` has refused.
+"""
 _FILE = """
 services:
   db: {{image: "web:{}", restart: always, volumes: ["/db:/data"]}}
@@ -69,7 +78,7 @@ class DirectoryHistory(HostHistory):
             self._repair()
         # A disk that is not mounted is a directory that has been renamed to NAME.disk.
         elif place.with_suffix(".disk").exists():
-            return
+            return  # The remaining steps need the mounted disk.
         elif operation == "replace":
             shutil.rmtree(place)
             place.mkdir()
@@ -81,7 +90,7 @@ class DirectoryHistory(HostHistory):
             place.mkdir()
             self.host.mount_points.discard(place)
             self._reboot()
-        else:
+        else:  # "link to a copy" or "link to nothing", which is an empty directory.
             self.is_intact = False
             directory = self._link_to_new(service)
             if operation == "link to a copy":
@@ -90,6 +99,7 @@ class DirectoryHistory(HostHistory):
         self.counts[operation] += 1
 
     def command(self, operation: str, project: str) -> bool:
+        """Run one of `_OPERATIONS`, and return whether it has succeeded."""
         if operation in ("stop", "start", "restart"):
             return not self._gear(operation, project)
         file = self.host.root / "compose.yaml"
@@ -101,6 +111,7 @@ class DirectoryHistory(HostHistory):
         return not status
 
     def _link_to_new(self, service: str) -> Path:
+        """Point a service's link to a new, empty directory on a mounted disk, and return that."""
         directory: Path = self.host.root / f"{service}-{len(self.log)}"
         directory.mkdir()
         self.host.mount_points.add(directory)
@@ -112,6 +123,7 @@ class DirectoryHistory(HostHistory):
         (self.host.root / service).symlink_to(directory.name)
 
     def _repair(self) -> None:
+        """Mount all disks, and point each link to where its service has last started."""
         for disk in list(self.host.root.glob("*.disk")):
             disk.replace(disk.with_suffix(""))
             self.host.mount_points.add(disk.with_suffix(""))
@@ -133,14 +145,18 @@ class DirectoryHistory(HostHistory):
     def _before_start(self, unit: str) -> None:
         """Check that a service starts with its data, and let the database add a row."""
         self._run_check(unit)
-        service = unit.split("-")[2]
+        service = unit.split("-")[2]  # The `db` of ctr-shop-db-1.service.
         (source,) = re.findall("PodmanArgs=--volume=/(.*):/data", self.host.loaded[unit])
         file = (self.host.root / source / "file").resolve()
+        # The owner may move a service to a copy, even if the original has gained rows since. From
+        # the first start there, the contents of the copy are the expected ones.
         if file.parent in self.copies and file.exists():
             self.texts[service] = file.read_text()
             self.copies.discard(file.parent)
-        if service == "web" and file.parent != self.places[service] and not file.exists():
-            return  # As in Compose, a read-only mount follows its link at each start.
+        is_relinked_to_nothing = file.parent != self.places[service] and not file.exists()
+        if service == "web" and is_relinked_to_nothing:
+            # That breaks no rule. As in Compose, a read-only mount follows its link at each start.
+            return
         has_data = file.exists() and file.read_text() == self.texts[service]
         self._check(service, has_data, f"{service} starts without its data")
         self.places[service] = file.parent

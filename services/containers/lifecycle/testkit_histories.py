@@ -10,6 +10,10 @@ directory. These rules always hold:
 - No two containers have the same address.
 - After a reboot, each service that was running runs again, after those that it depends on.
 - What the dry run accepts can be deployed, and a refusal changes nothing.
+
+A *history* is a series of random steps. Each step is a gear command (`_OPERATIONS`) or an event
+around gear (`_SURROUNDINGS`). The second database is the "foreign writer". `_RULES` has the names
+under which the checks are counted, and "held back" counts the starts that gear has refused.
 """
 
 from __future__ import annotations
@@ -50,9 +54,10 @@ _RULES = (
     "ordinary",
 )
 EVENTS = frozenset((*_OPERATIONS, *_SURROUNDINGS, *_RULES, "fixed address"))
-"""What a search must have done or checked at least once."""
+"""The steps and the checks that `search` must each reach at least once."""
 _ADDRESSES = [f"10.9.0.{last}" for last in range(7, 15)]
 _FIXED = {"shop": "10.9.0.2", "blog": "10.9.0.3"}
+"""The address that each project's file sometimes gives to its database."""
 _FILE = """
 networks: {{default: {{name: edge}}}}
 services:
@@ -89,12 +94,16 @@ class HostHistory:
         self.counts = counts
         self.log = [f"seed {seed}"]
         self.broken: list[str] = []
+        """The messages of the checks that have failed."""
         self.contested: set[str] = set()
         """The projects to whose data the other tool's container writes."""
         self.allowed: set[str] = set()
-        """Those of them for which the owner has passed `--allow-shared`."""
-        self.has_file_server = self.has_crashed = False
+        """The contested projects for which the owner has passed `--allow-shared`."""
+        self.has_file_server = False
+        self.has_crashed = False
+        """Whether the current step has deployed the image that crashes."""
         self.foreign_address = ""
+        """The address of the other tool's container in the shared network."""
         for project in _FIXED:
             (host.root / "srv" / project).mkdir(parents=True)
 
@@ -118,6 +127,7 @@ class HostHistory:
             yield
 
     def step(self) -> None:
+        """Take one random step, and check the host names and addresses afterwards."""
         operation = self.random.choice((*_OPERATIONS, *_SURROUNDINGS, "deploy", "deploy", "reboot"))
         project = self.random.choice(("shop", "shop", "blog"))
         self.log.append(f"{operation} {project}")
@@ -127,6 +137,7 @@ class HostHistory:
         if operation == "reboot":
             self._reboot()
         elif operation == "foreign writer":
+            # The second database moves to this project's data, or ends if it is there already.
             self.contested = {project} - self.contested
             if self.random.random() < 0.5:
                 self._reboot()
@@ -138,6 +149,7 @@ class HostHistory:
         else:
             is_installed = any(project in unit for unit in self.host.loaded)
             succeeded = self.command(operation, project)
+            # A rollback fails, rightly, if there is no earlier version.
             may_fail = project in self.contested or operation == "rollback" or self.has_crashed
             if not may_fail and (is_installed or operation == "deploy"):
                 self._check("ordinary", succeeded, "ordinary work is refused")
@@ -145,7 +157,9 @@ class HostHistory:
             self.counts[operation] += 1
         after = self._identities()
         for unit in before.keys() & after.keys():
-            if succeeded and after[unit] == (before[unit][0], _FIXED[project]):
+            host_name, _ = before[unit]
+            # The one change that is allowed: the file has given the database its fixed address.
+            if succeeded and after[unit] == (host_name, _FIXED[project]):
                 self.counts["fixed address"] += 1
             else:
                 self._check("identity", before[unit] == after[unit], f"{unit} has a new identity")
@@ -172,10 +186,12 @@ class HostHistory:
         if operation != "deploy":
             words.append(f"--{operation}")
         running = dict(self.host.running)
+        # If the dry run refuses, the real command must refuse too, and change no container.
         if self._gear(*words, "--dry-run"):
             is_refused = bool(self._gear(*words)) and running == self.host.running
             self._check("refusal", is_refused, "what the dry run refuses has changed the host")
             return False
+        # After a good dry run, only the image that crashes may fail, and gear must undo that.
         if self._gear(*words):
             self._check("undo", (operation, web) == ("deploy", "crash"), "the dry run has passed")
             self._check("undo", running.items() <= self.host.running.items(), "it is not undone")
@@ -185,6 +201,7 @@ class HostHistory:
         return True
 
     def _gear(self, *words: str) -> int:
+        """Run gear, and return its exit status. So a true result means a failure."""
         with redirect_stdout(output := StringIO()), redirect_stderr(output):
             try:
                 return gear.run(words)
@@ -206,22 +223,23 @@ class HostHistory:
             self._check("order", database not in order[index + 1 :], f"{unit} starts too early")
             with suppress(proc.ProgramFailed):
                 self.host.run(["systemctl", "start", unit])
+        # A database whose data has a second writer may be kept from starting.
         expected = was_running - {f"{project}-db-1" for project in self.contested}
         self._check("back", expected <= self.host.running.keys(), "a service is not back")
 
     def _run_check(self, unit: str) -> None:
         """Run a unit's `gear check-data`, and fail as systemd would if that refuses the start."""
         for line in re.findall("(?m)^ExecStartPre=.* (check-data .*)", self.host.loaded[unit]):
-            if self._gear(*shlex.split(line)) == 3:
+            if self._gear(*shlex.split(line)) == 3:  # The exit status of a refusal.
                 self.counts["held back"] += 1
                 raise proc.ProgramFailed(["systemctl"], 1, "failed")
 
     def _before_start(self, unit: str) -> None:
         self._run_check(unit)
         if unit.endswith("-db-1.service"):
-            project = unit.split("-")[1]
-            is_alone = project not in self.contested - self.allowed
-            self._check("one writer", is_alone, f"{unit} starts beside another writer")
+            project = unit.split("-")[1]  # The `shop` of ctr-shop-db-1.service.
+            may_start = project not in self.contested - self.allowed
+            self._check("one writer", may_start, f"{unit} starts beside another writer")
 
     def _identities(self) -> dict[str, tuple[str, str]]:
         """Return the host name and the address of each unit."""
@@ -231,6 +249,7 @@ class HostHistory:
         }
 
     def _writers(self, directories: Collection[str], **_: bool) -> list[writers.Writer]:
+        """Mock `writers.find`. The second database's image is a mirror of the first one's."""
         contested = (path for path in directories if path.endswith(tuple(self.contested)))
         found = [writers.Writer(path, "other", "mirror.example/web:0") for path in contested]
         if self.has_file_server:
@@ -241,6 +260,7 @@ class HostHistory:
         return {"Id": self.host.images.get(name, name), "Created": 0, "Built": False}
 
     def _check(self, event: str, holds: bool, problem: str) -> None:
+        """Count a check under `event`, and record `problem` unless the rule `holds`."""
         self.counts[event] += 1
         if not holds:
             self.broken.append(problem)

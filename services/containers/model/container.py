@@ -1,4 +1,9 @@
-"""The definition of a container, and the forms of its parts on the command line."""
+"""The definition of a container, and the forms of its parts on the command line.
+
+gear, the program that runs containers as systemd units, stores one `Container` for each. Its API
+comes from geard, an earlier container daemon. A *deployment* is a group of containers that `gear
+deploy` installs together, such as a Compose project.
+"""
 
 from __future__ import annotations
 
@@ -19,9 +24,13 @@ UNLIMITED_SLICE = "container"
 DEFAULT_HEALTH_TIMEOUT_S = 60
 DNS_PORT = 53
 NAME_LABEL = "gear.name="
-"""The label that holds Compose's `container_name`. An older gear could not read a new field."""
+"""The start of the label that stores Compose's `container_name`, as in `gear.name=db`.
+
+It is a label and not a field, because an older gear could not read a new field.
+"""
 _PORT_FORM = "write INTERNAL:[ADDRESS:]EXTERNAL[/udp], such as 80:8080, or 80:0 for any free port"
 _PORT = r"([0-9]{1,9})(?::(?:([0-9.]+|\[[0-9a-fA-F:.]+\]):)?([0-9]{1,9}))?(?:/(tcp|udp))?"
+"""The groups are the internal port, the address, the external port and the protocol."""
 _VOLUME_FORM = "write /PATH, /HOST_PATH:/PATH[:ro] or VOLUME:/PATH[:ro]"
 
 
@@ -48,7 +57,12 @@ class Port(NamedTuple):
         return "" if self.protocol == "tcp" else f"/{self.protocol}"
 
     def collides(self, other: Port) -> bool:
-        """Return whether two ports need the same socket of a host."""
+        """Return whether two ports need the same socket of a host.
+
+        With the same external port and protocol, they collide if their addresses are equal, or if
+        one address includes the other. The empty address includes all, and `::` includes those of
+        IPv6.
+        """
         is_same_number = self.external != 0 and self.external == other.external
         if not is_same_number or self.protocol != other.protocol:
             return False
@@ -75,7 +89,11 @@ class Volume(NamedTuple):
         return self.source.startswith("/")
 
     def shares_writes(self, other: Volume) -> bool:
-        """Return whether two mounts on one host can write to the same files."""
+        """Return whether two mounts on one host can write to the same files.
+
+        They can if both are writable and one source is or contains the other, like /srv and
+        /srv/db.
+        """
         shorter, longer = sorted((f"{self.source}/", f"{other.source}/"), key=len)
         return not (self.read_only or other.read_only) and longer.startswith(shorter)
 
@@ -114,43 +132,58 @@ class Container:
     environment_id: str = ""
     slice: str = DEFAULT_SLICE
     isolate: bool = False
+    """Whether it runs in a user namespace, so that its root is an unprivileged user of the host."""
     socket_activated: bool = False
     health: Health = Health()
     started: bool = False
     """Whether the container, or its socket, runs now and after a reboot."""
     image_id: str = ""
-    """The image that runs. A request may set it, to ask for that one whatever `image` means now."""
+    """The ID of the image that runs.
+
+    A request may set it, to get exactly this image even if the tag in `image` has moved since.
+    """
     settings: Settings = DEFAULT
     after: tuple[str, ...] = ()
     """The containers that start before this one at boot, and stop after it at shutdown."""
     data_places: tuple[tuple[str, str], ...] = ()
-    """For a deployment's container, each data path of the host with the directory that is mounted.
+    """For a deployment's container, pairs of a host path and the directory that is mounted for it.
 
-    That is where the path's symbolic links led when gear last checked, as in ("/srv/db",
-    "/var/mnt/disk/db"). So a changed link has no effect until gear has checked again.
+    If /srv/db was a symbolic link to /var/mnt/disk/db when gear last checked, the pair is
+    ("/srv/db", "/var/mnt/disk/db"). The container keeps mounting that directory after the link has
+    changed, until gear checks again.
     """
 
     # The remaining fields are filled in when the container is installed.
     image_volumes: tuple[str, ...] = ()
     """The paths that the image declares as volumes."""
     image_has_check: bool = False
+    """Whether the image declares a health check."""
     first_uid: int = 0
     """With `isolate`, the host's ID for the container's root user and group."""
     unmapped_sources: tuple[str, ...] = ()
     """With `isolate`, the host paths whose file systems cannot map IDs."""
     has_controllers: bool = False
-    """With limits, whether the host has the cgroup controllers without which podman fails."""
+    """Whether it has a memory or CPU limit, and the host has the cgroup controllers for that.
+
+    podman fails if it is given such a limit without the controllers.
+    """
     attachments: tuple[Attachment, ...] = ()
     has_identity: bool = False
-    """Whether its host name and addresses are stable. An older gear left them to podman."""
+    """Whether its host name and addresses stay the same at each start.
+
+    It is false for a container that an older gear has installed. podman chooses them for that.
+    """
     shared_sources: tuple[str, ...] = ()
-    """The other writers that `--allow-shared` has allowed, each as `SOURCE:WRITER`."""
+    """The other programs that may write to its data, because the user passed `--allow-shared`.
+
+    Each is `SOURCE:WRITER`, such as `/srv/db:old-db`.
+    """
     runtime_directories: tuple[str, ...] = ()
     """The mounted directories of the host that must be made again after a reboot."""
     lacks_working_directory: bool = False
     """Whether neither the image nor a mount has the working directory."""
     peer_names: tuple[tuple[str, str], ...] = ()
-    """The `container_name` of each container that it waits for or joins, if that has one."""
+    """Pairs of a name in `peers` and that container's `container_name`, where it has one."""
     has_finished: bool = False
     """Whether it is stopped because it has exited with status 0 during a deployment."""
 
@@ -186,9 +219,11 @@ class Container:
 
     @property
     def dns_ports(self) -> list[Port]:
-        """The ports that are published at each of the host's addresses in place of all at once.
+        """The ports that ask for port 53 on all of the host's addresses, and cannot simply have it.
 
-        A named network's resolver has port 53 at the network's gateway, so no wildcard can.
+        In a named network, podman's DNS server already listens on port 53 of the gateway address,
+        so binding 0.0.0.0:53 would fail. These ports are published once for each of the host's own
+        addresses instead.
         """
         if self.socket_activated or not self.settings.networks:
             return []
@@ -196,7 +231,11 @@ class Container:
 
     @property
     def may_finish(self) -> bool:
-        """Whether nothing says that it is a server, so that exit status 0 is a success."""
+        """Whether the container may be a job, for which exit status 0 is a success.
+
+        It is taken for a server instead if it publishes a port, is given a health check, or has the
+        restart policy `always`.
+        """
         has_check = self.health.command or self.health.port or self.settings.health_arguments
         return self.settings.restart != "always" and not (self.ports or has_check)
 
@@ -216,7 +255,7 @@ class Container:
 
     @property
     def peers(self) -> set[str]:
-        """The containers that its unit names."""
+        """The containers that it starts after, and the one whose network namespace it joins."""
         return {*self.after, self.settings.network_owner.removeprefix(names.PREFIX)} - {""}
 
     def podman_name_of(self, peer: str) -> str:
@@ -260,6 +299,7 @@ class Container:
         return tuple(mount._replace(source=self.place_of(mount.source)) for mount in self.mounts)
 
     def place_of(self, source: str) -> str:
+        """Return the directory that is mounted for a host path; see `data_places`."""
         return dict(self.data_places).get(source, source)
 
 
@@ -283,18 +323,24 @@ def parse_ports(values: Iterable[str]) -> tuple[Port, ...]:
     """Parse the values of `-p`. Raises Invalid."""
     ports = []
     for text in _items(values):
+        # Three parts whose first has a dot or a bracket, as in 127.0.0.1:8080:80, are Docker's
+        # ADDRESS:EXTERNAL:INTERNAL.
         if docker := re.fullmatch(r"(.*[.\]].*):([0-9]+):([0-9]+)(/udp|/tcp|)", text):
-            hint = f"write {docker[3]}:{docker[1]}:{docker[2]}{docker[4]}"
+            address, external, internal, suffix = docker.groups()
+            hint = f"write {internal}:{address}:{external}{suffix}"
             raise Invalid(f"{text!r} is in Docker's order, but the internal port comes first", hint)
         if not (match := re.fullmatch(_PORT, text)):
             raise Invalid(f"{text!r} is not a pair of ports", _PORT_FORM)
-        address = (match[2] or "").strip("[]")
-        ports.append(Port(int(match[1]), int(match[3] or 0), 0, address, match[4] or "tcp"))
+        internal, address, external, protocol = match.groups("")
+        address = address.strip("[]")
+        ports.append(
+            Port(int(internal), int(external or 0), address=address, protocol=protocol or "tcp")
+        )
     return checked_ports(ports)
 
 
 def checked_volumes(volumes: Iterable[Volume]) -> tuple[Volume, ...]:
-    """Return the volumes with normalized paths, in order of those. Raises Invalid."""
+    """Return the volumes with normalized paths, sorted by path. Raises Invalid."""
     by_path: dict[str, Volume] = {}
     for path, source, read_only in volumes:
         for text in (path, source):
@@ -328,7 +374,10 @@ def parse_volumes(values: Iterable[str]) -> tuple[Volume, ...]:
 
 
 def checked_health(health: Health, ports: tuple[Port, ...]) -> Health:
-    """Return the health check, with the first published port as its default. Raises Invalid."""
+    """Return a health check that is valid. Raises Invalid.
+
+    An HTTP check that names no port gets the internal port of the first published TCP port.
+    """
     if "\0" in health.command:
         raise Invalid("the health command contains a NUL character")
     if not re.fullmatch(r"|/[!-~]*", health.path):
@@ -349,11 +398,14 @@ def normal_path(path: str) -> str:
 
 
 def _address(text: str) -> str:
+    """Return an IP address in its normal form, or "" for all addresses. Raises Invalid."""
+    address: str | None
     try:
         address = str(ipaddress.ip_address(text)) if text else ""
     except ValueError:
-        address = "%"
-    if "%" in address:
+        address = None
+    # Python accepts an IPv6 address with a zone, such as fe80::1%eth0, but gear does not.
+    if address is None or "%" in address:
         raise Invalid(f"{text!r} is not an IP address", _PORT_FORM)
     return "" if address == "0.0.0.0" else address
 

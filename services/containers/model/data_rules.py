@@ -1,19 +1,21 @@
 """Decide whether a container may start on its data. There is no I/O.
 
-A *place* is a directory, a file or a volume. The command and the host both collect `Facts` about a
-mount, and `judge` gives the verdict. Only these facts refuse a start, and `OVERRIDES` has the flag
-for each:
+A *place* is a directory, a file or a volume that a container mounts. `gear deploy` and the
+container's host both collect `Facts` about a mount, and `judge` gives the verdict. Only four
+verdicts refuse a start, and `OVERRIDES` has the flag that overrides each:
 
-1. The place's disk is not mounted.
-2. A second copy of the same server writes there.
-3. The place is empty, while the place that had the data still has files.
-4. A move has left the place behind, and the data has been written to since.
+1. UNMOUNTED: the place's disk is not mounted.
+2. SECOND_SERVER: a second copy of the same server writes there.
+3. EMPTY: the place is empty, while the earlier place of the data still has files.
+4. OUTDATED: the data has once moved away from the place, and what is left there is older than the
+   data. If the data's current place cannot be examined, the copy is assumed to be older.
 
-Anything else is at most a warning. At boot, only the first two are known.
+Anything else is at most a warning. At boot, only the first two are checked.
 
-For example, a database keeps /data in /srv/a, and its file now says /srv/b. If /srv/b is empty, the
-verdict is EMPTY. After `cp -a` or `mv`, it is FINE. If the file later returns to the old copy in
-/srv/a, it is OUTDATED. Deleting /srv/b to start afresh is FINE, because no other place has files.
+For example, a database keeps /data in /srv/a, and its Compose file now says /srv/b. If /srv/b is
+empty, the verdict is EMPTY. After `cp -a` or `mv`, it is FINE. If the database writes to /srv/b and
+the file later says /srv/a again, the old copy there is OUTDATED. If the user never changes the file
+and only empties /srv/a to start afresh, that is FINE, because no other place has the data.
 """
 
 from __future__ import annotations
@@ -56,17 +58,21 @@ _DATABASES = {
     "/data/db": "mongo mongod mongodb",
     "redis": "redis redis-server redis-stack-server valkey valkey-server",
 }
-"""The images and programs that use the same files, by their data directory if that is distinct."""
+"""For each kind of database, the names of the images and programs that use its files.
+
+The key is the directory in which they keep those files. Redis uses /data, as many other images do,
+so its key is only a name, which matches no path.
+"""
 
 
 class Contents(NamedTuple):
-    """What a place has."""
+    """What a host has found in a place."""
 
     files: int = 0
     modified: int = 0
     """The Unix time of the last write to a file, or 0 if that is unknown."""
     identity: str = ""
-    """It is equal on hosts that share the storage."""
+    """An ID of the storage, or "" if unknown. Two hosts that share the storage report the same."""
     is_unmounted: bool = False
 
 
@@ -79,10 +85,11 @@ class Facts:
     contents: Contents | None = None
     """None if nobody has looked, or the host is too old to say."""
     second_server: str = ""
-    """Who that is, as in `shop-db-1 also writes`."""
+    """If a second server uses the place, the words for the error, as in `shop-db-1 also writes`."""
     earlier_place: str = ""
-    """Another place that has had the data."""
+    """Where the container has had this data so far, or "" if the data is not changing places."""
     earlier_contents: Contents | None = None
+    """What is in `earlier_place`, or None if that is unknown."""
     is_left_behind: bool = False
     """Whether the data has once moved away from `place`."""
     remedy: str = ""
@@ -98,6 +105,9 @@ def judge(facts: Facts) -> tuple[Verdict, str]:
         return Verdict.UNMOUNTED, reason
     if facts.second_server:
         return Verdict.SECOND_SERVER, f"cannot start {name}: {facts.second_server} to {place}"
+    # The remaining rules compare `new`, the place to be mounted, with `old`, the earlier place. No
+    # data can be left behind if there is no earlier place, if that is empty, or if both are the
+    # same storage.
     is_old_empty = old and not old.files and not old.is_unmounted
     is_same_storage = old and new and old.identity and old.identity == new.identity
     if not facts.earlier_place or is_old_empty or is_same_storage:
@@ -105,11 +115,13 @@ def judge(facts: Facts) -> tuple[Verdict, str]:
     has_data = f"{name} has its data in {facts.earlier_place}"
     if old and old.is_unmounted:
         has_data += ", whose disk is not mounted"
-        old = None
+        old = None  # Its contents are unknown.
     if new and not new.files:
         return Verdict.EMPTY, f"{has_data}, but {place} is empty"
     is_comparable = bool(old and new and old.modified and new.modified)
     is_older = bool(old and new and 0 < new.modified < old.modified)
+    # An older copy is refused only if the data is known to have moved away from it. The user may
+    # have put any other copy there on purpose, so that gets a warning.
     if facts.is_left_behind and (is_older or not old):
         return Verdict.OUTDATED, f"{has_data}, and {place} is an outdated copy that a move has left"
     if not is_comparable:
@@ -125,7 +137,8 @@ def enforce(facts: Facts, flags: Collection[str] = (), *, command: str = "") -> 
     """Return the warnings about a mount. Raises Conflict unless `flags` override the verdict.
 
     Args:
-        command: the command that takes the flag, if that is not the one that is running.
+        command: the command that the hint recommends, such as `gear deploy`, if the running
+            command does not have the flag.
     """
     verdict, reason = judge(facts)
     if (flag := OVERRIDES.get(verdict)) and flag not in flags:
@@ -152,9 +165,12 @@ def is_database_directory(path: str) -> bool:
 
 
 def servers_of(image: str, path: str = "") -> set[str]:
-    """Return what an image or a program that writes to a path is. Two copies share an element.
+    """Return labels for the kind of server that an image or a program is, given its data's path.
 
-    Versions and mirrors of an image are the same server, and so are the images of one database.
+    Two writers are copies of the same server if their sets have a label in common. One label is the
+    image's name without registry and tag, so postgres:15 matches mirror.example/postgres:16. A
+    known database also gets its key in `_DATABASES`, by its name or by `path`, so mysql matches
+    mariadb.
     """
     name = repository_of(image)
     databases = {

@@ -1,7 +1,8 @@
-"""The JSON forms of containers and environments, with geard's field names.
+"""The JSON formats of containers and environments.
 
-A request describes what the user wants. A record is the same document with one more field,
-`Installed`, for what gear has filled in.
+The field names are those of geard, an earlier container daemon whose API gear implements. A
+*request* describes what the user wants. A *record* is what the host stores: the same document with
+one more field, `Installed`, for what gear has filled in.
 """
 
 from __future__ import annotations
@@ -59,11 +60,11 @@ _REQUEST_FIELDS: Mapping[str, type] = {
     **settings.TYPES,
 }
 LEVEL = 3
-"""The level of this gear's API. A host that reports none has level 1.
+"""The level of this gear's API, by which a client knows which fields a host obeys.
 
-Level 2 adds `newer_fields`. Level 3 adds `settings.level_3_fields`, the fields `After`,
-`AllowShared`, `AllowEmpty`, `DataPlaces` and `NoWait`, stable addresses, and reports about
-directories.
+A host that reports no level has level 1. Level 2 adds the fields that `newer_fields` lists. Level 3
+adds those that `settings.level_3_fields` lists, the fields `After`, `AllowShared`, `AllowEmpty`,
+`DataPlaces` and `NoWait`, stable addresses, and reports about directories.
 """
 
 
@@ -89,17 +90,25 @@ class InstallRequest(NamedTuple):
     simple: bool = False
     """Whether to publish the image's exposed ports if the request names no ports."""
     skip_release: bool = False
-    """Whether the release step has run for another instance, or must not run for an old version."""
+    """Whether to skip the release step, a one-off command such as a database migration.
+
+    A client sets this if the step has already run for another instance, or if it is installing an
+    old version again.
+    """
     history: Mapping[str, Any] | None = None
-    """The previous version to keep, when a change is undone. See `store.history`."""
+    """The version to which `gear rollback` shall return afterwards, in place of the replaced one.
+
+    A client that undoes a failed change sends this, so that the failed version is not remembered.
+    """
     create_paths: tuple[str, ...] = ()
     """Directories of the host that are created if they are missing."""
     overrides: frozenset[str] = frozenset()
     """The flags of `data_rules.OVERRIDES` that the user has passed."""
     no_wait: bool = False
-    """Whether the caller checks the container later, so that it may exit at first."""
+    """Whether to skip the health check and accept an early exit, because the caller checks later.
+    """
     timeout: int = 0
-    """How long to wait for the container this time, if its own settings should not decide."""
+    """The seconds to wait for the container this time, or 0 for the container's own timeout."""
 
 
 def install_request(name: str, document: object) -> InstallRequest:
@@ -119,9 +128,9 @@ def install_request(name: str, document: object) -> InstallRequest:
         raise Invalid("with socket activation, an external port can have only one address")
     variables = environment_request(fields.get("Environment", {}))
     process = settings.from_json(fields)
-    if process.auto_update and re.search(
-        r"@|^localhost/|^(sha256:)?[0-9a-f]{64}$", fields["Image"]
-    ):
+    # A digest, an image that was built on the host, and an image ID never get a new version.
+    is_fixed_image = re.search(r"@|^localhost/|^(sha256:)?[0-9a-f]{64}$", fields["Image"])
+    if process.auto_update and is_fixed_image:
         raise Invalid(f"{fields['Image']} is not a tag in a registry, so it cannot be followed")
     if process.network_mode and (ports or process.networks or fields.get("NetworkLinks")):
         raise Invalid("a container with a NetworkMode has no ports, networks or links")
@@ -170,12 +179,19 @@ def install_request(name: str, document: object) -> InstallRequest:
 
 
 def default_slice(process: settings.Settings) -> str:
-    """The default slice's limit for all its containers would undercut a container's own."""
+    """Return the systemd slice for a container that names none.
+
+    The default slice has one memory limit for all its containers together. A container with a limit
+    of its own might never reach that limit there, so it goes into the unlimited slice.
+    """
     return UNLIMITED_SLICE if process.memory else DEFAULT_SLICE
 
 
 def newer_fields(container: Container) -> list[str]:
-    """Return the fields of a container that a gear of API level 1 would not obey."""
+    """Return the fields of a container that a gear of API level 1 would not obey.
+
+    Those are all `settings` that differ from their defaults, and a port's `Address` and `Protocol`.
+    """
     of_ports = {key for port in ports_to_json(container.ports) for key in port}
     own = settings.differences(container.settings, settings.DEFAULT)
     return [*own, *sorted(of_ports - {"Internal", "External"})]
@@ -212,7 +228,7 @@ def ports_to_json(ports: tuple[Port, ...]) -> list[dict[str, Any]]:
     return [
         {"Internal": port.internal, "External": port.external}
         | ({"Address": port.address} if port.address else {})
-        | ({"Protocol": port.protocol} if port.suffix else {})
+        | ({"Protocol": port.protocol} if port.protocol != "tcp" else {})
         for port in ports
     ]
 
@@ -221,7 +237,9 @@ def port_from_json(document: object) -> Port:
     types = {"Internal": int, "External": int, "Address": str, "Protocol": str}
     fields = known_fields(document, "a port", **types)
     address, protocol = fields.get("Address", ""), fields.get("Protocol", "tcp").lower()
-    return Port(fields.get("Internal", 0), fields.get("External", 0), 0, address, protocol)
+    return Port(
+        fields.get("Internal", 0), fields.get("External", 0), address=address, protocol=protocol
+    )
 
 
 def to_request(container: Container) -> dict[str, Any]:
@@ -291,9 +309,12 @@ def from_record(document: Mapping[str, Any]) -> Container:
         has_controllers=installed.get("HasControllers", False),
         attachments=tuple(
             Attachment(
-                name, bridge, tuple(settings.Subnet(*subnet) for subnet in subnets), tuple(own)
+                name,
+                bridge,
+                tuple(settings.Subnet(*subnet) for subnet in subnets),
+                tuple(addresses),
             )
-            for name, bridge, subnets, own in installed.get("Attachments", ())
+            for name, bridge, subnets, addresses in installed.get("Attachments", ())
         ),
         has_identity=installed.get("HasIdentity", False),
         shared_sources=tuple(installed.get("SharedSources", ())),

@@ -33,7 +33,7 @@ def check_image(text: str) -> str:
 
 
 def repository_of(image: str) -> str:
-    """Return the last part of an image's name, which its versions and mirrors share."""
+    """Return an image's name without registry, path and tag: `web` for `example.com/a/web:2`."""
     return image.partition("@")[0].rpartition("/")[2].partition(":")[0]
 
 
@@ -48,7 +48,11 @@ def podman_name(name: str) -> str:
 
 
 def host_name(name: str) -> str:
-    """Return a container's default host name. The prefix keeps it from hiding another host."""
+    """Return a container's default host name, such as `ctr-my-db` for `my_db`.
+
+    Without the prefix, a container called `db` would resolve `db` to itself, and could not reach
+    another host of that name.
+    """
     return shortened(re.sub(r"[_.]", "-", podman_name(name)).rstrip("-"), MAX_LENGTH)
 
 
@@ -56,6 +60,7 @@ def shortened(name: str, length: int) -> str:
     """Return a name of at most this length. A checksum replaces the end of a longer one."""
     if len(name) <= length:
         return name
+    # The hyphen and the checksum take nine characters.
     return f"{name[: length - 9]}-{zlib.crc32(name.encode()):08x}"
 
 
@@ -69,12 +74,16 @@ def canary_name(name: str) -> str:
 
 
 def release_name(name: str) -> str:
-    """Return podman's name for the temporary container of a release step."""
+    """Return podman's name for a release step, the one-off command before a version starts."""
     return f"gear-release-{name}"
 
 
 def volume_name(name: str, path: str) -> str:
-    """Return the name of the podman volume that holds a directory of a container."""
+    """Return the name of the podman volume that holds a directory of a container.
+
+    For /var/lib/data in the container `db`, that is `ctr-db.var-lib-data-` and a checksum of the
+    path.
+    """
     readable = re.sub(r"[^A-Za-z0-9]+", "-", path).strip("-")[:40]
     return f"{PREFIX}{name}.{readable}-{zlib.crc32(path.encode()):08x}"
 

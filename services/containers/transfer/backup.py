@@ -1,11 +1,13 @@
 """Save the volumes and directories of containers to a file, and load them from it.
 
 A backup is a ZIP file with `manifest.json`, and a tar archive with a checksum for each volume. The
-client does the work with the routes for copies, so the file is on the user's machine.
+client fetches and sends these archives through the host's API, so the file is on the user's
+machine.
 
 The *target* is a container, a Compose project or one volume. Its containers are stopped while their
-data is copied, unless a backup is `live`. Data that a container outside the deployment can write to
-is left out, unless `include_shared` is set.
+data is copied, unless a backup is `live`. Data is *shared* if an unrelated container can write to
+it too, meaning one that was not deployed together with the target. Shared data is left out, unless
+`include_shared` is set.
 
 A restore matches data by its path in the container, not by the volume's name. So a backup of db,
 with a volume at /var/lib/postgresql/data, can be restored into db2 on another host.
@@ -33,7 +35,10 @@ from services.lib import files
 from services.lib.errors import StrakeError
 
 FORMAT = 2
-"""Only a backup with a directory of the host has format 2."""
+"""The newest format, which can have directories of the host.
+
+A backup that has only volumes is written as format 1, so that an older gear can read it.
+"""
 _MANIFEST = "manifest.json"
 _CHUNK_BYTES = 256 * 1024
 
@@ -83,9 +88,9 @@ class _Data(NamedTuple):
 
     entries: list[Entry]
     shared: Collection[str] = ()
-    """The paths that are left out, because others write there."""
+    """The `Entry.path` of each mount that is left out, because unrelated containers write there."""
     owners: Collection[str] = ()
-    """The target's containers, and the others that write to the entries."""
+    """The target's containers, those deployed with them, and other writers of the entries."""
 
 
 def save(
@@ -141,7 +146,12 @@ def load(
     volumes_only: bool = False,
     include_shared: bool = False,
 ) -> Outcome:
-    """Restore a backup. All checks come first."""
+    """Restore a backup. No container is stopped before the file and the target have been checked.
+
+    If the restore of several volumes fails midway, some may have the backup's files and others
+    their earlier ones. The containers then stay stopped, even after a reboot. A single volume is
+    replaced in one step, so its containers are always started again.
+    """
     with _opened(file) as (archive, saved):
         wanted = [entry for entry in saved if not (volumes_only and entry.is_directory)]
         if not wanted:
@@ -153,8 +163,8 @@ def load(
         wanted = [entry for entry in wanted if entry.path not in data.shared]
         if not wanted or (data.shared and not data.entries):
             raise _all_shared(target)
-        # In each pair, `old` is the entry in the backup, and `new` the target's that gets its
-        # files.
+        # In each pair, `old` is an entry of the backup, and `new` is the target's volume or
+        # directory into which `old` is restored.
         pairs = _matched(wanted, data.entries, target, say)
         _require_outside(file, target.host, [new for _, new in pairs])
         say(f"Checking {file}")
@@ -167,7 +177,7 @@ def load(
                     f"cannot replace {new.volume}, because it is or has a mount point",
                     f"unpack {old.member} from the backup there yourself, and pass --volumes-only",
                 )
-            # An older host does not say, and refuses when it gets the archive.
+            # An older host does not report `HasFiles`. It refuses later, when it gets the archive.
             if not replace and present.get("HasFiles"):
                 hint = "pass --replace to discard them; `gear backup` can save them first"
                 raise Conflict(f"{new.label} has files already", hint)
@@ -177,7 +187,6 @@ def load(
             yield from _chunks(archive, old)
             sent.append(new.volume)  # From now on, the host may finish without this program.
 
-        # A host replaces one volume in one step. Several may be left from different times.
         is_atomic = len(pairs) == 1
         users = _users(client, target.host, [new for _, new in pairs], data.owners, is_restore=True)
         with _stopped(client, target.host, users, say, temporary=is_atomic) as names:
@@ -201,7 +210,11 @@ def load(
 def _data(
     client: Client, target: Locator, say: Progress, *, volumes_only: bool, include_shared: bool
 ) -> _Data:
-    """Return the data of a container or of a project, or else the volume of that name."""
+    """Return the data of a container or of a project, or else the volume of that name.
+
+    These mounts are left out: directories that are read-only or part of the host's system, all
+    directories with `volumes_only`, and shared data without `include_shared`.
+    """
     owners: set[str] = set()
 
     def mounts_of(name: str) -> Any:
@@ -210,12 +223,13 @@ def _data(
         return found["Mounts"]
 
     try:
-        # In a project, each path gets its container as a prefix, as in `db-1:/data`.
+        # The target is one container, whose paths need no prefix.
         by_prefix = {"": mounts_of(target.name)}
     except (NotFound, Invalid):
         names = sorted(member.name for member in projects.members(client, target))
         if not names:
             return _Data([Entry(check_volume(target.name))])
+        # In a project, each path gets its container as a prefix, as in `db-1:/data`.
         by_prefix = {f"{name.removeprefix(f'{target.name}-')}:": mounts_of(name) for name in names}
     found: dict[str, Entry] = {}
     shared: dict[str, str] = {}
@@ -237,7 +251,7 @@ def _data(
                 owners.update(others)
     for reason in dict.fromkeys(shared.values()):
         say(f"warning: {reason}; to include it, pass --include-shared")
-    # A directory's archive has those below it.
+    # The archive of /srv/app includes /srv/app/logs, so the inner directory needs no entry.
     entries = [
         entry
         for entry in found.values()
@@ -251,7 +265,12 @@ def _all_shared(target: Locator) -> Conflict:
 
 
 def _container(client: Client, host: Host, name: str) -> Any:
-    """Describe a container. Each mount has a `Place`, which is its source without links."""
+    """Describe a container, and add to each mount what the host reports about its source.
+
+    `Place` is the source with its symbolic links resolved. A mount may also get `SharedWith`, the
+    unrelated containers that write there; `IsRelinked` and `IsUnmounted`; and `Loss`, the sentence
+    that says which disk is not mounted.
+    """
     found = client.request(host, "GET", f"/container/{name}", query={"directories": "1"}).data
     directories = found.get("Directories", {})
     mounts = [
@@ -273,6 +292,7 @@ def _require_in_place(mount: dict[str, Any]) -> None:
 
 
 def _is_data(client: Client, host: Host, directory: Entry) -> bool:
+    """Return whether a host path has data, as opposed to a socket or a part of the system."""
     if not (found := _describe(client, host, directory)):
         message = f"gear on {host} is too old to copy the directory {directory.volume}"
         raise Conflict(message, "update that host, or pass --volumes-only")
@@ -280,6 +300,7 @@ def _is_data(client: Client, host: Host, directory: Entry) -> bool:
 
 
 def _require_outside(file: Path, host: Host, entries: Sequence[Entry]) -> None:
+    """Raise Invalid if the backup file is inside a directory that is to be saved or replaced."""
     for entry in entries if host.is_local else ():
         if entry.is_directory and file.resolve().is_relative_to(Path(entry.volume).resolve()):
             message = f"{file} is inside {entry.volume}, which is a part of the backup"
@@ -287,6 +308,7 @@ def _require_outside(file: Path, host: Host, entries: Sequence[Entry]) -> None:
 
 
 def _describe(client: Client, host: Host, entry: Entry) -> dict[str, Any]:
+    """Return what the host reports about a volume or a directory, or {} if it knows none."""
     try:
         return dict(client.request(host, "GET", entry.route, query=entry.query()).data)
     except NotFound:
@@ -296,7 +318,12 @@ def _describe(client: Client, host: Host, entry: Entry) -> dict[str, Any]:
 def _matched(
     saved: Sequence[Entry], present: Sequence[Entry], target: Locator, say: Progress
 ) -> list[tuple[Entry, Entry]]:
-    """Pair each saved volume with the one that the target has at the same path."""
+    """Pair each saved volume with the one that the target has at the same path.
+
+    If the user has named a volume instead of a container, its entry has no path. When the backup
+    and the target then have one entry each, those two are paired, whatever their names. Otherwise a
+    saved entry without a path needs a volume of the same name.
+    """
     if len(saved) == len(present) == 1 and not (saved[0].path and present[0].path):
         return [(saved[0], present[0])]
     pairs = []
@@ -346,10 +373,12 @@ def _chunks(archive: zipfile.ZipFile, entry: Entry) -> Iterator[bytes]:
 def _stopped(
     client: Client, host: Host, users: Sequence[str], say: Progress, *, temporary: bool
 ) -> Iterator[list[str]]:
-    """Stop containers. Afterwards, start those that are still in the list.
+    """Stop containers for a block, and start them again afterwards, in reverse order.
+
+    The block gets the list of the stopped containers. It can remove names to leave those stopped.
 
     Args:
-        temporary: whether they start at the next boot, if this program cannot start them.
+        temporary: whether they start at the next boot, if this program dies before it starts them.
     """
     names: list[str] = []
     try:
@@ -372,19 +401,27 @@ def _users(
     *,
     is_restore: bool,
 ) -> list[str]:
-    """Return the started containers that must stop, each before those that it depends on."""
+    """Return the started containers that must stop, each before those that it depends on.
+
+    A container stops if it mounts one of the entries, or something inside one. There is one
+    exception: while a directory is only being saved, a read-only mount of it may stay in use.
+
+    A container that mounts a parent of an entry, such as /srv for /srv/db, stops only if that mount
+    is writable and the container is among `owners`.
+    """
 
     def is_affected(name: str, mount: dict[str, Any], entry: Entry) -> bool:
         own = Volume(mount["Path"], mount["Place"], mount["ReadOnly"])
         is_inside = f"{own.source}/".startswith(f"{entry.volume}/")
-        # A restore puts a new directory in place, and podman's volumes must be unused.
+        # Even a reader must stop here: a restore puts a new directory in place of the mounted one,
+        # and the host copies a podman volume only while no container uses it.
         if is_inside and (is_restore or not entry.is_directory):
             return True
         return own.shares_writes(Volume("", entry.volume)) and (is_inside or name in owners)
 
     dependencies = {}
     for row in client.request(host, "GET", "/containers").data["Containers"]:
-        if row["LoadState"] != "error":
+        if row["LoadState"] != "error":  # "error" means that its record is damaged.
             found = _container(client, host, row["Id"])
             if found["Started"] and any(
                 is_affected(row["Id"], mount, entry)
@@ -392,7 +429,8 @@ def _users(
                 for entry in entries
             ):
                 dependencies[row["Id"]] = len(found.get("After", ()))
-    # `After` includes indirect dependencies, so a client has more of them than its server.
+    # `After` includes indirect dependencies. So if web needs db, the list of web is longer than
+    # that of db, and sorting by length stops web first.
     return sorted(dependencies, key=lambda name: -dependencies[name])
 
 

@@ -34,7 +34,7 @@ def list_images(request: Request) -> Response:
         status = _image_index().stat()
         images = _images((status.st_ino, status.st_ctime_ns))
     except FileNotFoundError:
-        images = _images(object())
+        images = _images(object())  # A new object equals no earlier key, so podman is asked.
     names = sorted(name for image in images for name in image["Names"])
     return Response({"Images": images}, "".join(f"{name}\n" for name in names), prefer_text=True)
 
@@ -48,7 +48,11 @@ def _image_index() -> Path:
 
 @lru_cache(maxsize=1)
 def _images(index_version: object) -> list[dict[str, Any]]:
-    """The cache keeps podman's start, which takes longer than a read may, off most requests."""
+    """Return the stored images, without the tags by which gear protects them from pruning.
+
+    Starting podman is too slow to do for every request, so the result is cached. `index_version` is
+    only the cache's key: it changes whenever podman replaces its index of images.
+    """
     listed = {
         image["Id"]: image for image in json.loads(podman.run("images", "--format", "json").text)
     }
@@ -73,7 +77,11 @@ def describe(request: Request) -> Response:
 
 
 def full_name(given: str, image: dict[str, Any]) -> str:
-    """Return the one of the image's names that a short name stands for, or else its ID."""
+    """Return the stored name that the user means by `given`, or the image's ID if none fits.
+
+    For `web`, that is `localhost/web:latest` if the image has this name, and otherwise any name
+    that ends with `/web:latest`. `image` is the output of `podman image inspect`.
+    """
     registry, _, rest = given.partition("/")
     tagged = with_tag(given)
     exact = [tagged, f"localhost/{tagged}"]
@@ -97,10 +105,12 @@ def receive(request: Request) -> Response:
     image_id, name = request.query.get("id", ""), request.query.get("name", "")
     if not _ID.fullmatch(image_id):
         raise Invalid("the query parameter id must be the image's full ID")
+    # A client that sends an image without a name repeats the ID as `name`.
     if name != image_id and not _TAGGED_NAME.fullmatch(name):
         raise Invalid(f"{name!r} is not a full name of the form REGISTRY/NAME:TAG")
     admission.admit_archive()
-    if "/" in name and not name.startswith("localhost/") and admission.requires_signature(name):
+    is_from_registry = "/" in name and not name.startswith("localhost/")
+    if is_from_registry and admission.requires_signature(name):
         raise Forbidden(
             f"the signature policy refuses {name}: a copy carries no signature",
             "pull it from its registry on this host",
@@ -122,11 +132,16 @@ def receive(request: Request) -> Response:
 
 
 def _check_contents(file: IO[bytes], image_id: str) -> None:
-    """podman would apply the names in an archive, which the policy has not been asked about."""
+    """Raise Invalid unless an archive has exactly the announced image, and gives it no names.
+
+    podman would tag the image with any names in the archive. The signature policy was asked only
+    about the name in the request, so such a tag could pass an unsigned image off as a signed one.
+    """
     try:
         with tarfile.open(fileobj=file, mode="r:") as archive:
             paths = [os.path.normpath(path) for path in archive.getnames()]
             (entry,) = json.loads(_member(archive, "manifest.json"))
+            # podman matches JSON keys in any case, so `repotags` would work like `RepoTags`.
             has_names = any(key.casefold() == "repotags" and entry[key] for key in entry)
             config = _member(archive, entry["Config"])
     except (tarfile.TarError, KeyError, TypeError, ValueError, AttributeError):
@@ -143,13 +158,13 @@ def _check_contents(file: IO[bytes], image_id: str) -> None:
 def _check_architecture(config: bytes) -> None:
     """Refuse an image whose programs this host can neither run nor emulate."""
     try:
-        its = architectures.find(str(json.loads(config)["architecture"]))
+        needed = architectures.find(str(json.loads(config)["architecture"]))
     except (KeyError, TypeError, ValueError):
         return  # podman judges a malformed configuration.
     own = architectures.running()
-    if its and its != own and not (_EMULATORS / f"qemu-{its.kernel}").exists():
+    if needed and needed != own and not (_EMULATORS / f"qemu-{needed.kernel}").exists():
         raise Invalid(
-            f"the image is for {its}, and this host is {own}",
+            f"the image is for {needed}, and this host is {own}",
             f"build it on a host that is {own}, or pull it from a registry",
         )
 

@@ -2,6 +2,10 @@
 
 They run GNU tar themselves, because `podman volume import` merges into the live directory, and
 loses the owner and the mode of the volume's root.
+
+An upload is unpacked into a temporary directory on the same file system, which then changes places
+with the old directory in one step. Old files are replaced only if the request has `replace`, and
+data that a container is using is sent only if the request has `live`.
 """
 
 from __future__ import annotations
@@ -37,7 +41,10 @@ _TAR = (
     "--file=-",
 )
 _ONE_FILE = ".gear-mounted-file"
-"""The only member of the archive of a mounted file."""
+"""The name under which a single file is archived, if a container mounts a file and no directory.
+
+The receiver knows by this name that it has to restore a file.
+"""
 _AT_FDCWD, _RENAME_EXCHANGE = -100, 2
 
 
@@ -73,15 +80,16 @@ def receive(request: Request) -> Response:
         for key, value in request.query.items()
         if key.startswith("label.")
     ]
-    _replaceable(name, replace=replace)
+    _replaceable(name, replace=replace)  # Refuse before the transfer, if possible.
     with _staging_directory() as staging:
         # SELinux gives a directory of this name the label of a volume.
         incoming = staging / "_data"
         incoming.mkdir()
         _unpack(request.upload, incoming)
         _sync_file_system(incoming)
-        # Check again, because the transfer may have taken long. The lock keeps gear from starting a
-        # container on the old directory, as a client does that was interrupted.
+        # Check again, because the transfer may have taken long. For example, if the user interrupts
+        # a restore, the client starts the containers again while this request still runs. gear's
+        # lock keeps such a start from falling between the check and the exchange.
         paths.make_directory(paths.LOCK.parent)
         with locks.held(paths.real(paths.LOCK), create=0o600):
             directory = _replaceable(name, replace=replace)
@@ -156,11 +164,19 @@ def _has_files(path: Path) -> bool:
 
 
 def _has_mounts(path: Path) -> bool:
-    """A mount point cannot be exchanged, and one below would be emptied with the old files."""
+    """Return whether a path is a mount point or has one below it. It cannot be replaced then.
+
+    The kernel refuses to exchange a mount point. And a file system that is mounted below the path
+    would be emptied when the old files are deleted.
+    """
     return any(point.is_relative_to(path) for point in mounts.mount_points())
 
 
 def _require_no_writer(path: Path, hint: str) -> None:
+    """Raise Conflict if a running container can write to exactly this path.
+
+    A container that mounts a directory above or below it does not count, nor does a host process.
+    """
     for writer in writers.find([str(path)]):
         if writer.is_container and writer.is_exact and writer.is_running:
             raise Conflict(f"{path} is in use by {writer.name}", hint)
@@ -204,7 +220,11 @@ def _replaceable(name: str, *, replace: bool) -> Path | None:
 
 @contextmanager
 def _staging_directory() -> Iterator[Path]:
-    """Yield a private directory on the volumes' file system, and remove those of dead transfers."""
+    """Yield a private directory on the volumes' file system, and remove those of dead transfers.
+
+    Each running transfer holds a shared lock on the parent directory. If this one can get the
+    exclusive lock, no other is running, and everything in the parent is a leftover.
+    """
     volumes = Path(podman.run("info", "--format={{.Store.VolumePath}}").text.strip())
     parent = volumes / ".gear-incoming"
     parent.mkdir(0o700, parents=True, exist_ok=True)
@@ -238,5 +258,6 @@ def _exchange(one: Path, other: Path) -> None:
 
 
 def _call(function: str, path: Path, *arguments: int | bytes) -> None:
+    """Call a function of the C library that Python lacks. Raises OSError, which names `path`."""
     if getattr(ctypes.CDLL(None, use_errno=True), function)(*arguments):
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), str(path))

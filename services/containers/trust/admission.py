@@ -1,7 +1,9 @@
 """Checks that a command makes before it uses an image.
 
-podman applies the policy when it pulls, and runs whatever is in its storage. `admit` closes that
-gap: it pulls an image again unless it has seen this very image pass the rules that apply now.
+The signature policy says which images must be signed, and by whom. podman applies it only when it
+pulls, and runs whatever is in its storage. So an image that was pulled before the policy changed
+would run unchecked. `admit` prevents that. It pulls a stored image again, unless it has a record
+that the image with this ID has passed the current rules under this name.
 """
 
 from __future__ import annotations
@@ -18,7 +20,10 @@ from services.lib.errors import StrakeError
 from services.lib.machine import image_policy, podman
 
 PINNED = "localhost/gear-pinned:"
-"""gear tags the images of its containers here. Such a name says nothing about their origin."""
+"""The start of the tags by which gear protects its containers' images from pruning.
+
+Such a tag says nothing about where the image came from.
+"""
 _ROOT = Path("/")
 _VERIFIED = "var/lib/containers/verified"
 """Holds an empty file for each combination of image, name and rules that has passed."""
@@ -56,6 +61,8 @@ def admit(image: str, root: Path = _ROOT, *, pull_flags: tuple[str, ...] = ()) -
     if image_id and _record(root, image_id, name, requirements).exists():
         return False
     pulled = pull(name, pull_flags)
+    # The user has named a stored image by its ID, but only a name can be verified. If that name now
+    # leads to another image in the registry, the pull has proved nothing about the stored one.
     if is_by_id(image, image_id, stored_names) and pulled != image_id:
         raise ImageRefused(f"the image {image} is not the signed image {name}", "use that name")
     record = _record(root, pulled, name, requirements)
@@ -65,7 +72,12 @@ def admit(image: str, root: Path = _ROOT, *, pull_flags: tuple[str, ...] = ()) -
 
 
 def resolve(image: str, image_id: str, stored_names: Sequence[str]) -> str:
-    """Return the qualified name that podman means by a short name, an ID or gear's own tag."""
+    """Return the qualified name that podman means by a short name, an ID or gear's own tag.
+
+    `image_id` and `stored_names` describe the stored image that podman finds for `image`, and are
+    empty if it finds none. For example, `web` means Docker Hub's image, unless the stored image
+    lacks that name and has one like `localhost/web:latest`.
+    """
     if is_by_id(image, image_id, stored_names):
         if not stored_names:
             raise ImageRefused(
@@ -73,6 +85,7 @@ def resolve(image: str, image_id: str, stored_names: Sequence[str]) -> str:
                 "if it was built here, name it",
                 command=f"podman tag {image} localhost/NAME",
             )
+        # Take the first name that is not gear's own tag, if there is one.
         return min(stored_names, key=lambda name: name.startswith(PINNED))
     name = names.qualified(image)
     matches = [stored for stored in stored_names if stored.endswith(f"/{with_tag(image)}")]
@@ -85,6 +98,7 @@ def is_by_id(image: str, image_id: str, stored_names: Sequence[str]) -> bool:
         return False
     if f"localhost/{image.removeprefix('localhost/')}".startswith(PINNED):
         return True
+    # A word such as `cafe` can be both a name and the start of an ID. The name wins.
     is_name = any(name.endswith(f"/{image}:latest") for name in stored_names)
     return not is_name and image_id.startswith(image.removeprefix("sha256:"))
 
@@ -100,6 +114,7 @@ def _inspect(image: str) -> tuple[str, list[str]]:
 
 
 def _record(root: Path, image_id: str, name: str, requirements: object) -> Path:
+    """Return the file whose existence says that this image has passed these rules by this name."""
     from hashlib import sha256
 
     text = json.dumps([image_id, name, requirements], sort_keys=True)

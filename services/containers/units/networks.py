@@ -1,7 +1,8 @@
 """The commands that create a container's network, and keep other networks out of it.
 
-podman's option `isolate` is not used. It admits containers of the default network and hosts that
-route to the subnet, and it blocks published ports between two networks that have it.
+gear writes its own nftables rules instead of using podman's option `isolate`, which has two faults.
+The option still admits the containers of podman's default network, and hosts that have a route to
+the subnet. And between two isolated networks, it blocks even the published ports.
 
 An `Attachment` is a container's stable place in a network: the bridge, subnets and addresses. A
 container that an older gear has installed has none.
@@ -24,7 +25,9 @@ def commands(network: Network, attachment: Attachment | None = None) -> list[lis
     """Return the commands to run before a container joins a network. They may be repeated."""
     if not attachment:
         return [creation(network, network.subnets), ["nft", _firewall(_bridge(network.name))]]
-    # A bridge with another name is the owner's, and may lead to the local network.
+    # If the user has made the network on a bridge such as br0, that bridge may lead to the local
+    # network, which the rules would cut off. So only a bridge whose name begins with `podman` gets
+    # the rules. For any other, they are written for the name that gear would have chosen.
     bridge = attachment.bridge if attachment.bridge.startswith("podman") else _bridge(network.name)
     isolate = ["sh", str(network_support.SCRIPT), "isolate", bridge, _firewall(bridge, strict=True)]
     return [creation(network, attachment.subnets, bridge), isolate]
@@ -43,6 +46,7 @@ def creation(network: Network, subnets: Sequence[Subnet], bridge: str = "") -> l
         # podman pairs these options by position, so each subnet needs all three.
         options.append(f"--subnet={subnet.prefix}")
         options.append(f"--gateway={gateway_of(subnet)}")
+        # By default, podman assigns addresses only from the lower half of the subnet.
         lower_half = next(ip_network(subnet.prefix).subnets())
         options.append(f"--ip-range={subnet.dynamic_range or lower_half}")
     return ["podman", "network", "create", *options, network.name]
@@ -55,19 +59,23 @@ def gateway_of(subnet: Subnet) -> str:
 def run_options(container: Container) -> Iterator[str]:
     """Yield the options of `podman run` with which a container joins its networks."""
     mode, owner = container.settings.network_mode, container.settings.network_owner
+    # With the mode `container:NAME`, `owner` is NAME. If that is one of gear's containers, podman
+    # may know it by its `container_name` instead.
     if owner.startswith(PREFIX):
         mode = f"container:{container.podman_name_of(owner.removeprefix(PREFIX))}"
     if mode:
         yield f"--network={mode}"
     if owner and not container.hostname:
-        yield f"--uts={mode}"
+        yield f"--uts={mode}"  # Share the owner's host name too.
     for network in container.settings.networks:
         parts = [f"alias={alias}" for alias in network.aliases]
         attachment = container.attachment(network.name)
         addresses = attachment.addresses if attachment else network.addresses
         parts += (f"ip={address}" for address in addresses)
         if attachment and addresses:
-            # Peers remember which MAC address belongs to an IP address.
+            # Other containers cache the MAC address of an IP address. With a random new MAC address
+            # after each restart, they could not reach this container for a while. So it is derived
+            # from the last four bytes of the IP address.
             parts.append(f"mac=02:67:{ip_address(addresses[0]).packed[-4:].hex(':')}")
             if container.hostname not in (container.podman_name, *network.aliases):
                 parts.append(f"alias={container.hostname}")
@@ -75,7 +83,12 @@ def run_options(container: Container) -> Iterator[str]:
 
 
 def _firewall(bridge: str, *, strict: bool = False) -> str:
-    """Return a bridge's rules. `strict` also ends connections that began without them."""
+    """Return the nftables commands that keep other networks from connecting to a bridge's network.
+
+    Published ports and traffic within the bridge are allowed. Without `strict`, every established
+    connection may go on, even one that came in while the rules were missing. With `strict`, only
+    replies are accepted for being part of a connection, which cuts such a connection off.
+    """
     chain = f"{_TABLE} {bridge}"
     replies = ("ct direction reply accept", "ct state related accept")
     rules = (

@@ -1,7 +1,8 @@
 """Writes a container's Quadlet file, from which podman generates its service.
 
-See podman-systemd.unit(5). Most options are in `PodmanArgs=`. It has the same quoting in every
-podman since 4.4, while the keys for single options came one by one and each has its own.
+See podman-systemd.unit(5). Most options are passed in `PodmanArgs=`, whose quoting is the same in
+every podman since 4.4. Quadlet's keys for single options are mostly avoided, because they were
+added in different versions and each has its own quoting rules.
 
 Several lines depend on `has_identity`, which means that the container has a stable host name and
 addresses. It is false for one that an older gear has installed, whose unit lacks those lines.
@@ -50,7 +51,12 @@ def image_in(unit: str) -> tuple[str, str]:
 
 
 def text(container: Container, variables: Variables | None = None, *more_options: str) -> str:
-    """Return the file. Of `variables`, it has only the names of those with line breaks."""
+    """Return the Quadlet file of a container.
+
+    No value of `variables` appears in it. Most variables are in the container's `--env-file`. That
+    format cannot have a line break, so a variable with one is passed as a podman secret, and the
+    Quadlet file names that variable.
+    """
     process, podman_secrets = container.settings, secrets.of(container, variables or {})
     arguments = (*_options(container), *(secret.option for secret in podman_secrets), *more_options)
     has_own_timeout = process.stop_timeout != DEFAULT_STOP_TIMEOUT_S
@@ -133,7 +139,12 @@ def _options(container: Container) -> Iterator[str]:
 
 
 def _clean_exits(container: Container) -> str:
-    """Return the statuses that are no failure. podman reports a signal as 128 plus its number."""
+    """Return the exit statuses besides 0 that systemd shall treat as a success.
+
+    podman reports a signal as 128 plus its number, so 143 is SIGTERM and 137 is SIGKILL. A normal
+    stop can end with either. But 137 is also the status of a container that has run out of memory.
+    So it counts as a failure where the result matters: for a job, and with `Restart=on-failure`.
+    """
     # Where the result matters, a container that has run out of memory must count as failed.
     is_job = container.has_identity and container.may_finish
     return "143" if is_job or container.settings.restart == "on-failure" else "137 143"
@@ -148,18 +159,26 @@ def _dependencies(container: Container) -> Iterator[str]:
         yield f"PartOf={unit}"
         yield f"After={unit}"
     if any(not mount.read_only for mount in _guarded_mounts(container)):
-        # The check for other writers must see the containers that these start at boot.
+        # These two services start other tools' containers at boot. `gear check-data` must run after
+        # them, to see whether one of those containers writes to the same data.
         yield "After=podman-restart.service docker.service"
 
 
 def _network_owners(container: Container) -> list[str]:
-    """Return the unit whose network namespace a container joins. Each start makes a new one."""
+    """Return the unit of the gear container whose network namespace this one joins, if any.
+
+    Each start of that owner makes a new namespace. So this container has to start, stop and restart
+    together with the owner.
+    """
     owner = container.settings.network_owner
     return [f"{owner}.service"] if owner.startswith(PREFIX) else []
 
 
 def _guarded_mounts(container: Container) -> list[Volume]:
-    """Return the mounts that `gear check-data` examines before each start."""
+    """Return the mounts that `gear check-data` examines before each start.
+
+    Those are the host paths that are no part of the system, and the writable volumes.
+    """
     return [
         mount
         for mount in (container.mounts if container.has_identity else ())
@@ -198,7 +217,13 @@ def _dns_ports(container: Container) -> list[Port]:
 
 
 def _dns_port_settings(container: Container) -> Iterator[str]:
-    """Find the host's addresses at each start, because DHCP may have changed them."""
+    """Yield the lines that publish port 53 on each of the host's addresses.
+
+    podman's DNS server has port 53 on the gateway of a named network, so a container in such a
+    network cannot have it on 0.0.0.0. DHCP may change the host's addresses. So before each start, a
+    script writes one `--publish` for each address into the variable `GEAR_PORTS`, which `text` adds
+    to podman's arguments.
+    """
     if ports := _dns_ports(container):
         file = paths.port_options(container.name)
         words = (f"--publish=$own:{port.external}:{port.internal}{port.suffix}" for port in ports)
@@ -211,7 +236,12 @@ def _dns_port_settings(container: Container) -> Iterator[str]:
 
 
 def _health_waits(container: Container) -> Iterator[str]:
-    """Wait for the dependencies that run, but fail their check. Only those give status 1."""
+    """Yield the line that delays the start until the containers in `after` are healthy.
+
+    `podman healthcheck run` exits with 1 only if a container runs and fails its check. So a
+    container that is stopped, or has no check, causes no wait. After `_DEPENDENCY_WAIT_S`, this
+    container starts anyway.
+    """
     if container.after:
         script = (
             "for name; do while podman healthcheck run $name 2>&1; [ $? = 1 ]; do sleep 1;"

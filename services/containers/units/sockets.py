@@ -34,9 +34,11 @@ def texts(container: Container) -> dict[str, str]:
 
 
 def container_settings(container: Container) -> list[str]:
-    """Return the lines that stop the proxies with the container, unless gear is replacing it.
+    """Return the line for the container's unit that stops the proxies when the container stops.
 
-    Connections then wait in the sockets, and start the container again.
+    New connections then wait in the sockets, and start the container again. While gear replaces the
+    container, the proxies must keep running. gear holds the handover lock during that time, so
+    `flock --nonblock` fails and does not run the stop command.
     """
     if not container.socket_activated:
         return []
@@ -49,6 +51,7 @@ def _ports(container: Container) -> tuple[Port, ...]:
 
 
 def _socket_name(container: Container, port: Port) -> str:
+    """Return `ctr-web.socket` for the first port, and one like `ctr-web:81.socket` for others."""
     suffix = "" if port == container.ports[0] else f":{port.external}"
     return f"{podman_name(container.name)}{suffix}.socket"
 

@@ -22,7 +22,8 @@ def texts(container: Container) -> dict[str, str]:
     service = [
         "Type=oneshot",
         f"ExecStart={shlex.join(gear_command())} update --scheduled {container.name}",
-        # That is the status of a gear that lacks the command, after a rollback of the OS.
+        # After a rollback of the OS, an older gear may lack this command and exit with 2. The unit
+        # shall not fail every day for that.
         "SuccessExitStatus=2",
     ]
     sections = {
