@@ -58,6 +58,7 @@ class Hooks:
     receive: Callable[[list[Message]], None]
     unreachable: Callable[[int], None]
     snapshot_sent: Callable[[int, bool], None]
+    """Called with a member's ID, and with whether the snapshot has reached that member."""
     handle_rpc: Callable[[dict[str, Any]], Awaitable[dict[str, Any]]]
     removed: Callable[[int], bool]
     """Return whether a member was permanently removed from the cluster."""
@@ -136,7 +137,9 @@ class Hub:
 
     def send(self, messages: Iterable[Message]) -> None:
         """Send raft messages. A snapshot message starts a file transfer."""
-        # A leader sends the same entries to each follower, so they are encoded only once.
+        # A leader sends the same entries to each follower, so they are encoded only once. In the
+        # log, the first index and the last index and term identify a run of entries. Only appends
+        # (APP) are cached, because the entries of a proposal have no place in the log yet.
         encoded_entries: dict[tuple[int, int, int], bytes] = {}
         for message in messages:
             sender = self._senders.get(message.to)
@@ -197,6 +200,7 @@ class Hub:
             self._hooks.snapshot_sent(sender.member, ok)
 
     async def _copy(self, stream: Stream, name: str, message: Message) -> int:
+        """Send the raft message and then the snapshot file `name`. Return the file's size."""
         handle = self._snap.open(name)
         at = 0
         try:
@@ -233,7 +237,7 @@ class Hub:
                 self._spawn(accept_mixed(sock, _BACKLOG, self._accept, tls))
             else:
                 self._servers.append(await accept(loop, self._accept, sock, _BACKLOG, tls))
-        if address.path:
+        if address.path:  # A Unix socket, which has no port.
             return url
         host, port = sockets[0].getsockname()[:2]
         return f"{'https' if address.tls else 'http'}://{host}:{port}"
@@ -244,7 +248,11 @@ class Hub:
         return receiver
 
     def reverify(self) -> None:
-        """Close the connections if the CA that vouched for them may be gone."""
+        """Close all connections for raft messages, and all incoming ones, if a CA has been removed.
+
+        TLS checks a certificate only when a connection opens. The peers connect again, and a peer
+        whose certificate came from the removed CA is then refused.
+        """
         if self._contexts.lost_a_ca is not None and self._contexts.lost_a_ca():
             for receiver in list(self._receivers):
                 receiver.close()
@@ -262,7 +270,8 @@ class Hub:
 
     def check_hello(self, hello: Hello) -> None:
         """Validate a handshake. Raises PeerError, or RemovedError if the sender was removed."""
-        # A member that is joining does not know the cluster's ID yet, and may only send RPCs.
+        # A member that is joining does not know the cluster's ID yet, and sends 0. It may only open
+        # a connection for RPCs.
         if hello.cluster not in (0, self._cluster):
             raise PeerError(
                 f"cluster ID mismatch: this is {self._cluster:x}, not {hello.cluster:x}"

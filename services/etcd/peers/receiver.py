@@ -1,9 +1,11 @@
 """Incoming peer connections, from a member or from a joining member that only sends RPCs.
 
 A connection begins with a handshake, the `Hello`, which names its purpose: raft messages, a
-snapshot or RPCs. The purpose selects the handler of all later frames. A connection for raft
-messages is also offered to the hub as a *way back*, on which it can send to a peer that it cannot
-dial.
+snapshot or RPCs. The purpose selects the handler of all later frames. The *hub* manages all peer
+connections of this member, and gets what arrives here.
+
+The hub normally sends over connections that it has dialed itself. If it cannot dial a peer, it
+sends over that peer's incoming connection for raft messages, which is called the *way back*.
 """
 
 from __future__ import annotations
@@ -155,6 +157,11 @@ class Receiver(asyncio.Protocol):
             self._transport.close()
 
     def _refused_http(self, data: bytes) -> bool:
+        """If a connection begins with an HTTP request, send an error, close it and return True.
+
+        The request comes from a client that uses the wrong port, or from a member of upstream etcd,
+        whose peer protocol is HTTP.
+        """
         assert self._transport is not None, "data was received, so the connection is open"
         address = self._transport.get_extra_info("peername")
         response = refuse_http(data, str(address[0]) if address else "a local socket")
@@ -165,6 +172,7 @@ class Receiver(asyncio.Protocol):
 
     def _handle_hello(self, frames: list[tuple[FrameKind, bytes]]) -> None:
         (kind, body), *rest = frames
+        # The peer has dialed this member, and has then rejected this member's certificate.
         if kind is FrameKind.REFUSED:
             raise PeerError(BAD_CERTIFICATE)
         if kind is not FrameKind.HELLO:
@@ -180,6 +188,7 @@ class Receiver(asyncio.Protocol):
             self.close()
             return
         self.sender = hello.sender
+        # Large frames are accepted only after the handshake.
         self._frames.limit = MAX_FRAME
         self._handle_frames = {
             ConnectionPurpose.MESSAGES: self._handle_messages,
@@ -193,6 +202,7 @@ class Receiver(asyncio.Protocol):
             self._handle_frames(rest)
 
     def _check_names(self) -> None:
+        """Raise PeerError if the peer's TLS certificate has none of the names that are allowed."""
         assert self._transport is not None, "data was received, so the connection is open"
         try:
             check_names(self._transport.get_extra_info("ssl_object"))
@@ -230,6 +240,7 @@ class Receiver(asyncio.Protocol):
         self.close()
 
     def _handle_snapshot(self, frames: list[tuple[FrameKind, bytes]]) -> None:
+        """Receive a snapshot: one raft MESSAGE, the file in CHUNK frames, and then END."""
         for kind, body in frames:
             if kind is FrameKind.MESSAGE and self._incoming is None:
                 message = decode_message(body)
@@ -245,6 +256,7 @@ class Receiver(asyncio.Protocol):
                 self._spawn(self._finish(incoming, self._message, len(body)))
 
     async def _finish(self, incoming: IncomingFile, message: Message, size: int) -> None:
+        """Store and verify a snapshot's file, and only then confirm it and tell raft."""
         await incoming.finish()
         self._write(FrameKind.END, b"")
         self._inbox.receive([message], size)

@@ -5,7 +5,7 @@ unreachable once per broken connection, so that raft stops streaming entries to 
 
 While the peer cannot be dialed, for example because its name does not resolve, messages are sent
 over the connection that the peer has opened to this member, the `way_back`. A peer of an older
-release ignores them there.
+release does not read messages from that connection, so they are lost until it can be dialed.
 """
 
 from __future__ import annotations

@@ -26,21 +26,22 @@ async def health(ctx: CommandContext) -> None:
     endpoints = await selected_endpoints(ctx)
     checked = await asyncio.gather(*(_health(ctx, endpoint) for endpoint in endpoints))
     rows = [row for row, _ in checked]
-    if ctx.is_simple:
+    if ctx.is_simple:  # The default output format, as opposed to a table or JSON.
         for row in rows:
             if row.error:
                 ctx.warn(f"{row.endpoint} is unhealthy: failed to commit proposal: {row.error}")
     ctx.show(HealthList(tuple(rows)))
     if any(row.error for row in rows):
         raise CtlError("unhealthy cluster")
-    # Members that were restored differently each form a healthy cluster of their own.
+    # If members were restored from a snapshot with different settings, each may form a healthy
+    # cluster of its own. With --cluster they should all be in one, so compare their cluster IDs.
     if ctx.invocation.get_bool("cluster") and len({cluster for _, cluster in checked}) > 1:
         found = ", ".join(f"{row.endpoint} is in {cluster:x}" for row, cluster in checked)
         raise CtlError(f"unhealthy cluster: the members have different cluster IDs: {found}")
 
 
 async def _health(ctx: CommandContext, endpoint: str) -> tuple[Health, int]:
-    """Return an endpoint's health, and the ID of its cluster if it is healthy."""
+    """Return an endpoint's health, and the ID of its cluster, or 0 if a request has failed."""
     async with ctx.client(ctx.config((endpoint,))) as client:
         started = time.monotonic()
         try:
@@ -53,12 +54,14 @@ async def _health(ctx: CommandContext, endpoint: str) -> tuple[Health, int]:
         else:
             failure = ""
         took = format_duration(time.monotonic() - started)
-        failure, cluster = (failure, 0) if failure else await _alarms(client)
+        cluster = 0
+        if not failure:
+            failure, cluster = await _alarms(client)
     return Health(endpoint, not failure, took, failure), cluster
 
 
 async def _alarms(client: Client) -> tuple[str, int]:
-    """Return the problem with the alarms, if there is one, and the cluster ID."""
+    """Return an error text, which is "" if no alarm is active, and the cluster ID or 0."""
     request = pb.AlarmRequest(action=pb.AlarmRequest.GET)
     try:
         response = await client.call(methods.ALARM_LIST, request)
