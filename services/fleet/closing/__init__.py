@@ -1,4 +1,5 @@
 """The program with which `fleetctl secure` runs the steps of `cluster.secure` on a machine.
 
-The package's name is a protocol: fleetctl of every release looks for it and starts it over SSH.
+"Closing" is an earlier word for securing a cluster. The package must keep this name, because
+fleetctl of every release looks for it on the machine and starts it over SSH.
 """

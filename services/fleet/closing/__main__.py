@@ -29,7 +29,10 @@ _ETCD_TIMEOUT_S = 30.0
 
 
 def _in_etcd(step: _Step) -> _Step:
-    """Return a step that calls `step` with a client and the registry's prefix, until it works."""
+    """Wrap a step that needs etcd, so that it is retried for up to `_ETCD_TIMEOUT_S`.
+
+    `step` gets an etcd client and the prefix of fleet's keys before its own arguments.
+    """
 
     async def run(**arguments: Any) -> Mapping[str, Any] | None:
         prefix = local.fleet_settings().etcd_key_prefix
@@ -42,13 +45,17 @@ def _in_etcd(step: _Step) -> _Step:
 
 
 def _cluster_step(method: _Step) -> _Step:
+    """Turn a method of `EtcdSteps` into a step."""
     return _in_etcd(lambda etcd, prefix, **given: method(EtcdSteps(etcd, prefix), **given))
 
 
 async def _audit(etcd: GatewayClient, prefix: str, **machines: list[str]) -> Mapping[str, Any]:
+    """Report what etcd contains apart from what securing the cluster has added."""
     return await audit(etcd, prefix, load_bootstrap(), PATHS.origin.read_text(), **machines)
 
 
+# Together, these steps give a running cluster TLS and then authentication. fleetctl decides on
+# their order, and each may be repeated.
 STEPS: Mapping[str, _Step] = {
     "describe-machine": machine_steps.describe,
     "describe-cluster": _cluster_step(EtcdSteps.describe),

@@ -1,5 +1,8 @@
 """The cluster's services. Each has a part that runs in fleetd, which is called its feature.
 
+A *secure* cluster has its own CA, and requires TLS and authentication. An *open* cluster does not.
+A *seed* is the secret file from which a machine sets itself up for a secure cluster.
+
 The layers, from top to bottom:
 
     health               finds what stops the cluster's writes or its scheduling

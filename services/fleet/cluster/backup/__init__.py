@@ -7,7 +7,7 @@ The parts, from top to bottom:
     job, scheduler     make one scheduled backup; start that job when it is due
     saving             writes and verifies a backup
     destinations       stores a backup on a web server or in an object store
-    drill              proves a backup in a temporary etcd
+    drill              tests a backup by restoring it into a temporary etcd
     restoring          turns a snapshot into a running member
     restored_registry  prepares the restored registry for the machines that have kept running
     archive, age       the file format, and its encryption

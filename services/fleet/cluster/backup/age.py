@@ -1,6 +1,9 @@
 """Encryption with a passphrase, in the age file format (age-encryption.org/v1).
 
 The only recipient type is `scrypt`. `age --decrypt` opens these files.
+
+A random *file key* encrypts the data, in chunks of 64 KiB. The header has that key, *wrapped*:
+encrypted with a key that scrypt derives from the passphrase and a salt. A MAC protects the header.
 """
 
 from __future__ import annotations
@@ -23,11 +26,17 @@ from services.lib.errors import StrakeError
 
 MAGIC = b"age-encryption.org/v1\n"
 WORK_FACTOR = 16
-"""scrypt then needs 64 MiB, which a small member can spare."""
+"""The base-2 logarithm of scrypt's cost. 16 needs 64 MiB, which a small machine can spare."""
 _MAX_WORK_FACTOR = 20
 _CHUNK, _TAG, _NONCE = 64 << 10, 16, 16
 _B64 = rb"[A-Za-z0-9+/]"
-_HEADER = re.compile(rb"(-> scrypt (%s{22}) ([1-9]\d?)\n(%s{43})\n---) (%s{43})\n" % ((_B64,) * 3))
+_HEADER = re.compile(
+    rb"(-> scrypt (%s{22}) (?P<work_factor>[1-9]\d?)\n(%s{43})\n---) (%s{43})\n" % ((_B64,) * 3)
+)
+"""The header after `MAGIC`.
+
+The groups are the part that the MAC covers, the salt, the work factor, the wrapped key and the MAC.
+"""
 
 
 class DecryptionError(StrakeError):
@@ -48,14 +57,15 @@ def encrypt(plaintext: Iterable[bytes], passphrase: str) -> Iterator[bytes]:
 def decrypt(file: IO[bytes], passphrase: str) -> Iterator[bytes]:
     """Yield the plaintext of a file whose `MAGIC` has been read. Raises DecryptionError."""
     header = _HEADER.fullmatch(b"".join(file.readline(100) for _ in range(3)))
-    if not header or int(header[3]) > _MAX_WORK_FACTOR:
+    if not header or int(header["work_factor"]) > _MAX_WORK_FACTOR:
         raise DecryptionError("its header is damaged, or it is not encrypted with a passphrase")
-    wrapper = _wrapper(passphrase, _decode(header[2]), int(header[3]))
+    authenticated, salt, work_factor, wrapped, mac = header.groups()
+    wrapper = _wrapper(passphrase, _decode(salt), int(work_factor))
     try:
-        file_key = wrapper.decrypt(bytes(12), _decode(header[4]), None)
+        file_key = wrapper.decrypt(bytes(12), _decode(wrapped), None)
     except InvalidTag:
         raise DecryptionError("the passphrase is wrong") from None
-    if not hmac.compare_digest(_mac(file_key, MAGIC + header[1]), _decode(header[5])):
+    if not hmac.compare_digest(_mac(file_key, MAGIC + authenticated), _decode(mac)):
         raise DecryptionError("its header is damaged")
     cipher = ChaCha20Poly1305(_derive(file_key, file.read(_NONCE), b"payload"))
     for chunk_nonce, chunk in _chunks(iter(lambda: file.read(_CHUNK), b""), _CHUNK + _TAG):
@@ -66,7 +76,10 @@ def decrypt(file: IO[bytes], passphrase: str) -> Iterator[bytes]:
 
 
 def _chunks(parts: Iterable[bytes], size: int) -> Iterator[tuple[bytes, bytes]]:
-    """Regroup data into chunks, each with its nonce, which also marks the last one."""
+    """Regroup data into chunks of `size`, and yield each chunk's nonce with the chunk.
+
+    The nonce is a counter of 11 bytes, and one byte that is 1 for the last chunk and otherwise 0.
+    """
     buffer, counter = bytearray(), itertools.count()
     for part in parts:
         buffer += part
@@ -77,6 +90,7 @@ def _chunks(parts: Iterable[bytes], size: int) -> Iterator[tuple[bytes, bytes]]:
 
 
 def _wrapper(passphrase: str, salt: bytes, work_factor: int) -> ChaCha20Poly1305:
+    """Return the cipher that wraps and unwraps the file key."""
     key = hashlib.scrypt(
         passphrase.encode(),
         salt=b"age-encryption.org/v1/scrypt" + salt,

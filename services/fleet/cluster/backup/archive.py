@@ -3,7 +3,8 @@
     backup.json   the `Manifest`, which has the CA's key
     snapshot.db   as from `etcdctl snapshot save`; it ends with the SHA-256 of what comes before
 
-Both directions stream, so neither the memory nor an unencrypted copy has to hold the snapshot.
+Writing and reading both work on streams. So the snapshot never has to fit into memory, and needs no
+unencrypted copy on a disk.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ from services.fleet.cluster.ca.seed import MemberSeed
 from services.lib.errors import StrakeError
 
 MANIFEST, SNAPSHOT = "backup.json", "snapshot.db"
+# How a gzip file begins, and what a plain snapshot of etcd, a bbolt database, has at offset 16.
 _GZIP_MAGIC, _BOLT_MAGIC, _BOLT_MAGIC_AT = b"\x1f\x8b", b"\xed\xda\x0c\xed", 16
 _BLOCK, _DIGEST, _MAX_MANIFEST = 1 << 16, 32, 1 << 20
 
@@ -61,7 +63,7 @@ class Manifest:
         if stored["format"] != FORMAT:
             raise BackupError("a later release has written it", "update this machine")
         seed = MemberSeed.decode(json.dumps(stored["seed"]))
-        ClusterCa.decode(seed.authority)
+        ClusterCa.decode(seed.authority)  # This only checks that the CA is usable.
         return cls(float(stored["time"]), seed, tuple(stored["retired"]), bool(stored["network"]))
 
 
@@ -73,13 +75,14 @@ def write(
     plain = itertools.chain(
         _entry(MANIFEST, len(encoded), (encoded,), manifest.time),
         _entry(SNAPSHOT, size, snapshot, manifest.time),
-        (bytes(2 * tarfile.BLOCKSIZE),),
+        (bytes(2 * tarfile.BLOCKSIZE),),  # Two empty blocks end a tar archive.
     )
     parts = _compressed(plain)
     file.writelines(age.encrypt(parts, passphrase) if passphrase else parts)
 
 
 def _entry(name: str, size: int, parts: Iterable[bytes], time: float) -> Iterator[bytes]:
+    """Yield one file of a tar archive: its header, its contents and its padding."""
     header, written = tarfile.TarInfo(name), 0
     header.size, header.mode, header.mtime = size, 0o600, int(time)
     yield header.tobuf()
@@ -92,7 +95,7 @@ def _entry(name: str, size: int, parts: Iterable[bytes], time: float) -> Iterato
 
 
 def _compressed(parts: Iterable[bytes]) -> Iterator[bytes]:
-    compressor = zlib.compressobj(3, wbits=31)
+    compressor = zlib.compressobj(3, wbits=31)  # 31 selects the gzip format.
     yield from map(compressor.compress, parts)
     yield compressor.flush()
 
@@ -108,7 +111,8 @@ def read(
     Args:
         name: what errors call the file.
         passphrase: is called if the backup is encrypted.
-        snapshot: gets the parts of the snapshot, which are valid only if this function returns.
+        snapshot: is called with each part of the snapshot. The default discards them. They are not
+            verified yet, so the caller must throw them away if this function raises.
 
     Raises:
         BackupError: the file is not an intact backup. OSError: it cannot be read.
@@ -168,6 +172,7 @@ def _unpack(plain: gzip.GzipFile, snapshot: Callable[[bytes], object]) -> Manife
 
 
 def _copy_snapshot(contents: IO[bytes], size: int, snapshot: Callable[[bytes], object]) -> None:
+    """Pass a snapshot on in blocks, and check the SHA-256 in its last 32 bytes."""
     digest, left = hashlib.sha256(), max(0, size - _DIGEST)
     while block := contents.read(min(left, _BLOCK)):
         digest.update(block)

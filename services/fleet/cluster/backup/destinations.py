@@ -22,6 +22,7 @@ from services.lib.http.route import Response
 _TIMEOUT_S, _CONNECT_TIMEOUT_S, _BLOCK = 300.0, 20.0, 1 << 16
 _MAX_ERROR_BYTES = 1 << 16
 _EMPTY = hashlib.sha256().hexdigest()
+"""The SHA-256 of an empty body. S3's signature covers the body's digest."""
 
 
 class Remote:
@@ -32,7 +33,10 @@ class Remote:
         self._client = Client(_TIMEOUT_S, connect_timeout=_CONNECT_TIMEOUT_S, redirects=False)
 
     def store(self, name: str, path: Path) -> None:
-        """Upload a file, and download it again to compare it. An unverified one is deleted."""
+        """Upload a file, and download it again to compare it.
+
+        If the download fails or differs, the uploaded file is deleted.
+        """
 
         def blocks() -> Iterator[bytes]:
             with path.open("rb") as file:
@@ -83,6 +87,7 @@ class Remote:
             yield response
 
     def _refusal(self, response: Response) -> StatusError:
+        """Return the error for a response that is no success, with S3's explanation or a hint."""
         error = refusal(response)
         if self._destination.startswith("s3://"):
             with suppress(HttpError):

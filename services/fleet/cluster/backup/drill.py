@@ -56,7 +56,8 @@ def run(snapshot: Path, member_seed: MemberSeed, prefix: str, work: Path) -> Con
     restoring.etcdutl("snapshot", "restore", str(snapshot), *cluster)
     options = [*cluster, "--listen-peer-urls", peer_url]
     options += ["--listen-client-urls", client_url, "--advertise-client-urls", client_url]
-    # As on a member. Without it, etcd's JSON gateway refuses a certificate that names a user.
+    # A real member has this option too. Without it, etcd's JSON gateway refuses a client
+    # certificate that names a user.
     options.append("--strict-cert-auth")
     for side in ("--", "--peer-"):
         options += [f"{side}cert-file={paths.certificate}", f"{side}key-file={paths.key}"]
@@ -96,7 +97,9 @@ def _etcd(options: list[str], log: Path) -> Iterator[subprocess.Popen[bytes]]:
 
 
 async def _read(config: GatewayConfig, prefix: str, member_seed: MemberSeed) -> Contents:
+    """Read the restored data. Raises BackupError if it does not name the backup's CA."""
     with closing(GatewayClient(config)) as etcd:
+        # "AA==" is a zero byte in base64. As both ends of a range, it selects all keys.
         everything = {"key": "AA==", "range_end": "AA==", "count_only": True}
         keys = int((await etcd.call("kv/range", everything)).get("count", 0))
         registry = Registry(GatewayStore(etcd, prefix))

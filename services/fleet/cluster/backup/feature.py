@@ -21,7 +21,7 @@ class BackupFeature:
 def create(host: FeatureHost) -> Feature | None:
     if host.identity is None or not host.identity.is_member:
         return None
-    # Other machines do not pay for these in memory.
+    # These are imported late, so that they take no memory on machines that are not members.
     from services.fleet.cluster.backup.routes import Backups
     from services.fleet.cluster.backup.scheduler import Scheduler
 

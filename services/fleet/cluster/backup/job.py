@@ -29,7 +29,14 @@ _LEFTOVER_S = 86400
 def run(
     schedule: Schedule, cluster: str, stored: Sequence[str], endpoint: str, paths: Paths
 ) -> Outcome:
-    """`stored` are the backups known to be ours, and `endpoint` is this member's API."""
+    """Make one backup, and delete the oldest beyond `schedule.keep`. A failure is in the result.
+
+    Args:
+        cluster: the cluster's name, with which the file's name begins.
+        stored: the names of this cluster's earlier backups at the destination, as etcd lists them.
+        endpoint: the URL of this member's fleet API, which supplies the data.
+        paths: where this member's certificates are.
+    """
     tls = str(paths.certificate), str(paths.key), str(paths.ca)
     options = Options(endpoint, "API", "", *tls, request_timeout=30.0)
     name = f"{cluster}-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}.backup"
@@ -51,10 +58,17 @@ def _to_directory(
     stored: Sequence[str],
     paths: Paths,
 ) -> Outcome:
-    """Save a backup in a directory, and delete the oldest of those that are this cluster's."""
+    """Save a backup in a directory, and delete the oldest of those that are this cluster's.
+
+    Two clusters of the same name may share the directory. So a file is deleted only if it is older
+    than the new backup, and is either in `stored` or passes `_is_ours`. The others cause a warning.
+    """
     directory = Path(schedule.destination)
-    existing = next(each for each in (directory, *directory.parents) if each.exists())
+    existing = next(folder for folder in (directory, *directory.parents) if folder.exists())
     is_mounted = existing.stat().st_dev != paths.directory.stat().st_dev
+    # The directory was on another file system, such as NFS, when the schedule was set. If that is
+    # not mounted now, the backup would end up on the very disk whose failure it is meant to
+    # survive.
     if schedule.mounted and not is_mounted:
         raise BackupError(f"{directory} is on the member's own disk", "mount its file system")
     directory.mkdir(0o700, parents=True, exist_ok=True)
@@ -72,6 +86,7 @@ def _to_directory(
         for old in surplus(ours, name, schedule.keep):
             (directory / old).unlink()
             ours.remove(old)
+        # These are the temporary files of backups that were interrupted.
         for path in directory.glob(".backup.*"):
             if path.stat().st_mtime < time.time() - _LEFTOVER_S:
                 path.unlink()
@@ -87,7 +102,11 @@ def _to_directory(
 
 
 def _is_ours(path: Path, own: Manifest, schedule: Schedule) -> bool:
-    """Return whether a file is an intact backup of a cluster that has had one of our CAs."""
+    """Return whether a file is an intact backup of this cluster, whose new backup has `own`.
+
+    It is if the two backups have a CA in common. Retired CAs count, because the CA may have been
+    replaced between the two.
+    """
     try:
         if not path.is_file():
             return False
@@ -102,6 +121,7 @@ def _is_ours(path: Path, own: Manifest, schedule: Schedule) -> bool:
 def _to_remote(
     schedule: Schedule, options: Options, name: str, stored: Sequence[str], paths: Paths
 ) -> Outcome:
+    """Upload a backup, and delete the oldest in `stored`. The server is never asked for a list."""
     remote, work = Remote(schedule.destination, schedule.credentials), paths.directory / "upload"
     shutil.rmtree(work, ignore_errors=True)
     work.mkdir(0o700)
@@ -121,7 +141,11 @@ def _to_remote(
 
 
 def surplus(names: Sequence[str], new: str, keep: int) -> list[str]:
-    """Return the oldest of `names`. The new backup stays, even if the clock has been set back."""
+    """Return the backups to delete, so that `keep` are left including the `new` one.
+
+    `names` has the oldest first. The new backup always stays, even if a clock that was set back has
+    given it the earliest name.
+    """
     others = [name for name in names if name != new]
     return others[: max(0, len(others) + 1 - keep)]
 

@@ -1,12 +1,16 @@
 """Prepare fleet's keys in a restored etcd, so that no unit stops on the machines that still run.
 
-Before fleet starts, `prepare` does the following:
+The *members* of a cluster run etcd, and the *workers* only run units. Before fleet starts on the
+restored member, `prepare` does the following:
 
-1. If asked to, it pauses the scheduled backups, so that a rehearsal deletes no real backup.
+1. If asked to, it pauses the scheduled backups. A copy of the cluster that is restored as a
+   rehearsal would otherwise write to the same destination, and delete the real cluster's backups.
 2. If this member has a new address, the workers are *stranded*: they cannot reach it yet. Their
-   registrations get a lease of `grace` seconds, so that their units are not started elsewhere.
-3. It deletes the keys under `seen/`. An agent that misses its key knows that the registry was
-   replaced, and keeps running the units that the backup lacks.
+   registrations get a lease of `grace` seconds, so that their units are not started elsewhere. With
+   a `grace` of 0, the registrations are left as they are.
+3. It deletes the keys under `seen/`, of which each machine's agent has written one. An agent that
+   finds its key missing knows that the registry was replaced, and keeps running the units that the
+   backup lacks.
 4. It tells service discovery of the restore, so that those units can keep their DNS names.
 """
 
@@ -43,14 +47,16 @@ async def prepare(
     store: Store, machine_id: str, address: str, grace: int, *, pause_backups: bool
 ) -> RestoredCluster:
     """Take the steps above for the member `machine_id` at `address`. Raises StoreError."""
+    # Step 1: move the schedule to the key of a paused one.
     if pause_backups and (schedule := (await status.read(store)).schedule):
         await store.commit([Change((), ((status.PAUSED, schedule.encode()),), (status.SCHEDULE,))])
     state = await records.read(store)
-    active = {key: each for key, each in state.machines.items() if not each.revoked}
+    active = {key: record for key, record in state.machines.items() if not record.revoked}
     stranded = []
     if address not in state.trust.members:
-        # Otherwise their units would be started elsewhere as soon as their leases have expired.
-        lease, puts = await store.grant(grace) if grace else 0, []
+        # Step 2: give the stranded workers time.
+        lease = await store.grant(grace) if grace else 0
+        puts = []
         for item in (await store.read("machines/"))[0]:
             enrollment = active.get(item.key.removeprefix("machines/"))
             if enrollment and enrollment.role == WORKER and item.value:
@@ -59,7 +65,7 @@ async def prepare(
                 puts.append(Change((unchanged,), ((item.key, _awaited(item.value)),), (), lease))
         if grace and puts:
             await store.commit(puts)
-    # Without its marker, an agent keeps the units that the registry would make it stop.
+    # Step 3: let the agents notice the restore.
     if markers := [Change(deletes=(item.key,)) for item in (await store.read("seen/"))[0]]:
         await store.commit(markers)
     # Step 4: tell service discovery.
@@ -68,9 +74,9 @@ async def prepare(
         [Change((), restored, (dns.MARKER, dns.PUBLISHER), await store.grant(_NAMES_S))]
     )
     others = (
-        each.address
-        for key, each in active.items()
-        if each.role == MEMBER and key != machine_id and each.address in state.trust.members
+        record.address
+        for key, record in active.items()
+        if record.role == MEMBER and key != machine_id and record.address in state.trust.members
     )
     paused = (await status.read(store)).paused
     destination = paused.destination if paused else ""
@@ -80,7 +86,10 @@ async def prepare(
 
 
 def _awaited(registration: bytes) -> bytes:
-    """Mark a registration. The worker removes the mark when it registers again."""
+    """Mark a worker's registration as a placeholder, so that it is not taken for a live machine's.
+
+    The mark goes away when the worker registers again. A malformed registration stays as it is.
+    """
     with suppress(ValueError):
         return changes.dump(changes.load(registration) | {records.AWAITED: True})
     return registration

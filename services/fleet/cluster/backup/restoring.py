@@ -51,9 +51,9 @@ from services.lib.systemd.machine_id import read as read_machine_id
 Say = Callable[[str], object]
 
 _REVISION_BUMP = 1_000_000_000
-"""More than the writes since any backup, so that no client sees a revision twice."""
+"""The skip if the clock is of no use. It is more than the writes since any backup."""
 _REVISIONS_PER_SECOND = 10_000
-"""More than a cluster can write."""
+"""How fast the revision of a restore grows with the clock: faster than a cluster can write."""
 _REVISION_EPOCH = 1_767_225_600
 """The start of 2026. Moving it forward would repeat revisions."""
 _TIMEOUT_S, _POLL_S = 300, 1
@@ -69,9 +69,12 @@ def local_seed() -> MemberSeed | None:
 
 
 def choose_ca(manifest: Manifest, local: MemberSeed | None, origin: str) -> MemberSeed:
-    """Return the backup's seed, but with a member's own CA if that has since replaced the backup's.
+    """Return the seed to restore with: the backup's, with this machine's CA if that is newer.
 
-    `origin` is the fingerprint of the CA with which the member has joined its cluster.
+    Suppose that the backup has CA 1, and the cluster has since rotated to CA 2. The running
+    machines trust only CA 2, so the restored cluster must use that. This machine's CA counts as
+    newer if the backup does not know it, but does know `origin`, the fingerprint of the CA with
+    which this machine joined. That shows that both belong to the same cluster.
     """
     known = {*token.fingerprints(manifest.seed.bundle), *manifest.retired}
     if local and origin in known and local.ca_fingerprint not in known:
@@ -104,7 +107,12 @@ def snapshot_of(data: Path, wal: Path | None, work: Path) -> Path:
 
 
 def revision_bump(revision: int, now: float) -> int:
-    """Return how far to skip from a snapshot's revision, to pass those of all earlier restores."""
+    """Return how much to add to a snapshot's revision when it is restored.
+
+    Clients have seen later revisions than the snapshot's, and must never see a number twice. A
+    fixed amount would not do, because restoring the same backup twice would give the same revision.
+    So the new revision comes from the clock: 10,000 for each second since the start of 2026.
+    """
     by_clock = int((now - _REVISION_EPOCH) * _REVISIONS_PER_SECOND)
     # A snapshot is ahead of the clock only if a clock was wrong.
     return by_clock - revision if by_clock > revision else _REVISION_BUMP
@@ -123,14 +131,17 @@ def restore(
 ) -> RestoredCluster:
     """Run the cluster from a snapshot, with this machine as its only member.
 
-    `network` is whether to enable flanneld if the cluster has a container network. `pause_backups`
-    is for data that may be older than the newest backup, or a copy of a cluster that still runs.
+    Args:
+        work: a directory from `workspace`.
+        network: whether to enable flanneld, if the cluster has a container network.
+        grace: the seconds for which workers that cannot reach `address` yet keep their units.
+        pause_backups: whether to pause the scheduled backups, which delete old ones. That is wanted
+            if the destination may have newer backups than this snapshot, or if the original cluster
+            still runs.
     """
-    machine_id, peer_url, new_data = (
-        read_machine_id(),
-        member_url(address, PEER_PORT),
-        work / "data",
-    )
+    machine_id = read_machine_id()
+    peer_url = member_url(address, PEER_PORT)
+    new_data = work / "data"
     status = json.loads(etcdutl("snapshot", "status", str(snapshot), "--write-out", "json"))
     bump = revision_bump(status["revision"], time.time())
     etcdutl(
@@ -143,7 +154,11 @@ def restore(
         own = member.prepare(
             replace(member_seed, members=(address,)), address, machine_id, time.time(), PATHS
         )
-        system.admit_etcd(etcd_settings.environment(own, InitialCluster(own.members, True)))
+        # Write etcd's settings. `admit_etcd` also permits etcd to start without data, which is not
+        # wanted here, so `end_admission` takes that back.
+        system.admit_etcd(
+            etcd_settings.environment(own, InitialCluster(own.members, existing=True))
+        )
         system.end_admission()
         _install_data(new_data)
         markers.HAD_DATA.set(PATHS)
@@ -164,10 +179,11 @@ def restore(
     _start_fleet(network and etcd.get(NETWORK_CONFIG) is not None)
 
     def is_published() -> bool:
+        """Return whether fleet lists etcd's voters as members, and has registered this machine."""
         value, _ = etcd.get(prefix + records.TRUST) or (b"{}", 0)
         members = json.loads(value).get("members", ())
         is_current = set(members) == {
-            each.address for each in etcd.members() if not each.is_learner
+            peer.address for peer in etcd.members() if not peer.is_learner
         }
         return is_current and bool(etcd.get(f"{prefix}machines/{machine_id}"))
 
@@ -178,9 +194,11 @@ def restore(
 def join(member_seed: MemberSeed, address: str, network: bool, say: Say) -> None:
     """Join the members of a seed under a new ID in etcd, and wait until this machine is a voter."""
     with _replacing_state(say):
-        is_running = identity.load() and markers.JOINING.get(PATHS) in ("", Stage.AGAIN)
+        # A machine that the cluster has admitted before joins as AGAIN, which lets fleetd run
+        # during the join. That is a machine with an identity, and without an unfinished first join.
+        was_admitted = identity.load() and markers.JOINING.get(PATHS) in ("", Stage.AGAIN)
         own = member.prepare(member_seed, address, read_machine_id(), time.time(), PATHS)
-        markers.JOINING.set(PATHS, Stage.AGAIN if is_running else Stage.NEW)
+        markers.JOINING.set(PATHS, Stage.AGAIN if was_admitted else Stage.NEW)
         own.save()
     others = (host for host in member_seed.members if host != address)
     say(f"Joining the members at {', '.join(others)}")
@@ -193,7 +211,9 @@ def join(member_seed: MemberSeed, address: str, network: bool, say: Say) -> None
         if (problem := system.shown_problem(PATHS)) and problem != shown:
             say(shown := problem)
         if markers.JOINING.get(PATHS):
-            systemctl.run("start", system.JOIN_UNIT)  # An earlier run may just have been ending.
+            # The join is unfinished. The start above has done nothing if an earlier run of the
+            # unit was just ending, so start it again.
+            systemctl.run("start", system.JOIN_UNIT)
             return False
         return not systemctl.is_active(system.JOIN_UNIT)
 
@@ -209,6 +229,8 @@ def _replacing_state(say: Say) -> Iterator[None]:
     with system.exclusive():
         if aside := system.set_aside_etcd_data():
             say(f"The earlier data of etcd is now in {aside}; delete it when all is well")
+        # From now on, the machine's config no longer describes its cluster. Also forget that it has
+        # left a cluster, was ordered to change its role, or was found to be a clone.
         markers.OVERRIDES_SEED.set(PATHS)
         for marker in (markers.LEFT, markers.WANTED_ROLE, markers.CLONE):
             marker.clear(PATHS)
@@ -218,6 +240,7 @@ def _replacing_state(say: Say) -> Iterator[None]:
 
 
 def _install_data(new: Path) -> None:
+    """Move restored data into etcd's directory, and its WAL into etcd's WAL directory, if any."""
     directory, wal = system.etcd_directories()
     if wal:
         wal.mkdir(0o700, parents=True, exist_ok=True)
@@ -257,6 +280,7 @@ def _start_fleet(network: bool) -> None:
     units = (system.FLEET, system.FLANNEL) if network else (system.FLEET,)
     systemctl.run("--no-block", "start", *units)
     if not markers.JOINING.get(PATHS):
+        # Start the units that were skipped at boot because the machine had not joined a cluster.
         system.start_skipped()
 
 
@@ -265,7 +289,9 @@ def etcdutl(*arguments: str) -> bytes:
     done = proc.run(["etcdutl", *arguments], check=False)
     if done.returncode:
         lines = done.stderr.decode(errors="replace").splitlines() or ["etcdutl has failed"]
-        hint = lines.pop().removeprefix("hint: ") if lines[1:] and "hint: " in lines[-1] else ""
+        # The output ends with a line `error: ...`, which a line `hint: ...` may follow.
+        has_hint = len(lines) > 1 and "hint: " in lines[-1]
+        hint = lines.pop().removeprefix("hint: ") if has_hint else ""
         raise BackupError(lines[-1].removeprefix("error: "), hint)
     return done.stdout
 

@@ -1,4 +1,8 @@
-"""The routes below `cluster/backup`, which members serve."""
+"""The routes below `cluster/backup`, which members serve.
+
+A *member* is a machine that runs etcd. A backup consists of a snapshot of etcd and a manifest. The
+manifest has the member's *seed*: the cluster's settings, its members, and its CA with the key.
+"""
 
 from __future__ import annotations
 
@@ -34,6 +38,7 @@ class Backups:
         self, store: Store, own: Identity, etcd: GatewayConfig, prefix: str, scheduler: Scheduler
     ) -> None:
         self._store, self._own, self._prefix, self._scheduler = store, own, prefix, scheduler
+        # The first server is this member's own etcd.
         self._own_etcd = replace(
             etcd, servers=etcd.servers[:1], request_timeout=_SNAPSHOT_TIMEOUT_S
         )
@@ -69,7 +74,10 @@ class Backups:
         )
 
     async def _contents(self, request: Request) -> HttpResponse:
-        """Stream one line of JSON, with the manifest and the snapshot's size, and the snapshot."""
+        """Stream the contents of a backup, from which the client writes the file.
+
+        The first line is JSON, with the manifest and the snapshot's size. The snapshot follows.
+        """
         request.require_json()
         async with AsyncExitStack() as cleanup:
             etcd = cleanup.enter_context(closing(GatewayClient(self._own_etcd)))
@@ -80,10 +88,13 @@ class Backups:
             network = bool(await GatewayStore(etcd, "").get([NETWORK_CONFIG]))
             messages = etcd.stream("maintenance/snapshot", {})
             first = await anext(await cleanup.enter_async_context(aclosing(messages)))
+            # The CA in the manifest must be one that the snapshot trusts. The snapshot is fixed
+            # once its first message has arrived, so check now that no rotation has come in between.
             is_same = (await records.read(store, records.TRUST)).trust.cas == trust.cas
             if not is_same or found.ca_fingerprint not in trust.cas:
                 raise RequestError(503, "the cluster's CA has just changed", "try again")
             blob = b64decode(first.get("blob", ""))
+            # etcd's count leaves out the SHA-256 with which the snapshot ends.
             left = int(first.get("remaining_bytes", 0)) + _DIGEST_BYTES
             fields = {
                 "format": status.FORMAT,
@@ -94,6 +105,7 @@ class Backups:
                 "size": len(blob) + left,
             }
             head = json.dumps(fields).encode() + b"\n" + blob
+            # The response outlives this function, so `_body` takes over closing the connection.
             body = _body(head, messages, left, cleanup.pop_all())
         return HttpResponse(200, (("content-type", "application/octet-stream"),), body)
 
@@ -124,6 +136,8 @@ class Backups:
         except ValueError as error:
             raise RequestError(400, str(error)) from None
         settings.check(schedule)
+        # The client does not decide `mounted`. The first backup finds out whether the destination
+        # is on a file system of its own.
         outcome = await self._scheduler.replace_schedule(replace(schedule, mounted=False))
         return self._reply(outcome, "the schedule has not been changed")
 
@@ -142,6 +156,7 @@ class Backups:
 async def _body(
     head: bytes, messages: AsyncGenerator[Json, None], left: int, cleanup: AsyncExitStack
 ) -> AsyncIterator[bytes]:
+    """Yield `head`, and then the `left` bytes of the snapshot that are still to come."""
     async with cleanup:
         yield head
         while left > 0:

@@ -37,7 +37,10 @@ def url(destination: str, name: str, variables: Mapping[str, str]) -> str:
 
 
 def explain(body: bytes) -> tuple[str, str]:
-    """Return the code in an error response and a hint. The rest may quote the request's key."""
+    """Return the code in an error response and a hint for it. Each may be "".
+
+    The rest of the response is not used here, because it may quote the access key's ID.
+    """
     found = re.search(rb"<Code>([\w.]{1,64})</Code>", body)
     code = found[1].decode() if found else ""
     return code, _HINTS.get(code, "")
@@ -55,7 +58,7 @@ def headers(
 ) -> dict[str, str]:
     """Return the headers for a request without a query, whose body has the digest `sha256`.
 
-    `md5` is the body's MD5 in base64. A bucket with Object Lock takes no upload without it.
+    `md5` is the body's MD5 in base64. A bucket with Object Lock refuses an upload without it.
     """
     place, stamp = urlsplit(url), time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(now))
     checksum = {"content-md5": md5} if md5 else {}
@@ -64,8 +67,10 @@ def headers(
     canonical = "\n".join((method, place.path, "", lines, names, sha256))
     scope = (stamp[:8], variables.get(REGION, _DEFAULT_REGION), "s3", "aws4_request")
     digest = hashlib.sha256(canonical.encode()).hexdigest()
+    string_to_sign = "\n".join(("AWS4-HMAC-SHA256", stamp, "/".join(scope), digest))
+    # Each HMAC is the key of the next. Those of the scope derive the signing key from the secret.
     signature = f"AWS4{variables[SECRET]}".encode()
-    for part in (*scope, "\n".join(("AWS4-HMAC-SHA256", stamp, "/".join(scope), digest))):
+    for part in (*scope, string_to_sign):
         signature = hmac.digest(signature, part.encode(), "sha256")
     credential = "/".join((variables[KEY_ID], *scope))
     return {

@@ -1,4 +1,8 @@
-"""Getting a backup from a member, and verifying it as it was written. It blocks."""
+"""Fetch a backup from a member of the cluster, write it to a file, and verify that file.
+
+The member sends one line of JSON, with the manifest and the snapshot's size, and then the snapshot
+of etcd. The functions block.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,10 @@ from services.lib import files
 from services.lib.http.http1 import READ_BYTES, ResponseParser
 
 _SILENCE_S = 600.0
-"""etcd writes a whole snapshot to its disk before it sends the first byte."""
+"""How long the member may send nothing.
+
+It is long, because etcd writes a whole snapshot to its disk before it sends the first byte.
+"""
 
 
 def save(options: Options, path: Path, passphrase: str) -> Manifest:
@@ -49,8 +56,14 @@ def save(options: Options, path: Path, passphrase: str) -> Manifest:
 
 
 def _request(options: Options, cleanup: ExitStack) -> Iterator[bytes]:
-    """Return the body from the first member that serves it. Raises ApiError."""
+    """Request a backup from each endpoint in turn, and return the first successful response's body.
+
+    If all fail, raise the ApiError with the highest HTTP status. A member that did not respond has
+    the status 0, so any member's real refusal is reported before that.
+    """
     errors = []
+    # The client only encodes the request. The response is too large to read at once, so it is
+    # streamed from a socket below.
     with endpoint.connect(options) as client:
         request = client.request("POST", "cluster/backup/contents", {})
     for url in filter(None, map(str.strip, options.endpoint.split(","))):
@@ -61,6 +74,7 @@ def _request(options: Options, cleanup: ExitStack) -> Iterator[bytes]:
             first = next(body)
             assert parser.response is not None
             if parser.response.status != 200:
+                # This raises ApiError with the message in the body.
                 wire.checked(parser.response._replace(body=first + b"".join(body)))
             return itertools.chain((first,), body)
         except ApiError as error:

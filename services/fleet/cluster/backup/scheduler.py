@@ -59,15 +59,20 @@ class Scheduler:
         self._etcd = replace(etcd, servers=etcd.servers[:1])
         self._local_lock = asyncio.Lock()
         self._unrecorded: list[Attempt] = []
-        """The last attempts that etcd has not taken: a good one, a failed one, or both."""
+        """The attempts not yet written to etcd: the last good one, a later failed one, or both."""
         self._superseded: Attempt | None = None
-        """What etcd had before them. If it has another record now, that one is newer."""
+        """The last scheduled attempt that etcd had when `_unrecorded` began.
+
+        If etcd has a different one now, another member has made a newer backup meanwhile.
+        """
         self._uploaded = Stored()
+        """The backups at the destination after the last good attempt, while that is unrecorded."""
         self._deleted: set[str] = set()
-        """With `_uploaded`, what the unrecorded attempts have changed at the destination."""
+        """The backups that the unrecorded attempts have deleted at the destination."""
         self._seen: Attempt | None = None
+        """The last scheduled attempt as of the previous poll, or None if that poll has failed."""
         self._skew = 0.0
-        """How far the clock that has dated `_seen` is ahead of this member's."""
+        """The seconds by which the clock of the member that made `_seen` is ahead of this one's."""
 
     async def run(self) -> None:
         while True:
@@ -86,6 +91,7 @@ class Scheduler:
         etcd = await self.own_etcd()
         if etcd.leads or not etcd.is_full:
             async with self._turn(etcd):
+                # Ask again, because another member may have made the backup during the wait.
                 if (report := await self._due()) and report.schedule:
                     await self._attempt(report.schedule, report)
 
@@ -97,7 +103,11 @@ class Scheduler:
         return OwnEtcd()
 
     async def report(self) -> Report:
-        """Return the records, with those that this member has yet to write."""
+        """Return the records in etcd, as they would be if this member had written its own.
+
+        Its unrecorded attempts are left out if another member has recorded a newer one. The files
+        that they have added and deleted at the destination count in either case.
+        """
         report = await status.read(self._store)
         for attempt in self._unrecorded:
             if report.scheduled in (self._superseded, *self._unrecorded):
@@ -136,6 +146,7 @@ class Scheduler:
                 await self._store.commit([Change(deletes=(status.PAUSED,))])
                 await self._record(schedule, outcome, report)
                 if (old := report.stored) and old.names and not old.at(schedule.destination):
+                    # The destination has changed, and backups are left at the earlier one.
                     left = f"the schedule no longer deletes its backups in {old.destination}"
                     return replace(outcome, warning=outcome.warning or left)
             return outcome
@@ -163,16 +174,23 @@ class Scheduler:
         if report.schedule is None:
             return None
         state = await records.read(self._store, records.TRUST, records.ROTATION)
-        # A rotation is worth one backup, at its end. It does not delay the regular ones.
+        # A backup is due at once if the last one has another CA than `issuer`. While the CA is
+        # being rotated, pass the last backup's own CA, so that this extra backup waits for the end
+        # of the rotation. The regular backups go on meanwhile.
         issuer = report.scheduled.ca if state.rotation and report.scheduled else state.trust.issuer
         when = status.due(report, issuer, now)
         return report if when is not None and when <= now else None
 
     def _now_for(self, last: Attempt | None) -> float:
-        """Return the time by the clock that dated the last backup, if this member saw it happen.
+        """Return the current time by the clock of the member that made the `last` backup.
 
-        Otherwise members whose clocks differ would each find the other's backup outdated at once,
-        and their new backups would soon have replaced all older ones.
+        Suppose that backups are hourly, and B's clock is two hours ahead of A's. B would find each
+        backup of A overdue, and A would find each backup of B dated in the future. They would make
+        backups in turn without a pause, and soon have replaced all older ones.
+
+        So when a new attempt of another member appears between two polls, this member assumes that
+        it was made just now, and takes the difference from its own clock as the skew. A skew of up
+        to `MAX_SKEW_S` is ignored. For an attempt that was there at the first poll, the skew is 0.
         """
         now = time.time()
         if last != self._seen:
@@ -225,6 +243,7 @@ class Scheduler:
             schedule=schedule.created,
             warning=outcome.warning,
         )
+        # Unless the previous attempt is itself unrecorded, it is the one that etcd has.
         if before.scheduled not in self._unrecorded:
             self._superseded = before.scheduled
         if outcome.error:

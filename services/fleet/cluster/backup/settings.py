@@ -1,4 +1,8 @@
-"""The rules for a schedule's settings. No I/O."""
+"""The rules for the settings of scheduled backups. No I/O.
+
+The destination is a directory, a web server or an S3 bucket. A backup contains the key of the
+cluster's CA, so it may be sent over plain HTTP only if a passphrase encrypts it.
+"""
 
 from __future__ import annotations
 
@@ -30,18 +34,23 @@ def check(schedule: Schedule) -> None:
     if not destination.isprintable():
         raise ScheduleError("the destination has a control character", _FORMS)
     if destination.startswith("/"):
-        _check_credentials(credentials, (), ())
+        _check_credentials(credentials, required=(), optional=())
     elif destination.startswith("s3://"):
         if not _BUCKET.fullmatch(destination.split("/")[2]):
             raise ScheduleError("the destination has no valid name of a bucket", _FORMS)
-        _check_credentials(credentials, (s3.KEY_ID, s3.SECRET), (s3.REGION, s3.ENDPOINT))
+        _check_credentials(
+            credentials, required=(s3.KEY_ID, s3.SECRET), optional=(s3.REGION, s3.ENDPOINT)
+        )
         if not re.fullmatch(r"[\w-]*", credentials.get(s3.REGION, ""), re.ASCII):
             raise ScheduleError(f"{s3.REGION} is not the name of a region")
         if s3.ENDPOINT in credentials:
             _check_url(credentials[s3.ENDPOINT], s3.ENDPOINT)
     else:
         _check_url(destination, "the destination")
-        _check_credentials(credentials, (USER, PASSWORD) if credentials else (), ())
+        # A web server gets either no login or a complete one.
+        _check_credentials(
+            credentials, required=(USER, PASSWORD) if credentials else (), optional=()
+        )
     server = credentials.get(s3.ENDPOINT, destination)
     if server.startswith("http:") and not schedule.passphrase:
         raise ScheduleError(
@@ -82,5 +91,6 @@ def parse_credentials(text: str) -> dict[str, str]:
             match = re.fullmatch(r"""(?:export\s+)?([A-Z_]+)\s*=\s*(["']?)(.*)\2""", line)
             if not match:
                 raise ScheduleError(f"line {number} of the credentials is not NAME=VALUE")
-            found[match[1]] = match[3]
+            name, _quote, value = match.groups()
+            found[name] = value
     return found

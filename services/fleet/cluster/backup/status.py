@@ -29,13 +29,17 @@ SCHEDULE, LAST, LAST_GOOD = "backup/schedule", "backup/last", "backup/last-good"
 SCHEDULED, STORED, RUNNING = "backup/scheduled", "backup/stored", "backup/running"
 PAUSED = "backup/paused"
 SOURCE_FAILED, PROCESS_FAILED = "cannot read the cluster's data", "its process has failed"
-"""How the errors begin that are not the destination's."""
+"""How an attempt's error begins if the member is at fault, and not the destination."""
 RESUME_HINT = "unless this cluster is a rehearsal, run `fleetctl backup schedule --resume`"
 RETRY_S = 300.0
-"""A scheduled backup that has failed is tried again after this time, or after its interval."""
+"""A failed backup is tried again after this time, or after its interval if that is shorter."""
 MAX_SKEW_S = 60.0
+"""By how much two members' clocks may differ before it matters."""
 _MIN_OVERDUE_S, _MAX_OVERDUE_S = 120.0, 3600.0
-"""A backup is overdue once it is late by its interval, within these limits."""
+"""A backup is overdue when it is late by one interval, limited to the range of these two.
+
+So a daily backup is overdue one hour after it was due.
+"""
 _R = TypeVar("_R", bound=Record)
 
 
@@ -48,13 +52,18 @@ class Schedule(Record):
     every: int = 86400
     """In seconds."""
     keep: int = 7
+    """How many backups stay at the destination."""
     passphrase: str = field(default="", repr=False)
     """Empty if the backups are not encrypted."""
     credentials: Mapping[str, str] = field(default_factory=dict, repr=False)
     """The variables with which the members log in to the destination."""
     created: float = 0.0
+    """When the schedule was set. It also tells this schedule from earlier ones."""
     mounted: bool = False
-    """Whether the directory was on another file system than the member's state, as it must stay."""
+    """Whether the directory was on a separate file system, such as NFS, when the schedule was set.
+
+    If so, a backup fails while that is not mounted, instead of going to the member's own disk.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +72,7 @@ class Attempt(Record):
 
     time: float = 0.0
     machine: str = ""
-    """The address of the member that made a scheduled backup, or who saved another."""
+    """The address of the member that made it or, for a manual backup, of the client."""
     destination: str = ""
     error: str = ""
     ca: str = ""
@@ -89,7 +98,10 @@ class Outcome(Record):
 
 @dataclass(frozen=True, slots=True)
 class Stored(Record):
-    """The scheduled backups at a destination, oldest first. At a URL, no others are deleted."""
+    """The names of the scheduled backups at a destination, oldest first.
+
+    On a web server or in a bucket, only backups in this list are ever deleted.
+    """
 
     destination: str = ""
     names: tuple[str, ...] = ()
@@ -149,12 +161,14 @@ def recording(attempt: Attempt) -> Change:
 def due(report: Report, issuer: str, now: float) -> float | None:
     """Return when the next scheduled backup is due, or None without a schedule.
 
-    `issuer` is the fingerprint of the signing CA. If the last backup has another, one is due now.
+    `issuer` is the fingerprint of the CA that signs certificates now. If the last backup has the
+    key of a different CA, the CA has been rotated since, and a new backup is due at once.
     """
     schedule, last = report.schedule, report.scheduled
     if schedule is None:
         return None
     if last is None or last.schedule != schedule.created:
+        # This schedule has had no attempt yet, so one has been due since it was set.
         return min(now, schedule.created)
     if last.time > now + schedule.every:  # A clock was wrong.
         return now
@@ -164,11 +178,13 @@ def due(report: Report, issuer: str, now: float) -> float | None:
 
 
 def problem(report: Report, issuer: str, now: float, is_full: bool = False) -> Problem | None:
-    """Judge the backups of a cluster whose signing CA has the fingerprint `issuer`.
+    """Return the most serious problem of a cluster's backups, or None.
 
-    `is_full` is whether etcd refuses writes, and so the records may be outdated.
+    `issuer` is the fingerprint of the CA that signs certificates now. `is_full` says that etcd
+    refuses writes, in which case there may be newer backups than the records show.
     """
     schedule, scheduled, good = report.schedule, report.scheduled, report.last_good
+    # A failure under an earlier schedule no longer counts.
     if schedule and scheduled and scheduled.error and scheduled.schedule == schedule.created:
         message = f"the scheduled backup of {_when(scheduled.time)} failed: {scheduled.error}"
         return Problem(

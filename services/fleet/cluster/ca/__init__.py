@@ -12,7 +12,7 @@ The parts, from top to bottom:
     bootstrap                prepares etcd on a member
     renewal                  keeps every machine's certificates, CA bundle and members' addresses
                              current
-    member                   what the code on members works with
+    member                   the identity and the access to etcd that members work with
     grants                   the commands for the keys that applications on workers may use
     credentials              obtains a machine's certificates
     signing, own_ca          the child process that signs; derives the CA from the owner's

@@ -1,5 +1,7 @@
 """The routes that need no certificate: machines join, and machines and people renew.
 
+The *members* of a cluster run etcd and serve these routes. A machine that joins is a *worker*.
+
 A machine joins with a token, and sends its public key and its *proof*: a secret that it derives
 from its private key. The cluster stores the key and the proof's hash in an `Enrollment`. From then
 on, the proof alone gets a new certificate for that key, even if the last one has expired.
@@ -8,7 +10,8 @@ A join also depends on these keys in etcd:
 
     machines/ID           the machine's registration in fleet, which exists while it is up
     changed/ID            its overrides: the metadata that its token or an administrator has set
-    cluster/bound-groups  if it exists, only the overrides select a worker's group configs
+    cluster/bound-groups  if it exists, a worker gets the configs of a group of machines only by its
+                          overrides, and not by the metadata that it reports about itself
 
 A stranger's request costs a hash comparison and, at a limited rate, one read from etcd. Nothing is
 signed or written before the secret has been checked.
@@ -63,7 +66,11 @@ class Admissions:
         """Machines that share a token take turns, because each changes the token's record."""
 
     async def hello(self, _request: Request) -> HttpResponse:
-        """Tell anybody the cluster's CAs and the time."""
+        """Tell anybody the cluster's CAs and the time.
+
+        `succession` has each later CA signed by the one before it, so that a client which has
+        missed a rotation can verify the current CA.
+        """
         trust = self._directory.state.trust
         if not trust.bundle:
             raise RequestError(503, "the cluster is starting")
@@ -93,12 +100,15 @@ class Admissions:
             *_CLUSTER_KEYS,
         )
         cached = self._directory.state
+        # Credentials that this member has not cached may be new, so etcd is asked. But they may
+        # also be guesses, so such reads have a rate limit, beyond which this raises.
         if not (_token(cached, token_id, secret) or _enrollment(cached, name, proof)):
             self._directory.limit_lookups()
         state = await records.read(member.store, *keys)
         existing = _enrollment(state, name, proof)
         if existing and existing.token == token_id and not existing.revoked:
-            return await self._renew(name, proof, address)  # The first response was lost.
+            # The machine has joined with this token and key before, and has missed the response.
+            return await self._renew(name, proof, address)
         check_join(state, machine_id, token_id, secret, proof, time.time(), address)
 
         applicant = Enrollment(
@@ -139,6 +149,7 @@ class Admissions:
     async def _renew(self, name: str, proof: str, address: str, issue: bool = True) -> HttpResponse:
         """Sign and record a new certificate. Without `issue`, only check the client's access."""
         member, key = self._member, records.enrollment_key(name)
+        # `key` is empty for a name that no enrollment can have. `check_renewal` then refuses it.
         async for state in member.attempts(key or records.TRUST, records.TRUST):
             now, issued = time.time(), ""
             enrollment = check_renewal(state, name, proof, now)
@@ -186,7 +197,19 @@ def user_lifetime(enrollment: Enrollment, now: float) -> float:
 def check_join(
     state: State, machine_id: str, token_id: str, secret: str, proof: str, now: float, address: str
 ) -> JoinToken:
-    """Return the token if it admits the machine. Raises RequestError."""
+    """Return the token if it admits the machine. Raises RequestError.
+
+    The token must be valid. While the CA is being rotated none is, because a rotation revokes them
+    all. If the cluster knows the machine's ID already, more rules apply:
+
+    - An evicted machine needs a token that was created after the eviction, and the eviction must
+      have finished. For a member, that includes replacing the CA, whose key the member had.
+    - Nobody may join with the ID of a member.
+    - A machine with a new key, as after a factory reset, may take over a worker's ID once that
+      worker is no longer registered.
+    - After a restore, a worker's registration may be only a placeholder. A machine with a new key
+      may then take over the ID, but only from the worker's earlier `address`.
+    """
     join_token, previous = _token(state, token_id, secret), state.machines.get(machine_id)
     if not state.trust.bundle:
         raise RequestError(503, "the cluster is starting")
@@ -225,10 +248,15 @@ def check_join(
 def _plan_join(
     state: State, machine_id: str, enrollment: Enrollment, join_token: JoinToken
 ) -> tuple[Change, list[str]]:
-    """Return a join's transaction, and the metadata keys of an administrator that it drops.
+    """Return a join's transaction, and the keys of an administrator's metadata that it drops.
 
-    The transaction stores the enrollment, counts a use of the token, and puts the token's metadata
-    into the machine's overrides, in place of that of the token with which it joined before.
+    The transaction stores the enrollment and counts a use of the token. In the machine's overrides,
+    the metadata of this token replaces that of the token with which the machine joined before.
+
+    Metadata that an administrator has set normally stays. But anybody with a token can join under
+    the ID of a worker that is down, with a new key. With `cluster/bound-groups`, that machine would
+    inherit the worker's groups and their secrets. So in that case, all overridden metadata and the
+    worker's group config are dropped.
     """
     overrides_key = f"changed/{machine_id}"
     values = {
@@ -241,7 +269,6 @@ def _plan_join(
     dropped_keys = from_previous_token
     has_new_key = previous is not None and previous.proof != enrollment.proof
     if has_new_key and state.has(records.BOUND_GROUPS):
-        # Anybody with a token can take over an ID, so none of its overrides and configs stay.
         dropped_keys = set(changes.load(overrides).get("metadata", {}) if overrides else ())
         configs = (prefix + machine_id for prefix in _CONFIG_KEYS)
         change = replace(change, deletes=(*change.deletes, *configs))

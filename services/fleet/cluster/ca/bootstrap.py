@@ -55,7 +55,12 @@ async def update_workers(member: Member) -> None:
 
 
 async def _store_trust(member: Member) -> None:
-    """Store this member's CA, if etcd is new or was restored from before a rotation."""
+    """Make this member's CA the cluster's only one, unless etcd knows it as current or retired.
+
+    The CA is unknown in a new etcd, and in one that was restored from a backup that is older than
+    the CA. In the second case, the CAs of the backup are retired, and any rotation that was under
+    way in the backup is dropped.
+    """
     paths = member.identity.paths
     authority = token.fingerprints(paths.authority.read_text())
     fingerprint, certificate = next(iter(authority.items()))
@@ -73,7 +78,10 @@ async def _store_trust(member: Member) -> None:
 
 
 async def _store_seed(member: Member, seed: Bootstrap) -> None:
-    """Store the seed's settings once in the cluster's life, so that what is revoked stays so."""
+    """Store the seed's settings, but only once in the cluster's life.
+
+    Otherwise a token that an administrator has revoked would come back whenever a member starts.
+    """
     state = await records.read(member.store)
     if state.has(records.BOOTSTRAPPED) or seed == Bootstrap():
         return
@@ -81,6 +89,7 @@ async def _store_seed(member: Member, seed: Bootstrap) -> None:
         put = (NETWORK_CONFIG, changes.dump(seed.network))
         absent = Guard(NETWORK_CONFIG, exists=False)
         await records.commit(GatewayStore(member.etcd, ""), Change((absent,), (put,)))
+    # A grant lets the applications on workers use the etcd keys below a prefix.
     for prefix in seed.grants:
         try:
             grants.check(prefix, member.prefix)
@@ -89,8 +98,10 @@ async def _store_seed(member: Member, seed: Bootstrap) -> None:
         else:
             await grants.add(member.auth, prefix)
     values: dict[str, Record] = {records.BOOTSTRAPPED: Record()}
-    # With BOUND_GROUPS, the metadata that a worker reports about itself selects no group configs.
-    # A cluster that ran without TLS before has workers that depend on it, so it gets no such key.
+    # A group config is a config for all machines with certain metadata. With BOUND_GROUPS, only
+    # metadata from a token or an administrator counts for that, and not what a worker reports about
+    # itself. A cluster that was open before, or has groups already, may rely on such reported
+    # metadata, so it does not get the key.
     was_open = SECURING.exists() or (await member.store.read("config/groups/"))[0]
     if seed.bound_groups and not was_open:
         values[records.BOUND_GROUPS] = Record()
@@ -128,7 +139,12 @@ async def _register(member: Member) -> None:
 
 
 def _check_id_is_free(previous: Enrollment, enrollment: Enrollment) -> None:
-    """Refuse to make an etcd user root while somebody else may have a certificate for it."""
+    """Raise BootstrapError if somebody else may have a valid certificate for this machine's ID.
+
+    The etcd user of that ID is about to become root, and so would whoever has the certificate.
+    `previous` is the ID's earlier enrollment, whose certificate is still valid. It is somebody
+    else's if it was evicted, or if it is a worker's with a different key.
+    """
     if previous.revoked or (previous.role == WORKER and previous.proof != enrollment.proof):
         article = "an evicted" if previous.revoked else "a"
         raise BootstrapError(
