@@ -1,13 +1,18 @@
 """The agent loop: renew the machine's lease, watch its assignments, apply them and report states.
 
-While the registry is unreachable or the lease may have expired, units are left unchanged, except
-those with `CutOff=stop`. The pure function `reconcile` decides on the steps for each unit.
+The *registry* is fleet's state in etcd. An *assignment* there is the scheduler's instruction to
+this machine about one unit. The pure function `reconcile` decides on the steps for each unit.
 
-If the registry is new or was restored from a backup, it may be wrong about the units that run here.
-`RegistryLossGuard` notices that. It *keeps* those units running, and announces them in the
-registry, until the registry agrees with the machine or an operator has decided.
+While the registry is unreachable or the lease may have expired, units are left unchanged. The
+exception is a unit with `CutOff=stop`, which must never run twice. It is stopped before the lease
+expires, because the scheduler then starts it on another machine.
 
-A unit is *released* when the agent confirms to the registry that it has unloaded it, so that
+A registry that is new or was restored from a backup may be wrong about the units that run here. For
+example, it lacks a unit that was started after the backup, and the agent would stop that unit.
+`RegistryLossGuard` notices such a registry. It *keeps* those units running and announces them in
+the registry, until the registry agrees with the machine or an operator runs `fleetctl recover`.
+
+A unit is *released* when the agent confirms to the registry that it has unloaded the unit, so that
 another machine may start it.
 """
 
@@ -60,7 +65,10 @@ _DEADLINE_POLL_S = 1.0
 _MACHINE_POLL_S = 2.0
 """The interval between checks of the machine's properties, such as a full disk."""
 _LEASE_FRACTION = 0.9
-"""The lease TTL as a fraction of `agent_ttl`, because etcd extends leases when its leader fails."""
+"""The lease TTL as a fraction of the setting `agent_ttl`.
+
+etcd extends all leases when its leader fails. The shorter TTL leaves a margin for that.
+"""
 _DELAY_PER_UNIT_S, _MAX_DELAY_S = 0.00025, 0.2
 """The delay between reconciliations: per assigned unit, and at most."""
 _SHUTDOWN_REPORT_S = 2.0
@@ -123,13 +131,15 @@ class Agent:
         self.join_attempted = asyncio.Event()
         """Set after the first attempt to join the cluster, whether or not it succeeded."""
         self._expires = record.lease
+        """When the lease expires, on the clock of `now`, counted from when a renewal was sent."""
         self._registered = machine()
         self._wakeup = asyncio.Event()
         self._lease = 0
+        """The ID of the current lease, or 0 if there is none."""
         self.leases = TaskScope[int]()
-        """The leases with which the machine has registered."""
+        """Runs other parts' tasks for as long as the machine is registered under one lease."""
         self.start_barrier: list[Callable[[], Awaitable[None]]] = []
-        """What has to return before the first unit is loaded."""
+        """The functions that must return before the first unit is loaded, as when DNS is ready."""
         self._may_load = asyncio.Event()
         self._is_in_sync = False
         """Whether the assignments were read under the current lease and are being watched."""
@@ -170,6 +180,7 @@ class Agent:
         """Stop and unload all units, because the cluster has evicted this machine."""
         self._is_in_sync = False
         self._assigned.clear()
+        # If the agent gets in sync again meanwhile, it has been admitted again, and this ends.
         while self._units.local and not self._is_in_sync:
             names = self._units.local.keys() - self._busy
             self._busy.update(names)
@@ -255,15 +266,18 @@ class Agent:
                 await retry.pause(error)
 
     async def _connect(self) -> tuple[int, int]:
-        """Join, and check the registry against the local units.
+        """Register the machine, read its assignments, and check them against the local units.
 
-        Return the revisions at which the assignments were read and the kept units were announced.
+        Return two revisions of etcd, from which the watches go on: that of the assignments, and
+        that at which the kept units were announced.
         """
         await self._renew(register=True)
         revision = await self._assignments.read()
         if not await self._loss_guard.verify(self._units.local, self._assigned):
+            # The registry is new or was restored. A restored one may still have this machine's
+            # lease, with outdated keys attached to it, so take a new lease.
             await self._registry.open()
-            self._lease = 0  # A backup has the old lease, with outdated keys attached to it.
+            self._lease = 0
             await self._renew()
         self._reported.clear()
         self._released.clear()
@@ -293,7 +307,7 @@ class Agent:
         sent, machine = now(), self._describe()
         alive = self._lease and await self._store.renew(self._lease)
         if not alive:
-            duplicate = self._unless_own(await self._registry.find_duplicate(machine))
+            duplicate = self._clone_address(await self._registry.find_duplicate(machine))
             self.join_error = (
                 f"machine ID {machine.id} is already in use by {duplicate}" if duplicate else ""
             )
@@ -313,10 +327,17 @@ class Agent:
             self._wakeup.set()  # The `CutOff=stop` units may run again.
         self._expires = self._record.lease = max(self._expires, sent + self._ttl)
 
-    def _unless_own(self, address: str) -> str:
-        """Return the address of a registration with this ID, unless this machine has left it there.
+    def _clone_address(self, address: str) -> str:
+        """Return `address` if another machine there uses this machine's ID, or else "".
 
-        Raises StoreError while only the lease's expiry can tell.
+        `address` is that of an existing registration with this ID, or "" if there is none. After a
+        change of address, say from 10.0.0.1 to 10.0.0.2, that registration may be this machine's
+        own:
+
+        - If this machine has registered 10.0.0.1 since it booted, the registration is its own.
+        - If it did so in an earlier boot, it may also be a copy of the disk of a machine that still
+          runs there. A registration that nobody renews soon expires. So this raises StoreError for
+          the agent's first three TTLs, and takes a registration that outlasts them for a clone's.
         """
         if not (address and self._last_address and address == self._last_address.address):
             return address
@@ -329,9 +350,11 @@ class Agent:
         return address
 
     def _on_assignment(self, name: str, is_new_or_gone: bool) -> None:
-        self._loss_guard.advance()
+        self._loss_guard.advance()  # From now on, a backup from before this change is outdated.
         if is_new_or_gone:
-            self._report_again(name)  # A state cannot be reported without an assignment.
+            # The registry stores a unit's state only while the unit has an assignment, so what was
+            # reported before no longer counts.
+            self._report_again(name)
 
     def _report_again(self, name: str) -> None:
         self._reported.pop(name, None)
@@ -385,15 +408,22 @@ class Agent:
             self._wakeup.set()
 
     async def _start(self, name: str) -> None:
-        """Start a unit, unless it has finished or might then run twice. It is retried if not."""
+        """Start a unit, unless a second copy of it might then run on another machine.
+
+        That matters for a unit with `CutOff=stop` or `CutOff=stay`. If its start is put off, the
+        next reconciliation plans it again. A run-once unit that has finished on any machine is only
+        recorded as started, and a timer goes on from the last run that the registry has.
+        """
         assigned = self._assigned.get(name)
         if assigned is None:
             return
-        requirements, history = assigned.unit.requirements, Unit(name, "")
+        requirements = assigned.unit.requirements
+        history = Unit(name, "")  # By default, it has neither finished nor had a last run.
         if requirements.run_once or timers.is_timer(name):
             history = await self._registry.unit(name) or history
         if requirements.cut_off is not CutOff.KEEP:
-            # Earlier steps may have taken so long that the machine has been cut off since.
+            # After a restore, another machine may still keep a copy. And the earlier steps may have
+            # taken so long that this machine has lost contact with the registry since.
             allowed = await self._loss_guard.may_start_exclusive(name)
             if not (allowed and self._is_in_sync and self._time_to_cut_off() > 0):
                 await asyncio.sleep(RETRY_DELAY_S)
@@ -426,7 +456,8 @@ class Agent:
         try:
             await self._registry.record_run(state)
         except StoreError as error:
-            # A member of an older release does not record the runs of a worker's timers.
+            # A worker writes this record through a member of etcd. A member of an older release
+            # refuses that request, and the run then simply stays unrecorded.
             if delegation.REFUSAL not in error.message:
                 raise
 
@@ -455,11 +486,19 @@ class Agent:
                 ]
                 applied = await self._store.commit([as_holder for as_holder, _ in alternatives])
                 fallbacks = [
-                    pair[1] for pair, done in zip(alternatives, applied, strict=True) if not done
+                    fallback
+                    for (_, fallback), done in zip(alternatives, applied, strict=True)
+                    if not done
                 ]
                 if fallbacks:
                     await self._store.commit(fallbacks)
-                self._released.update({n: r for n, r in releases.items() if n in self._assigned})
+                self._released.update(
+                    {
+                        name: revision
+                        for name, revision in releases.items()
+                        if name in self._assigned
+                    }
+                )
         except StoreError as error:
             log.info("cannot report unit states: %s", error)
             await asyncio.sleep(RETRY_DELAY_S)

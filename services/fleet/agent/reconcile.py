@@ -2,20 +2,25 @@
 
 It is stateless, so a restarted agent continues from the current state of the machine.
 
-The engine takes a unit away by setting its assignment to `inactive`, and marks it `graceful` if the
-move is planned. The agent then unloads the unit and *releases* it, which deletes the assignment. An
-assignment's `restarted` is the time of the last request to restart or stop the unit. A state's
-`since` is the time at which fleet started the unit, or 0 if it has not.
+An *assignment* is the instruction of the engine, fleet's scheduler, to this machine about one unit.
+The engine takes a unit away by setting its assignment to `inactive`, and marks the assignment
+`graceful` if the move is planned, as in a drain. The agent then unloads the unit and *releases* it,
+which deletes the assignment.
+
+An assignment's `restarted` is the time of the last request to restart or stop the unit. A state's
+`since` is the time at which fleet started the unit, or 0 if it has not. So a launched unit with
+`since` 100 and `restarted` 101 has a restart to do.
 
 While a machine cannot confirm that its assignments are current, it neither starts nor releases
 units. It stops `CutOff.STOP` units early enough that they have exited when its lease expires,
 because another machine may then start them.
 
-A planned change does not cut a timer's run short. A timer that moves is stopped at once, but it and
-its job are released only when the run has ended and has been reported.
+A planned change does not cut a timer's run short. If backup.timer moves while its *job*,
+backup.service, is running, the timer is stopped at once. But both are released only when the run
+has ended and has been reported.
 
-If another copy can take a service's requests, the service *lingers* before it stops or restarts: it
-is reported as stopping, which withdraws its DNS record, and serves until all machines know that.
+If another copy can take a service's requests, the service *lingers* before it stops or restarts. It
+is reported as stopping, which withdraws its DNS record, but goes on serving for `LINGER_S`.
 """
 
 from __future__ import annotations
@@ -29,8 +34,8 @@ from services.fleet.unit import Name
 STOP_FRACTION = 1 / 3
 """The last part of the lease TTL, which is reserved for stopping units.
 
-The lease is renewed after the first third. The second third allows failing over from an
-unresponsive etcd member.
+With a TTL of 27 seconds, the lease is renewed after 9. If an etcd member does not respond, the
+agent has until second 18 to reach another. Then it stops the `CutOff.STOP` units.
 """
 LINGER_S = 2.0
 """The time in which all machines learn that a DNS record is gone."""
@@ -61,7 +66,10 @@ class LocalUnit:
     cut_off: CutOff
     """The policy from the installed unit file."""
     stop_request: float = 0.0
-    """The assignment's `restarted` when the unit was loaded. It is negative during a stop."""
+    """The assignment's `restarted` when the unit was loaded: the last request that is carried out.
+
+    It is negative during a stop, so that a stop which fails is planned again.
+    """
     contents: str = ""
     job: str = ""
     """For a timer, the name of the unit that it starts."""
@@ -156,8 +164,11 @@ def reconcile(
         cut_off_units = {name for name, entry in local.items() if entry.cut_off is CutOff.STOP}
         for name in sorted(cut_off_units - busy):
             plan.steps[name] = [Stop(session.expires), Unload()]
+        # Nor may such a unit be loaded now.
         cut_off_units |= {
-            n for n, entry in assigned.items() if entry.unit.requirements.cut_off is CutOff.STOP
+            name
+            for name, entry in assigned.items()
+            if entry.unit.requirements.cut_off is CutOff.STOP
         }
     if not session.current or now >= session.expires:
         return plan
@@ -177,9 +188,8 @@ def reconcile(
         if name in lingering and state.active == "active":
             state = as_stopping(state)
         has_changed = state is not last_reported and state != last_reported  # `is` is a fast path.
-        is_about_to_start = (
-            name in busy and state.active == "inactive"
-        )  # It is reported afterwards.
+        # Between `Load` and `Start`, a unit is inactive. It is reported when its steps have ended.
+        is_about_to_start = name in busy and state.active == "inactive"
         if has_changed and (name in assigned or name in kept) and not is_about_to_start:
             plan.reports.append(state)
     return plan
@@ -203,7 +213,14 @@ def _held_by_timers(
     local: Mapping[str, LocalUnit],
     reported: Mapping[str, UnitState],
 ) -> set[str]:
-    """Return the timers and the jobs whose next steps have to wait for each other."""
+    """Return the timers and jobs that get no steps for now, so that a run can end.
+
+    A timer that is moving away is stopped first. It is then held until its job has ended and the
+    timer's state, which has the time of that run, has been reported.
+
+    A job that is moving away together with its timer is held until the timer is gone. A job that
+    moves alone, or has a new unit file, is held only while it is in the middle of a run.
+    """
     held = set()
     for name, timer in local.items():
         if not timer.job or name not in assigned:
@@ -226,22 +243,34 @@ def _is_stopped(local: LocalUnit) -> bool:
 
 
 def _steps_to_release(assignment: Assignment, local: LocalUnit) -> list[Step]:
+    """Return the steps for a unit that the engine has taken away.
+
+    A timer in a planned move takes them in two rounds, so that `_held_by_timers` can make it wait
+    between the stop and the unload.
+    """
     if assignment.graceful and local.job:
         return [Unload()] if _is_stopped(local) else [Stop()]
     return [Stop(), Unload()]
 
 
 def _should_linger(assigned: AssignedUnit, local: LocalUnit) -> bool:
-    """Return whether a unit that is about to stop or restart has clients that can go elsewhere."""
+    """Return whether a unit that is about to stop or restart has clients that can go elsewhere.
+
+    That is assumed in every planned move. Otherwise it takes a unit that has other copies under the
+    same DNS name, meaning a template's instance or a global unit, and that is healthy and has
+    ports. A timer never lingers.
+    """
     state = local.state
     if state.active != "active" or local.job:
         return False
     if local.cut_off is not CutOff.KEEP:
-        return False  # A single writer's next copy is waiting.
+        # Only one copy may run, so the next cannot start until this one has stopped.
+        return False
     if assigned.assignment.graceful:
         return True
     shares_name = bool(Name(state.name).instance) or assigned.unit.requirements.is_global
-    is_serving = bool(state.since and state.ports) and not state.health
+    is_healthy = not state.health
+    is_serving = bool(state.since and state.ports) and is_healthy
     return shares_name and is_serving
 
 
@@ -257,8 +286,11 @@ def _steps_for(assigned: AssignedUnit, local: LocalUnit | None) -> list[Step]:
         since = local.state.since
         if launched:
             return [Start()] if not since or since < assignment.restarted else []
+        # The unit is only to be loaded. Nothing is left to do if fleet has not started it and no
+        # new stop is requested. It may well be running, if a timer, a socket or another unit has
+        # started it.
         if not since and local.stop_request >= assignment.restarted:
-            return []  # If it is running, a timer, a socket or another unit started it.
+            return []
     # Even a dead unit is stopped first, because it may have left containers behind.
     stop = [Stop()] if local is not None else []
     return [*stop, Load(unit, assignment.restarted), *([Start()] if launched else [])]

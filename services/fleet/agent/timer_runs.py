@@ -7,7 +7,8 @@ the run has ended, and sets the stamp to the cluster's value before it starts th
 
 For example, a job that is due every minute starts on A at 12:00:00 and ends at 12:00:20. A then
 reports 12:00:00. The timer stops on A at 12:00:59, and starts on B at 12:01:02 with that stamp, so
-B makes up for 12:01:00. Had A failed at 12:00:10, B would have got 11:59:00 and repeated the run.
+B makes up for 12:01:00. If A had failed at 12:00:10 instead, it would never have reported that run.
+B would have got the stamp 11:59:00, and would have repeated the run of 12:00:00.
 """
 
 from __future__ import annotations
@@ -31,7 +32,10 @@ class TimerRuns:
     name: str
     settings: Timer
     last_run: float = 0.0
-    """The start of the last completed run. It is 0 for a timer that makes up for no missed run."""
+    """The Unix time at which the last completed run began.
+
+    It stays 0 unless `settings.catches_up`, which says that the timer makes up for missed runs.
+    """
     is_triggered: bool = False
     """Whether the job is running and is expected to end, so that a move should wait for it."""
     was_interrupted: bool = False
@@ -43,7 +47,9 @@ class TimerRuns:
         `recorded` is the last run that the cluster has stored. If it is 0, the current time is
         used.
         """
-        if not self.settings.catches_up or (self.is_triggered and self.last_run):
+        # If the job is running here right now, the stamp is the start of that run, and must stay.
+        is_in_tracked_run = self.is_triggered and self.last_run
+        if not self.settings.catches_up or is_in_tracked_run:
             return
         self.last_run = max(recorded, self.last_run) if recorded else _rounded(time.time())
         self.was_interrupted = False
@@ -65,7 +71,8 @@ class TimerRuns:
         still active (`is_waiting`), someone has stopped only the job on purpose, and the run
         counts.
         """
-        self.was_interrupted &= not is_waiting
+        if is_waiting:
+            self.was_interrupted = False
         if self.last_run and not self.was_interrupted:
             self.last_run = max(self.last_run, stamp)
 
@@ -75,5 +82,9 @@ class TimerRuns:
 
 
 def _rounded(seconds: float) -> float:
-    """Round up to a millisecond, ignoring what a file's time loses as a float."""
+    """Round a time up to a millisecond.
+
+    A time that was written to the stamp may be read back a fraction of a microsecond later. So one
+    microsecond is subtracted first, or each round trip could add a millisecond.
+    """
     return math.ceil(seconds * 1000 - 0.001) / 1000

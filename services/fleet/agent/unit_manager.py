@@ -41,7 +41,10 @@ from services.lib.systemd.manager import Systemd, SystemdError
 log = logging.getLogger("strake.fleet.agent")
 
 _BOOT_TARGET = "multi-user.target."
-"""Links for this target need no daemon-reload, because it has already started its dependencies."""
+"""How the links for `WantedBy=multi-user.target` begin, as in `multi-user.target.wants/NAME`.
+
+They need no daemon-reload, because that target has already started its dependencies.
+"""
 _STRONG_DEPENDENCIES = ("Requires", "Requisite", "BindsTo", "PartOf")
 _KILL_MARGIN = 0.1
 """The fraction of `agent_ttl` that is left of the lease when a `CutOff=stop` unit is killed."""
@@ -65,6 +68,7 @@ class UnitManager:
         self._entries = self._states.entries
         self._observers: list[Callable[[str], object]] = []
         self._to_revive: set[str] = set()
+        """The units to revive as soon as they have finished stopping."""
         self._cleanups: dict[str, asyncio.Task[None]] = {}
         self._tasks = Owner()
 
@@ -123,6 +127,7 @@ class UnitManager:
         if entry.refusal:
             log.warning("not loading %s: %s", name, entry.refusal)
             await self._uninstall(name)
+        # A new version of a timer goes on from the last run of the version before it.
         if entry.timer and before and before.timer and entry.timer.settings.catches_up:
             entry.timer.last_run = before.timer.last_run
         self._states.add(entry)
@@ -131,7 +136,9 @@ class UnitManager:
             if f"Unit {name} " in other.run.cause:  # systemd could not find or load this unit.
                 self._revive(other)
         if before and before.was_pulled_in and before.unit.contents != unit.contents:
-            self._revive_dependents(name)  # Only they would start the new version.
+            # The old version ran only because other units required it, and stopping it took them
+            # down. Starting them again also starts the new version.
+            self._revive_dependents(name)
 
     async def start(
         self, name: str, not_before: float = 0.0, *, finished: bool = False, last_run: float = 0.0
@@ -231,16 +238,19 @@ class UnitManager:
             entry.run.rejected(obstacle)
             log.warning("not starting %s: %s", name, obstacle)
             return
+        # Finish an interrupted stop first. A unit with containers is also stopped before a restart,
+        # because systemd's own restart would leave the old containers running.
         if entry.stopping or (entry.since and await self._has_containers(entry.unit)):
-            await self.stop(name)  # systemd's restart would leave the old containers running.
+            await self.stop(name)
         if entry.since:
             await self._reset_failed(name)  # This also resets systemd's start rate limit.
         try:
             try:
                 await self._queue(entry)
             except SystemdError as error:
-                # A running unit that refuses a restart is stopped and started instead, unless it
-                # would refuse that start too.
+                # systemd refuses to restart a running unit that has `RefuseManualStop=yes`. `stop`
+                # can end such a unit, so stop it and then start it. With `RefuseManualStart=yes`
+                # that start would be refused too, so the unit is left running.
                 if not (error.name == REFUSED_BY_UNIT and entry.status.active in RUNNING):
                     raise
                 if await self._systemd.get(name, "RefuseManualStart"):
@@ -252,6 +262,7 @@ class UnitManager:
             entry.run.rejected(f"systemd refused to start it: {error.reason.rstrip('.')}")
 
     async def _queue(self, entry: Entry) -> None:
+        """Have systemd queue a start job, or a restart job if fleet has started the unit before."""
         begin = self._systemd.restart if entry.since else self._systemd.start
         entry.run = RunHistory.starting(entry.status.active)
         entry.run.queued(await begin(entry.unit.name))
@@ -261,6 +272,7 @@ class UnitManager:
             await self._systemd.reset_failed(name)
 
     async def _has_containers(self, unit: Unit) -> bool:
+        """Return whether a unit has containers. If that cannot be found out, assume that it has."""
         try:
             return bool(await self._containers.of(unit))
         except ContainerError:
@@ -271,6 +283,7 @@ class UnitManager:
     def _on_changed(self, entry: Entry, before: UnitState | None) -> None:
         name = entry.unit.name
         state = self.local[name].state
+        # STOPPED means that something other than fleet has stopped the unit, such as `systemctl`.
         if state.outcome is Outcome.STOPPED and before and before.outcome is not Outcome.STOPPED:
             self._cleanups[name] = self._tasks.start(self._clean_up(entry.unit))
         if name in self._to_revive and state.active != "deactivating":
@@ -283,7 +296,8 @@ class UnitManager:
 
     def _notify(self, name: str) -> None:
         for observer in self._observers:
-            asyncio.get_running_loop().call_soon(observer, name)  # Its errors must not reach us.
+            # The event loop calls the observer, so that an error in it cannot abort the caller.
+            asyncio.get_running_loop().call_soon(observer, name)
 
     def _revive_dependents(self, name: str) -> None:
         for other in self._dependents(name):
@@ -296,7 +310,11 @@ class UnitManager:
         return [entry for entry in self._entries.values() if name in entry.required]
 
     def _revive(self, entry: Entry) -> None:
-        """Have the reconciler start a launched unit again if a dependency took it down."""
+        """Have the reconciler start a launched unit again if a dependency took it down.
+
+        This only resets `since` to 0. The reconciler starts every launched unit for which that is
+        0.
+        """
         down = entry.run.outcome in (Outcome.STOPPED, Outcome.NOT_STARTED)
         if entry.since and down and entry.status.active not in RUNNING:
             log.info(

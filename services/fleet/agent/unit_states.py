@@ -46,19 +46,20 @@ class Entry:
     since: float = 0.0
     """The Unix time at which fleet started the unit, or 0 if it has not, or has stopped it."""
     stop_request: float = 0.0
-    """The time stamp of the last request to stop the unit that has been carried out."""
+    """The time stamp of the last request to stop the unit that the agent has carried out."""
     run: RunHistory = field(default_factory=RunHistory)
     refusal: str = ""
     """Why the unit file is not installed, or an empty string if it is."""
     override: str = ""
     """Why the running unit is not the one that the unit file describes."""
     stopping: bool = False
+    """Whether fleet has begun to stop the unit, and has not yet succeeded."""
     stop_error: str = ""
     was_pulled_in: bool = False
-    """Whether fleet's last stop ended a run that fleet had not started."""
+    """Whether a timer, a socket or another unit had started the run that fleet last stopped."""
     status: UnitStatus = _NOT_LOADED
     unchecked: bool = False
-    """Whether a job has ended since the unit was last checked for an override."""
+    """Whether a systemd job, such as a start, has ended since the last check for an override."""
     published: int = 0
     """The sequence number of the status that the unit's state is based on."""
     saved: dict[str, Any] = field(default_factory=dict)
@@ -151,7 +152,9 @@ class UnitStates:
             entry.status = found.get(entry.unit.name, _NOT_LOADED)
         for entry, status, since in [(entry, entry.status, entry.since) for entry in entries]:
             displaced = entry.refusal or await self._diagnose(entry, status)
-            # A concurrent refresh may have published a later reading during the diagnosis.
+            # The diagnosis takes time. Meanwhile, another refresh may have published a later
+            # reading, or the unit may have been started, stopped or replaced. This reading is then
+            # dropped.
             is_current = entry.published < reading and entry.since == since
             if is_current and self.entries.get(entry.unit.name) is entry:
                 entry.published = reading
@@ -170,7 +173,7 @@ class UnitStates:
                 await self.refresh([entry.unit.name])
 
     async def _diagnose(self, entry: Entry, status: UnitStatus) -> str:
-        """Fetch the details of a problem. Return a cause if the unit is no longer fleet's."""
+        """Record the cause of any problem in `entry`. Return why the unit is displaced, or ""."""
         name, run = entry.unit.name, entry.run
         if displaced := await self._ownership.displaced(name):
             return displaced
@@ -186,14 +189,21 @@ class UnitStates:
         return ""
 
     async def _follow_runs(self, entry: Entry, timer: TimerRuns, status: UnitStatus) -> None:
-        """Note whether a timer's job is running, and count its run once it has ended."""
-        # systemd sets the stamp after it has queued the job, so this order misses no run.
+        """Note whether the unit that a timer starts, its job, is running. Count a finished run."""
+        # The stamp is the time at which the timer last started its job. systemd sets it after it
+        # has queued the job. Reading the stamp before the job's status therefore never pairs a new
+        # stamp with the idle status from before that run.
         stamp, name = timer.stamp(), timer.settings.job
         found = (await self._systemd.status([name])).get(name, _NOT_LOADED)
         is_running = found.active in RUNNING and found.sub != "exited"
         job = self.entries.get(name)
+        # A move waits for a triggered job, so a job that runs forever must not count. A job is
+        # expected to end if its file says so, or if it was neither started by fleet nor has
+        # `Restart=always`.
         may_end = job is not None and (job.ends or not (job.since or job.restarts_always))
         timer.is_triggered = is_running and may_end
+        # If fleet has started the timer and it is no longer active, the machine is probably
+        # shutting down. The job may have been cut short then, so its run is not counted.
         is_shutting_down = bool(entry.since) and status.active != "active"
         if not (is_running or is_shutting_down):
             timer.on_idle(stamp, is_waiting=status.active == "active" and not entry.stopping)
@@ -210,7 +220,9 @@ class UnitStates:
         if entry.stopping:
             active, outcome, cause = "deactivating", Outcome.NONE, entry.stop_error
         elif entry.since and active not in RUNNING and outcome in NEVER_RAN:
-            active = sub = "failed"  # Older clients know nothing but these fields.
+            # systemd calls a unit that could not even be started `inactive`. Older clients do not
+            # read `outcome`, so they would miss the failure.
+            active = sub = "failed"
         published = self.local.get(unit.name)
         before = published.state if published else None
         state = UnitState(
@@ -272,4 +284,5 @@ class UnitStates:
                 if (used := found.get(name, Resources())) != local.state.used:
                     self.local[name] = replace(local, state=replace(local.state, used=used))
                     self.changed(self.entries[name], local.state)
+            # The count of restarts is reset once a unit has stayed up, which no signal announces.
             self.refresh_soon(name for name, entry in self.entries.items() if entry.run.restarts)

@@ -11,14 +11,14 @@ The parts, from top to bottom:
     router                         dispatches requests to handlers
     discovery, pagination, schema  the wire format
     registry_backend               the production backend
-    goal_backend                   its part that states drains, updates and rebalancing
+    goal_backend                   its part that stores drains, updates and rebalancing
     events, journal_relay          its event stream; journals from other machines
     memory_backend                 a fake backend. `python -m services.fleet.api` serves it for
                                    trying clients
     inprocess, server              run a server in a background thread; open the sockets
     routes                         the types that handlers use
     web_page                       the read-only dashboard
-    causes                         words why a unit is not running
+    causes                         explains why a unit is not running
     access                         role-based access control by bearer token or client certificate
     backend                        the backend interface of the API, and the types that it exchanges
 """

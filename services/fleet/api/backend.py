@@ -139,8 +139,10 @@ class Backend(Protocol):
     ) -> DrainReport:
         """Cordon a machine, have its non-global units moved, and return the first report.
 
-        Unless `force` is set, a unit stays if no other machine fits it. If the report's `request`
-        is empty, the scheduler is of an older release, and no further reports follow.
+        A unit stays if no other machine fits it, unless `force` is set. With `keep_single_writers`,
+        the units with `CutOff=stay` stay too, because their data is on this machine. If the
+        report's `request` is empty, the scheduler is of an older release, and no further reports
+        follow.
         """
 
     async def drain_report(self, machine: str) -> DrainReport | None:
@@ -156,7 +158,10 @@ class Backend(Protocol):
         """Return the updates that are waiting or under way, the earliest first."""
 
     async def interruptions(self, intent: Intent) -> Mapping[str, str]:
-        """Return why a request would take units down for a moment, by name. Change nothing."""
+        """Preview a drain, an update or a similar request, without changing anything.
+
+        Return the units that it would take down for a moment, each with the reason.
+        """
 
     async def obstacle(self) -> str:
         """Return why drains and updates make no progress now, or an empty string."""
@@ -164,10 +169,11 @@ class Backend(Protocol):
     async def recover(
         self, names: Collection[str], discard: bool, trust_workers: bool = False
     ) -> None:
-        """Submit the units that machines keep running although the registry has lost them.
+        """Submit the named units, which machines keep running although the registry has lost them.
 
-        With `discard`, the machines obey the registry instead. A unit file that only a worker has
-        is accepted only with `trust_workers`.
+        With `discard`, the machines obey the registry instead, and stop the units that it lacks. A
+        worker, a machine that is no member of etcd, is trusted less than a member. So a unit file
+        that only a worker has is accepted only with `trust_workers`.
         """
 
     async def etcd_health(self) -> Sequence[MemberHealth]:

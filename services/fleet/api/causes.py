@@ -1,7 +1,7 @@
 """The causes that the API gives for a unit that is not running normally.
 
-The agent words the cause, and the unit's state carries it. `fleetctl` and the dashboard show that
-text unchanged.
+The agent on the unit's machine writes the cause into the state that it reports. `fleetctl` and the
+dashboard show that text unchanged.
 """
 
 from __future__ import annotations

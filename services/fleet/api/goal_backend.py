@@ -1,13 +1,14 @@
 """The part of the API's backend that stores goals in etcd, and reads their progress.
 
-A *goal* is a drain, a rolling update or a rebalancing. The scheduler's leader, which may be on
-another machine, carries it out. For example, `drain` stores the request with the machine's
-overrides, polls until the leader has written its first report, and returns that report.
+A *goal* is a drain, a rolling update or a rebalancing. The scheduler, or *engine*, carries it out
+on the machine that is its leader. For example, `drain` stores the request under `changed/MACHINE`,
+polls until the leader has written its first report, and returns that report.
 
-A leader of an older release ignores goals. A newer engine takes over from it, so it remains only if
-all newer members have `disable_engine`. In that case, this backend plans a drain or a rebalancing
-itself, and stops the units that should move. The older leader then starts them again elsewhere. An
-update is refused with `NoGoals`, and the client replaces the units one at a time.
+In a cluster of mixed releases, the leader may be too old to know goals. Normally a newer machine
+then takes the lead. If none does, because all newer ones have `disable_engine`, this backend plans
+a drain or a rebalancing itself and stops the units that should move. The older leader then starts
+them again elsewhere. An update is refused with `NoGoals`, and the client replaces the units one at
+a time.
 """
 
 from __future__ import annotations
@@ -64,11 +65,17 @@ class GoalBackend:
         found = await self._registry.get(LEADER, MOVER)
         if LEADER not in found:
             return NO_LEADER
+        # A leader that carries out goals copies its LEADER key to MOVER. An older leader does not.
         is_mover = MOVER in found and found[MOVER].value == found[LEADER].value
         return "" if is_mover else OLDER_LEADER
 
     async def interruptions(self, intent: Intent) -> dict[str, str]:
-        """Return why a request would take units down for a moment, by name. Change nothing."""
+        """Return the units that a request would take down for a moment, each with the reason.
+
+        Nothing is changed. Under an older leader, a drain or a rebalancing interrupts every unit
+        that it moves.
+        """
+        # This has each affected unit, with an empty reason if the unit would stay available.
         moving = preview(await self._snapshot(), intent)
         if not isinstance(intent, Update) and await self._has_older_leader():
             return dict.fromkeys(moving, OLDER_LEADER)
@@ -95,6 +102,7 @@ class GoalBackend:
         return await self._engines_report(machine, drain) or await self._not_begun(machine, drain)
 
     async def _engines_report(self, machine: str, drain: Drain) -> DrainReport | None:
+        """Return the leader's report on this very drain, or None if it has not written one yet."""
         item = (await self._registry.get(REPORTS + machine)).get(REPORTS + machine)
         report = goal_keys.decode_report(machine, item.value or b"") if item else None
         return report if report and report.request == drain.id else None
@@ -107,6 +115,10 @@ class GoalBackend:
         return DrainReport(machine, drain.id, tuple(units))
 
     async def _drain_by_stopping(self, machine: str) -> DrainReport:
+        """Drain a machine under an older leader, by stopping the units that the engine would move.
+
+        The report has no request ID, which tells the client that no further reports follow.
+        """
         reports = (
             decision for decision in await self._dry_run() if isinstance(decision, DrainReport)
         )
@@ -119,6 +131,7 @@ class GoalBackend:
         return DrainReport(machine, "", units, dict.fromkeys(stopped, OLDER_LEADER))
 
     async def _holders(self, machine: str) -> list[Item]:
+        """Return the keys `holder/NAME` of the non-global units that a machine owns."""
         items, _ = await self._registry.store.read("holder/")
         return [item for item in items if item.value == machine.encode()]
 
@@ -146,6 +159,7 @@ class GoalBackend:
             [Removal(move.name, move.source, move.reason) for move in planned]
         )
         note = f"; it stops first, because {OLDER_LEADER}"
+        # A planned reason may have such a note after a semicolon already, which is replaced.
         return [replace(move, reason=move.reason.partition(";")[0] + note) for move in planned]
 
     # Updates
@@ -183,6 +197,7 @@ class GoalBackend:
     # The leader
 
     async def _has_older_leader(self) -> bool:
+        """Return whether the leader is of an older release, and stays so for `TAKEOVER_S`."""
         loop = asyncio.get_running_loop()
         end = loop.time() + TAKEOVER_S
         while await self.obstacle() == OLDER_LEADER:

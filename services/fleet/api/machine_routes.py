@@ -2,6 +2,10 @@
 
 A `preview-` route changes nothing. It returns the units that the real request would take down for a
 moment, each with the reason, so that a client can warn first.
+
+In a secure cluster, a worker drains itself before it reboots. So the routes with `machines=True`
+admit every machine besides the callers with the role, and `_require_machine` limits a worker to
+changing itself.
 """
 
 from __future__ import annotations
@@ -62,12 +66,12 @@ class MachineRoutes:
 
     async def _cordon(self, request: Request) -> HttpResponse:
         request.require_json()
-        await self._cluster.cordon(await self._require_machine(request), True)
+        await self._cluster.cordon(await self._require_machine(request), cordoned=True)
         return no_content()
 
     async def _uncordon(self, request: Request) -> HttpResponse:
         request.require_json()
-        await self._cluster.cordon(await self._require_machine(request), False)
+        await self._cluster.cordon(await self._require_machine(request), cordoned=False)
         return no_content()
 
     async def _drain(self, request: Request) -> HttpResponse:
@@ -78,7 +82,8 @@ class MachineRoutes:
             keep_single_writers=schema.read_switch(request.body, "keepSingleWriters"),
         )
         body = schema.drain_json(report)
-        # Clients of earlier releases expect no body unless a unit stays.
+        # A current client asks for the whole report. A client of an earlier release does not, and
+        # expects only the units that cannot move, or no body if there are none.
         if schema.read_switch(request.body, "report"):
             return reply(body)
         return reply({"staying": body["staying"]}) if "staying" in body else no_content()
@@ -86,7 +91,7 @@ class MachineRoutes:
     async def _preview_drain(self, request: Request) -> HttpResponse:
         request.require_json()
         force = schema.read_switch(request.body, "force")
-        drain = Drain("", force, schema.read_switch(request.body, "keepSingleWriters"))
+        drain = Drain("", force, schema.read_switch(request.body, "keepSingleWriters"))  # No ID.
         intent = DrainRequest(await self._require_machine(request), drain)
         return reply({"interruptions": await self._cluster.interruptions(intent)})
 
@@ -120,7 +125,9 @@ class MachineRoutes:
     async def _rebalance(self, request: Request) -> HttpResponse:
         request.require_json()
         moves = await self._cluster.rebalance()
-        rows = [{"name": m.name, "machineID": m.source, "reason": m.reason} for m in moves]
+        rows = [
+            {"name": move.name, "machineID": move.source, "reason": move.reason} for move in moves
+        ]
         return reply({"moves": rows})
 
     async def _preview_rebalance(self, request: Request) -> HttpResponse:
@@ -128,7 +135,7 @@ class MachineRoutes:
         return reply({"interruptions": await self._cluster.interruptions(Rebalance(""))})
 
     async def _require_machine(self, request: Request) -> str:
-        """Return the ID of the machine to maintain. A worker maintains itself before it reboots."""
+        """Return the path's machine ID, if that machine exists and the caller may change it."""
         request.caller.require_own(request.name, "cordon, drain or uncordon")
         if any(machine.id == request.name for machine in await self._cluster.machines()):
             return request.name
@@ -136,6 +143,11 @@ class MachineRoutes:
 
 
 def _metadata_change(operation: object) -> MetadataChange:
+    """Decode one operation of a JSON patch. Raises BodyError.
+
+    An example is `{"op": "add", "path": "/ID/metadata/region", "value": "east"}`. The value may
+    also be wrapped, as in `"value": {"value": "east"}`.
+    """
     if not isinstance(operation, dict):
         raise BodyError("unable to decode body: an operation is not an object")
     operation = {name.lower(): field for name, field in operation.items()}
@@ -144,11 +156,12 @@ def _metadata_change(operation: object) -> MetadataChange:
     path = _METADATA_PATH.fullmatch(str(operation.get("path")))
     if path is None:
         raise BodyError("machine metadata path invalid")
+    machine, key = path.groups()
     if operation["op"] == "remove":
-        return MetadataChange(path[1], path[2])
+        return MetadataChange(machine, key)
     value = operation.get("value")
     if isinstance(value, dict):
         value = value.get("value")
     if not isinstance(value, str) or not value:
         raise BodyError("invalid value: add and replace require a value")
-    return MetadataChange(path[1], path[2], value)
+    return MetadataChange(machine, key, value)

@@ -51,7 +51,9 @@ class MemoryBackend:
         self._machines = {machine.id: machine for machine in machines}
         self._units: dict[str, ScheduledUnit] = {}
         self._states: dict[tuple[str, str], UnitState] = {}
+        """The states, by unit name and machine ID."""
         self._readers: list[asyncio.Queue[Event | None]] = []
+        """A queue for each subscriber to the events. None ends its stream."""
 
     # --- queries
 
@@ -71,7 +73,7 @@ class MemoryBackend:
 
     async def put(self, unit: Unit) -> None:
         before = self._units.get(unit.name, ScheduledUnit(unit))
-        self._reconcile(replace(before, unit=unit), unit.desired is JobState.LAUNCHED)
+        self._reconcile(replace(before, unit=unit), restart=unit.desired is JobState.LAUNCHED)
         self._reconcile_pending()
 
     async def set_desired(
@@ -243,7 +245,9 @@ class MemoryBackend:
             scheduled = ScheduledUnit(unit)
         elif unit.requirements.is_global:
             machine_ids = tuple(
-                m for m, row in self._machines.items() if self._runs_global(row, unit)
+                machine_id
+                for machine_id, row in self._machines.items()
+                if self._runs_global(row, unit)
             )
             scheduled = ScheduledUnit(unit, desired)
         else:
@@ -268,9 +272,11 @@ class MemoryBackend:
         return UnitState(unit.name, machine, unit.hash, "loaded", active, sub, time.time())
 
     def _set_states(self, name: str, states: dict[str, UnitState]) -> None:
-        for key in [key for key in self._states if key[0] == name and key[1] not in states]:
-            del self._states[key]
-            self._publish(Event("state", name, None, key[1]))
+        """Replace all states of a unit by `states`, which are by machine ID."""
+        for unit_name, machine in list(self._states):
+            if unit_name == name and machine not in states:
+                del self._states[name, machine]
+                self._publish(Event("state", name, None, machine))
         for machine, state in states.items():
             if self._states.get((name, machine)) != state:
                 self._states[name, machine] = state
@@ -281,14 +287,23 @@ class MemoryBackend:
         self._publish(Event("machine", machine.id, machine))
 
     def _load(self, machine: str) -> int:
+        """Return how many units a machine has, apart from global ones."""
         return sum(scheduled.machine == machine for scheduled in self._units.values())
 
     def _choose(self, unit: Unit) -> str:
-        fit = [m for m, row in self._machines.items() if not self._infeasible_reason(row, unit)]
+        """Return the ID of the eligible machine with the fewest units, or "" if there is none."""
+        fit = [
+            machine_id
+            for machine_id, row in self._machines.items()
+            if not self._infeasible_reason(row, unit)
+        ]
         return min(fit, key=lambda machine: (self._load(machine), machine), default="")
 
     def _runs_global(self, machine: FleetMachine, unit: Unit) -> bool:
-        """Return whether a global unit runs on a machine. Cordoning does not evict global units."""
+        """Return whether a global unit runs on a machine.
+
+        A cordoned machine gets no new global unit, but keeps those that it has.
+        """
         present = (unit.name, machine.id) in self._states
         return not self._infeasible_reason(
             replace(machine, cordoned=machine.cordoned and not present), unit

@@ -95,9 +95,9 @@ class RegistryBackend:
     async def units(self) -> Sequence[ScheduledUnit]:
         kinds = ("units/", "holder/", "placed/", "states/")
         with _translate_errors():
-            units, *others = await until_first_error(*map(self._registry.store.read, kinds))
+            (units, _), *others = await until_first_error(*map(self._registry.store.read, kinds))
         keys = {item.key: item for items, _ in others for item in items}
-        return [as_scheduled(unit, item.revision, keys) for unit, item in decode_units(units[0])]
+        return [as_scheduled(unit, item.revision, keys) for unit, item in decode_units(units)]
 
     async def unit(self, name: str) -> ScheduledUnit | None:
         with _translate_errors():
@@ -116,9 +116,11 @@ class RegistryBackend:
 
     async def put(self, unit: Unit) -> None:
         with _translate_errors():
-            if architecture.is_asked_for(unit.requirements):  # The leader may be too old to do it.
+            # x86-64 machines do not declare the metadata key `architecture`, and get it only when
+            # a unit asks for it. The scheduler's leader may be too old to add it, so add it here.
+            if architecture.is_asked_for(unit.requirements):
                 key, machines = architecture.KEY, await self._registry.machines()
-                unlabelled = [each.id for each in machines if key not in each.metadata]
+                unlabelled = [machine.id for machine in machines if key not in machine.metadata]
                 await self._registry.default_metadata(unlabelled, key, architecture.DEFAULT)
             await self._registry.put(unit)
 
@@ -132,8 +134,9 @@ class RegistryBackend:
     async def restart(self, name: str) -> None:
         """Restart a unit on every machine that runs it.
 
-        The request is stamped just after the latest reported start time, so clock skew does not
-        matter.
+        An agent restarts a unit whose request has a later time stamp than the unit's start. The
+        stamp is set just after the latest reported start, not to the current time, so it does not
+        matter if the machines' clocks differ.
         """
         with _translate_errors():
             await self._registry.restart(name, await self._next_request(name))
@@ -149,7 +152,8 @@ class RegistryBackend:
             if not unit.requirements.is_global:
                 await self.restart(name)
                 return
-            # A restart of the unit would also hit the machines on which it is running well.
+            # Restarting a global unit would also hit the machines on which it is running well. So
+            # write the request only into the assignments of the machines where it is down.
             for state in dead:
                 key = f"placed/{state.machine}/{name}"
                 item = (await self._registry.get(key)).get(key)
@@ -173,16 +177,22 @@ class RegistryBackend:
             await self._registry.destroy(name)
 
     async def explain(self, name: str) -> Sequence[str]:
+        """Return the reasons for a unit's placement, or for why it is pending.
+
+        If the unit is assigned to a live machine, the reason is in that assignment. Only otherwise
+        is a snapshot of the whole cluster read.
+        """
         known = await self.unit(name)
         with _translate_errors():
             machine = known.machine if known else ""
-            key, alive = f"placed/{machine}/{name}", f"machines/{machine}"
-            found = await self._registry.get(key, alive, "engine")
+            key, registration = f"placed/{machine}/{name}", f"machines/{machine}"
+            found = await self._registry.get(key, registration, "engine")
             notes = await self._goals.explain(name)
             if "engine" not in found:
                 notes.append(NO_LEADER)
             fields = changes.load(found[key].value or b"") if key in found else {}
-            if alive in found and fields.get("desired", JobState.INACTIVE) != JobState.INACTIVE:
+            is_assigned = fields.get("desired", JobState.INACTIVE) != JobState.INACTIVE
+            if registration in found and is_assigned:
                 return (f"{name} is on {machine[:8]}: {fields['reason']}", *notes)
             return (*explain(await self._recent_snapshot(name), name), *notes)
 
@@ -279,14 +289,19 @@ class RegistryBackend:
     ) -> None:
         """Settle the named units that machines keep running although the registry has lost them.
 
-        Each such machine announces the unit and its file under `kept/`. The unit is submitted
-        again, or with `discard`, the announcement is marked so that the machine obeys the registry.
+        Each such machine announces the unit and its file under `kept/NAME/MACHINE`. The unit is
+        submitted again from that file. With `discard`, the announcement is marked instead, and the
+        machine then obeys the registry. Announcements that workers have left behind, for units that
+        they no longer keep, are deleted first.
         """
         store = self._registry.store
         with _translate_errors():
             current, obsolete = await retained_units.announcements(store)
             await store.commit(
-                [Change((Guard(i.key, revision=i.revision),), (), (i.key,)) for i in obsolete]
+                [
+                    Change((Guard(item.key, revision=item.revision),), deletes=(item.key,))
+                    for item in obsolete
+                ]
             )
             selected = [item for item in current if item.key.split("/")[1] in names]
             if not (discard or trust_workers):
@@ -304,7 +319,11 @@ class RegistryBackend:
                     await self._adopt(decode_unit(name, item.value), machine)
 
     async def _refuse_workers_files(self, announcements: Sequence[Item]) -> None:
-        """Raise if a worker supplies a unit file. Once submitted, it may run on any machine."""
+        """Raise StrakeError if only workers announce a unit file that the registry lacks.
+
+        A worker is a machine that is no member of etcd, and may not submit units. Once submitted,
+        its file could run on any machine. The file is accepted if a member announces the same text.
+        """
         on_members = {
             retained_units.unit_file(item)
             for item in announcements
@@ -328,8 +347,10 @@ class RegistryBackend:
         key = f"placed/{machine}/{unit.name}"
         item = (await self._registry.get(key)).get(key)
         if item and changes.decode_assignment(item.value or b"").desired is JobState.INACTIVE:
-            # The engine waits for a release, which a machine never makes of a unit that it keeps.
+            # The restored registry tells the machine to give the unit up, and the engine waits for
+            # it to confirm that. A machine that keeps the unit never does, so confirm in its place.
             await self._registry.store.commit(changes.release(unit.name, machine, item.revision))
+        # The registry has the unit on another machine. Take it away from there.
         if registered and registered.machine not in ("", machine):
             alive = await self._registry.get(f"machines/{registered.machine}")
             reason = f"it runs on {machine[:8]}"
@@ -345,6 +366,7 @@ class RegistryBackend:
 
     async def events(self) -> AsyncIterator[Event]:
         with _translate_errors():
+            # Any read tells etcd's current revision, after which the stream begins.
             _, revision = await self._registry.store.read("version")
         return self._follow(revision + 1)
 

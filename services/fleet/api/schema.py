@@ -24,6 +24,7 @@ class BodyError(StrakeError):
 
 
 def _without_empty(**fields: object) -> Json:
+    """Return the fields as a JSON object, without those that are empty, 0 or false."""
     return {name.rstrip("_"): value for name, value in fields.items() if value}
 
 

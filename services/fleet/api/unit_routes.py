@@ -73,8 +73,13 @@ class UnitRoutes:
         if scheduled is None and not options:
             raise RequestError(409, "unit does not exist and options field empty")
         # Parsing and dumping again gives the normal form, in which unit files are stored.
-        if options and (scheduled is None or dump(parse(dump(options))) != scheduled.unit.contents):
+        has_new_file = options and (
+            scheduled is None or dump(parse(dump(options))) != scheduled.unit.contents
+        )
+        if has_new_file:
             new = unit(name, dump(options), desired or JobState.INACTIVE)
+            # A new version of a timer goes on from the last run of the old one, unless the request
+            # also changes its desired state.
             if scheduled is not None and scheduled.unit.desired is new.desired:
                 new = replace(new, last_run=scheduled.unit.last_run)
             await self._launch_wants(new)
@@ -90,6 +95,7 @@ class UnitRoutes:
         return no_content()
 
     async def _begin_update(self, request: Request) -> HttpResponse:
+        """Request a rolling update of existing units. The scheduler carries it out later."""
         request.require_json()
         rows, timeout = schema.read_update(request.body)
         units = [unit(name, dump(options), desired) for name, options, desired in rows]
@@ -122,7 +128,11 @@ class UnitRoutes:
         return reply(schema.update_json(found, await self._cluster.obstacle()))
 
     async def _launch_wants(self, first: Unit) -> None:
-        """When `first` is launched, also launch the submitted units in its transitive `Wants=`."""
+        """When `first` is launched, also launch the submitted units in its transitive `Wants=`.
+
+        If web wants app and app wants db, then db is launched first, and then app. The caller
+        launches web. Templates, and units that have not been submitted, are skipped.
+        """
         if first.desired is not JobState.LAUNCHED:
             return
         found, seen = list[ScheduledUnit](), {first.name}
@@ -153,6 +163,7 @@ class UnitRoutes:
         return reply({"restarted": (await self._require_unit(name)).unit.restarted})
 
     async def _revive_unit(self, request: Request) -> HttpResponse:
+        """Start a launched unit again on the machines where it has failed or ended."""
         name = request.name
         request.require_json()
         if (await self._require_unit(name)).unit.desired is not JobState.LAUNCHED:
@@ -196,12 +207,19 @@ class UnitRoutes:
         return await self._query_machine(request, UnitQuery(request.name))
 
     async def _query_machine(self, request: Request, query: UnitQuery) -> HttpResponse:
+        """Relay a request for a unit's journal or status to a machine that has the unit.
+
+        That is the machine in `machineID`, or else the unit's own. A global unit has none of its
+        own, so it needs the parameter. The header `fleet-note` has the journal's cursor, or the
+        exit status of `systemctl status`.
+        """
         name, machine = query.unit, request.query.get("machineID", [""])[0]
         scheduled = await self._require_unit(name)
         request.caller.require_own(machine or scheduled.machine, "read the journal of")
         states = await self._cluster.states(name)
         machine_ids = [state.machine for state in states]
         for state in states:
+            # The machine has refused the unit, as it does if it has its own unit of that name.
             is_foreign = state.outcome is Outcome.REFUSED and state.load == "error"
             if is_foreign and state.machine == (machine or scheduled.machine):
                 raise RequestError(409, state.cause)  # The output would be another unit's.
@@ -237,6 +255,7 @@ class UnitRoutes:
         return page(request, "states", states, schema.state_json)
 
     async def _get_state(self, request: Request) -> HttpResponse:
+        """Return one state of a unit. Of several, return that of the lowest machine ID."""
         found = await self._cluster.states(request.name)
         if not found:
             raise RequestError(404, "unit state does not exist")

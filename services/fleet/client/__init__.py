@@ -6,12 +6,12 @@ The parts, from top to bottom:
                                     memory
     drain                           follows a drain; drains the local machine before a reboot
     lifecycle, submission           change units
-    updates, older_servers          follow an update; do without goals where a server has none
+    updates, older_servers          follow an update; update and drain if the server cannot
     waiting                         waits for the result of a change
     units, verdicts                 interpret the API's objects
     endpoint                        connects the client as its options say
     api                             the calls of the HTTP API
-    members                         the asynchronous way to the members of a secure cluster
+    members                         asynchronous calls to the members of a secure cluster
     cache, event_stream             the cache of units and their states; server-sent events
     connection, ssh                 a keep-alive HTTP connection; the system's ssh client
     wire                            encodes every request
@@ -20,7 +20,7 @@ The parts, from top to bottom:
     labels, errors                  the short forms of machines and unit hashes; the exceptions
 
 The names of `deployment` can be imported from here. They load on first use, so that fleetctl and
-fleetd do not pay for them.
+fleetd spend no time or memory on that module just by importing this package.
 """
 
 from typing import TYPE_CHECKING

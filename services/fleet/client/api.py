@@ -69,7 +69,9 @@ class Client:
         self, changes: Sequence[tuple[str, Json]], *, in_order: bool = False
     ) -> Iterator[ApiError | None]:
         """Write units, concurrently unless `in_order` is set. Yield an error or None for each."""
-        return self._send_all("PUT", [(name, {"name": name, **f}) for name, f in changes], in_order)
+        return self._send_all(
+            "PUT", [(name, {"name": name, **fields}) for name, fields in changes], in_order=in_order
+        )
 
     def act(self, name: str, action: str) -> bool:
         """Request an action such as `stop` for a unit. Return False if the server lacks it."""
@@ -88,9 +90,11 @@ class Client:
     def _send_all(
         self, method: str, calls: Sequence[tuple[str, Json | None]], in_order: bool = False
     ) -> Iterator[ApiError | None]:
-        """Send one request per unit.
+        """Send one request per unit, and yield an error or None for each, in the order of `calls`.
 
-        Later requests may not be sent if the caller stops iterating.
+        The requests go to the connections in turn, and each connection has at most one in flight.
+        With `in_order`, there is only one connection. If the caller stops iterating, the remaining
+        requests are not sent.
         """
         count = (
             1
@@ -156,10 +160,11 @@ class Client:
         return self.call("POST", f"machines/{machine_id}/drain", request, wait=GOAL_TIMEOUT_S)
 
     def preview(self, path: str, request: Json) -> Json:
-        """Return why a request would take units down for a moment, by name.
+        """Return the units that a request would take down for a moment, each with the reason.
 
-        A refusal gives an empty result: an older server has no previews, and any other refusal is
-        better explained by the real request.
+        `path` is a preview route, such as `preview-update`. A status from 400 to 499 gives an empty
+        result. Either the server is too old to have previews, or the real request will be refused
+        too, and can report the error itself.
         """
         try:
             return dict(self.call("POST", path, request).get("interruptions", {}))

@@ -45,9 +45,11 @@ class Cache:
         self._client = client
         self._stream: Stream | None = None
         self._has_stream = True
+        """Whether the server may offer a stream. It is false once opening one has failed."""
         self._invalidated_at = 0.0
         self._units: dict[str, Json | None] = {}
         self._states: dict[str, dict[str, Json]] = {}
+        """The states, by unit name and then by machine ID."""
 
     def subscribe(self) -> None:
         """Open the event stream, unless it is already open or known to be unavailable."""

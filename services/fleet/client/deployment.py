@@ -1,4 +1,7 @@
-"""Read, start and destroy the units of a cluster, as fleetctl does but without output."""
+"""Read, start and destroy the units of a cluster, as fleetctl does but without output.
+
+This is for other programs that have unit files in memory, such as `gear deploy`.
+"""
 
 from __future__ import annotations
 
@@ -71,7 +74,8 @@ class Cluster:
         """Create or replace a unit, and wait until it is up and healthy."""
         contents, wait = normalized(name, text), _wait(timeout)
         with _connected() as client:
-            # An unfinished update may still change the stored unit file.
+            # If the cluster has this unit file already, nothing has to be submitted. But while an
+            # update of the unit is unfinished, it may still replace that file or roll it back.
             is_settled = name not in updates.unsettled_units(client)
             old = client.cache.units([name])[name]
             is_same = old is not None and units.unit_contents(old) == contents
@@ -79,6 +83,8 @@ class Cluster:
             outcomes = submit(client, changes, "start", wait, alone=True)
             found = units.find(client, [name])
             lifecycle.activate(client, found, outcomes, "start", wait)
+            # An update succeeds for a unit that had no machine before and still has none. This
+            # method promises a running unit, so that is an error here.
             was_replaced = changes and old
             if was_replaced and any(waiting.runs_nowhere(client, unit) for unit in found):
                 message = f"Unit {name} has the new unit file, but goes on waiting for a machine"

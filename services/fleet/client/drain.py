@@ -32,7 +32,11 @@ class StillMovingError(FleetError):
 
 
 class MachineDrain:
-    """A drain that has been requested. `units` has those last known to be on the machine."""
+    """A drain that has been requested. `units` lists the units last known to be on the machine.
+
+    A unit stays if no other machine fits it, unless `force` is set. With `keep_single_writers`, the
+    units with `CutOff=stay` stay too, because their data is on the machine.
+    """
 
     def __init__(
         self, client: Client, machine_id: str, *, force: bool, keep_single_writers: bool
@@ -44,7 +48,9 @@ class MachineDrain:
         self.interruptions: Json = self._first.get("interruptions", {})
         """Why a healthy unit is down during its move, by name."""
         self.units: list[Json] = self._first.get("units", [])
-        if "id" not in self._first:
+        self._has_reports = "id" in self._first
+        """Whether the server keeps a report on this drain. An older one gives the drain no ID."""
+        if not self._has_reports:
             self.units = self._work_out()
 
     @property
@@ -58,8 +64,8 @@ class MachineDrain:
         return [unit for unit in self.units if unit["progress"] == Progress.STAYING]
 
     def refresh(self) -> None:
-        """Update `units`. If the first response had no `id`, the server keeps no report to read."""
-        if "id" not in self._first:
+        """Update `units`, from the server's report if there is one."""
+        if not self._has_reports:
             self.units = self._work_out()
             return
         try:
@@ -67,17 +73,19 @@ class MachineDrain:
         except ApiError as error:
             if error.code != 404:
                 raise
-            # Someone has uncordoned the machine, or an older member responds.
+            # There is no report. Either someone has uncordoned the machine, which ends the drain,
+            # or this request has reached a member of an older release.
             machines = (row for row in self._client.machines() if row["id"] == self._machine_id)
             if not any(machine.get("cordoned") for machine in machines):
                 raise FleetError("The drain has ended early: the machine was uncordoned") from None
             self.units = self._work_out()
         else:
-            self._leader.check(report)
+            self._leader.check(report)  # It raises if no scheduler has been at work for long.
             self.units = report.get("units", [])
             self.interruptions = report.get("interruptions", {})
 
     def _work_out(self) -> list[Json]:
+        """Return the units that are left, judging by the lists of all units and states."""
         units, states = self._client.units(), self._client.states()
         staying = self._first.get("staying") or ()
         return older_servers.remaining(self._machine_id, units, states, staying)
@@ -117,7 +125,7 @@ class LocalMachine:
     def uncordon(self) -> None:
         """Make the machine schedulable."""
         with self._connected() as client:
-            client.cordon(self.machine_id, False)
+            client.cordon(self.machine_id, cordoned=False)
 
     @contextmanager
     def _connected(self) -> Iterator[Client]:

@@ -8,11 +8,13 @@ of a rolling update in the client:
    down go after the others, and inactive units go last.
 2. A unit that fails gets its previous version back, and the remaining units are skipped. The units
    that were replaced before it keep the new version.
-3. An instance that was down before keeps the new version even if it fails, provided that this
-   version is up in another instance. The update continues, and raises the error at its end.
+3. There is one exception to that. If an instance was down before, and the new version is already up
+   in another instance, the new version is probably not at fault. The instance keeps it even if it
+   fails. The update continues, and raises the error at its end.
 
 For example, if the new version works in `web@1` and fails in `web@2`, then `web@1` keeps it,
-`web@2` is rolled back, and `web@3` is not touched.
+`web@2` is rolled back, and `web@3` is not touched. If `web@2` was down before the update, it goes
+after `web@3` instead, and all three keep the new version.
 """
 
 from __future__ import annotations
@@ -44,7 +46,12 @@ class _StillDownError(FleetError):
 def remaining(
     machine: str, units: Iterable[Json], states: Iterable[Json], staying: Sequence[Json]
 ) -> list[Json]:
-    """Return the units that have a copy on a drained machine, as a drain's report lists them."""
+    """Return the units that have a copy on a drained machine, as a drain's report lists them.
+
+    `staying` has the units that the server has said cannot move. Any other unit that is still on
+    the machine is moving, unless its new copy on another machine has failed. Global units are left
+    out.
+    """
     by_name = {unit["name"]: unit for unit in units}
     found = {row["name"]: row | {"progress": Progress.STAYING} for row in staying}
     here = {name for name, unit in by_name.items() if unit.get("machineID") == machine}
@@ -69,7 +76,8 @@ def replace(client: Client, old: Sequence[Json], new: Sequence[Json], wait: Wait
     down = _instances_that_are_down(client, old)
 
     def rank(pair: tuple[Json, Json]) -> tuple[bool, bool]:
-        return desired(pair[1]) == "inactive", pair[1]["name"] in down
+        _, unit = pair
+        return desired(unit) == "inactive", unit["name"] in down
 
     failures: list[FleetError] = []
     working_files: set[str] = set()
@@ -122,10 +130,12 @@ def _replace(client: Client, wait: Wait, old: Json, new: Json, keep: bool) -> bo
     if not wait.block:
         return False
     client.cache.subscribe()
+    # The states of the old version do not count: `digest` is the hash of the new unit file, and
+    # `before` has the old start times. With `strict`, one automatic restart is a failure.
     goal = verdicts.ExpectedState(
         launched=state == "launched",
         is_global=is_global(new),
-        before=waiting.start_times([s for s in old_states if s.get("hash") != _digest(new)]),
+        before=waiting.start_times([row for row in old_states if row.get("hash") != _digest(new)]),
         digest=_digest(new),
         strict=True,
         must_stay_up=was_up and not is_meant_to_end(new),
@@ -134,6 +144,7 @@ def _replace(client: Client, wait: Wait, old: Json, new: Json, keep: bool) -> bo
         waiting.for_goals(client, wait, {name: goal})
         waiting.for_current(client, wait, [name], state)
     except FleetError as error:
+        # No machine could run the old version either, so the new version is not at fault.
         if was_waiting and isinstance(error, waiting.NoMachineError):
             client.warn(f"{error.message}\nUnit {name} has the new unit file, and goes on waiting")
             return False
@@ -148,7 +159,7 @@ def _replace(client: Client, wait: Wait, old: Json, new: Json, keep: bool) -> bo
 def _roll_back(client: Client, wait: Wait, old: Json, was_up: bool) -> str:
     """Restore the previous version of a unit, and describe the result."""
     name = old["name"]
-    if client.unit(name) is None:
+    if client.unit(name) is None:  # Someone has destroyed it meanwhile.
         return "nothing was rolled back"
     # Launching the previous version of a finished job would run it again.
     desired = "loaded" if old.get("finished") else old.get("desiredState", "inactive")

@@ -1,8 +1,9 @@
 """Submitting new units, and having existing units replaced.
 
-A unit is *scheduled* if its desired state is `loaded` or `launched`. If none of the submitted units
-is, their files are simply stored. Otherwise all that exist already are replaced in one rolling
-update. The scheduler carries that out, or the client itself if the cluster is too old.
+A unit is *scheduled* if the cluster has it with the desired state `loaded` or `launched`. If a
+command names no scheduled unit, the files are simply stored. If it names one, all the named units
+that exist already are replaced in one rolling update, and only the new ones are simply stored. The
+scheduler carries the update out, or the client itself if the cluster is too old.
 """
 
 from __future__ import annotations
@@ -52,7 +53,8 @@ def submit(
     if alone and submissions and submissions[0].existing is None and command != "submit":
         return _create_and_activate(client, submissions[0], STATES[command])
     state = STATES[command]
-    # Existing units that do not run join the update too, so they keep their files if it fails.
+    # An existing unit that is inactive, such as the template web@.service, joins the update too. So
+    # if the new version fails in web@1.service, the template also keeps its old file.
     is_update = any(map(_is_scheduled, submissions))
     replaced = [unit for unit in submissions if is_update and unit.existing is not None]
     stored = [unit for unit in submissions if not is_update or unit.existing is None]
@@ -72,6 +74,7 @@ def _replace(client: Client, units: Sequence[Submission], state: str, wait: Wait
     announced = updates.announce(client, versions)
     update = updates.begin(client, versions, wait)
     if update is None:
+        # The cluster cannot carry the update out.
         older_servers.replace(client, [unit.existing or {} for unit in units], versions, wait)
     elif wait.block:
         updates.follow(client, update, announced)
@@ -85,6 +88,7 @@ def _create_and_activate(client: Client, unit: Submission, state: str) -> dict[s
     """Create a unit and set its desired state in one request, for commands with a single unit."""
     _send(client, [unit], state)
     client.cache.put_unit(_version(unit, state))
+    # Print the same line as when the unit is first submitted and then activated.
     client.say(f"Unit {unit.name} inactive")
     return {unit.name: Outcome.ACTIVATED}
 

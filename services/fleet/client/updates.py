@@ -18,8 +18,13 @@ from services.fleet.client.waiting import Wait
 from services.fleet.goals import Phase
 
 _NOT_OFFERED = (404, 405, 413, 501)
-"""The statuses of a server or a leader that is too old, and of an update that is too large."""
+"""The HTTP statuses which mean that the cluster cannot carry an update out.
+
+The server is too old (404, 405), the update is too large (413, 501), or the scheduler is too old
+(501).
+"""
 _CHANGED = (Phase.UPDATED, Phase.UNSCHEDULED, Phase.STILL_DOWN)
+"""The phases in which a unit has ended up with the new version."""
 _POLL_S = 0.1
 _GOES_ON = "The update goes on without this command, and is rolled back if it fails"
 
@@ -64,19 +69,20 @@ def follow(client: Client, update: Json, announced: Collection[str]) -> None:
     `announced` has the units whose interruption the user has already been warned of.
     """
     shown: dict[str, str] = {}
+    """The phase that was last shown for each unit that is no longer waiting."""
     leader = waiting.LeaderWatch()
     try:
         while True:
             for unit in update["units"]:
                 if shown.get(unit["name"], Phase.WAITING) != unit["phase"]:
-                    is_news = unit["name"] not in shown and unit["name"] not in announced
-                    if is_news and unit.get("interruption"):
+                    is_unwarned = unit["name"] not in shown and unit["name"] not in announced
+                    if is_unwarned and unit.get("interruption"):
                         _warn_of_interruption(client, unit["name"], unit["interruption"])
                     _report(client, unit)
                     shown[unit["name"]] = unit["phase"]
             if update.get("done"):
                 break
-            leader.check(update)
+            leader.check(update)  # It raises if no scheduler has been at work for long.
             time.sleep(_POLL_S)
             update = client.call("GET", f"updates/{update['id']}")
     except (KeyboardInterrupt, FleetError):
@@ -101,6 +107,10 @@ def _report(client: Client, unit: Json) -> None:
 
 
 def _raise_failures(client: Client, units: Sequence[Json]) -> None:
+    """If units have failed, say what became of the others, and raise the last failure.
+
+    The earlier failures are printed as warnings.
+    """
     errors = [_error(client, unit) for unit in units if unit.get("failure")]
     if not errors:
         return
@@ -126,6 +136,7 @@ def _describe(client: Client, name: str, failure: Json) -> str:
     text = f"Unit {name} {failure['what']}"
     if machine_id := failure.get("machineID"):
         text += f" on {machine_label_for(client, machine_id)}"
+    # "it failed" is the cause that an agent gives if it knows no details.
     if failure.get("cause", "") not in ("", "it failed"):
         text += f": {failure['cause']}"
     return text

@@ -32,7 +32,10 @@ _STUCK_ATTEMPTS = 3
 _STOP_ATTEMPTS = 10
 """A unit that has not begun to stop after this many attempts cannot be stopped."""
 _LEADERLESS_ATTEMPTS = 20
-"""This is much longer than an election, also after the leader's machine has failed."""
+"""After this many attempts without a working scheduler, the wait for a drain or an update ends.
+
+That is much longer than an election takes, even after the leader's machine has failed.
+"""
 
 
 class NoMachineError(FleetError):
@@ -170,12 +173,17 @@ def check_not_kept(machines: Collection[Json], names: Collection[str]) -> None:
 
 
 def _check_obstacles(client: Client, names: Collection[str]) -> None:
-    """Raise FleetError if waiting any longer for one of the units is pointless."""
+    """Raise FleetError if waiting any longer for one of the units is pointless.
+
+    That is so if a machine keeps the unit after a loss of the registry, or if the unit has
+    `CutOff=stay` and its machine is down.
+    """
     machines = {machine["id"]: machine for machine in client.machines()}
     check_not_kept(machines.values(), names)
     for name, unit in client.cache.units(names).items():
         if unit is None:
             raise FleetError(f"Error waiting for units: unit {name} was destroyed")
+        # `machines` has only the live ones.
         is_down = unit.get("machineID", "") not in ("", *machines)
         stays = requirements_of(unit).cut_off is CutOff.STAY
         if is_down and stays and unit.get("desiredState") != "inactive":
@@ -222,10 +230,14 @@ def for_goals(client: Client, wait: Wait, goals: Mapping[str, ExpectedState]) ->
                 del watches[name]
         pending = [name for name, watch in watches.items() if watch.up_since is None]
         # A unit is pending until it is up. After that, it only has to stay up for a while.
-        if failures and (len(pending) == len(watches) or is_new_attempt):
-            break  # Units that fail together are reported together.
+        # After a failure, a unit that has just come up may be about to crash too. If there is one,
+        # wait until the next attempt, so that both failures are reported together.
+        is_any_up = len(pending) < len(watches)
+        if failures and (not is_any_up or is_new_attempt):
+            break
         if pending and is_new_attempt and deadline.attempts >= _STUCK_ATTEMPTS:
             _check_obstacles(client, pending)
+        # The deadline is for coming up. Units that are all up get their time to stay up.
         if watches and not deadline.pause(overtime=not pending):
             message = f"timed out waiting for unit {pending[0]} to report active state"
             failures.append(FleetError(f"Error waiting for units: {message}"))
@@ -241,6 +253,7 @@ class _Watch:
 
     def __init__(self, client: Client, name: str, goal: ExpectedState) -> None:
         self.up_since: float | None = None
+        """The monotonic time since which the unit has been up everywhere, or None if it is not."""
         self._client, self._name, self._goal = client, name, goal
         self._starts: object = None
         """When and how often the unit has started on each machine. A change resets `up_since`."""
@@ -251,12 +264,15 @@ class _Watch:
             self._targets = reasons(client, name).get("machineIDs")
 
     def is_done(self, states: Sequence[Json], attempts: float, is_new_attempt: bool) -> bool:
-        """Judge the current states. Raises FleetError.
+        """Return whether the unit has reached its goal on all its machines. Raises FleetError.
 
-        Requests for missing states are costly, and are only made if `is_new_attempt`.
+        Asking the server why a state is missing is costly, so that is only done if
+        `is_new_attempt`.
         """
         verdicts = [judge(state, self._goal, attempts * ATTEMPT_S) for state in states]
-        # A global unit may use a condition to run on only some of the machines.
+        # SKIPPED means that systemd did not start the unit, as when a `Condition...=` is false. A
+        # global unit may use that to run on only some machines. So it fails for this reason only
+        # when all machines have reported, and all have skipped it.
         may_skip = self._goal.is_global and set(verdicts) != {Verdict.SKIPPED}
         machines = {state.get("machineID") for state in states}
         all_have_reported = bool(states) and machines.issuperset(self._targets or ())
@@ -269,11 +285,15 @@ class _Watch:
             if is_new_attempt and not all_have_reported:
                 self._on_missing_states(states)
             return False
-        starts = [(s.get("machineID"), s.get("since"), s.get("restarts")) for s in states]
+        starts = [
+            (state.get("machineID"), state.get("since"), state.get("restarts")) for state in states
+        ]
         if self.up_since is None or sorted(starts) != self._starts:
             self.up_since, self._starts = time.monotonic(), sorted(starts)
         if Verdict.UP in verdicts:
             return time.monotonic() >= self.up_since + MIN_HEALTHY_S
+        # The unit is only loaded, or has ended successfully. EXITED means that its file does not
+        # say that it is meant to end, so the user may be expecting it to run.
         if states[0].get("outcome") == Outcome.EXITED:
             self._client.warn(f"Unit {self._name} is not running: {states[0]['cause']}")
         return True
@@ -285,10 +305,14 @@ class _Watch:
         unit = self._client.cache.units([self._name])[self._name] or {}
         unplaced = not (states or self._targets or unit.get("machineID"))
         self._unplaced_attempts = self._unplaced_attempts + 1 if unplaced else 0
-        # A new unit may wait for a machine, as in fleet 1.0. One that is being replaced or
-        # restarted may not, because the units after it wait for it.
-        holds_up = self._goal.digest or self._goal.restarted
-        if self._targets == [] or (holds_up and self._unplaced_attempts >= _STUCK_ATTEMPTS):
+        # A new unit may wait for a machine, as in fleet 1.0. A unit that is being replaced
+        # (`digest`) or restarted may not, because the command handles its next unit only
+        # afterwards.
+        blocks_others = self._goal.digest or self._goal.restarted
+        is_global_without_machines = self._targets == []
+        is_stuck = blocks_others and self._unplaced_attempts >= _STUCK_ATTEMPTS
+        if is_global_without_machines or is_stuck:
+            # The first reason is only a summary. The second says what rules machines out.
             details = "".join(f": {reason}" for reason in found.get("reasons", ())[1:2])
             message = f"Unit {self._name} fits no machine{details}"
             raise NoMachineError(message, command=f"fleetctl explain {self._name}")
@@ -313,6 +337,8 @@ def for_stopped(client: Client, wait: Wait, names: Sequence[str], gone: bool) ->
     deadline, waiting = Deadline(client, wait), dict.fromkeys(names)
     while waiting:
         for name, states in client.cache.states(waiting).items():
+            # An unloaded unit has no state at all. A stopped one has a state whose `since`, the
+            # time at which fleet started it, is 0 again.
             left = [state for state in states if gone or is_running(state) or state.get("since")]
             for state in left:
                 _check_stopping(client, state, gone, deadline)
@@ -326,9 +352,16 @@ def for_stopped(client: Client, wait: Wait, names: Sequence[str], gone: bool) ->
 
 
 def _check_stopping(client: Client, state: Json, gone: bool, deadline: Deadline) -> None:
-    """Raise FleetError if it is clear that a unit which still runs is not going to stop."""
+    """Raise FleetError if it is clear that a unit which still runs is not going to stop.
+
+    That is clear at once if the agent reports that its stop has failed. A unit that is stopping
+    gets all the time that it needs. One that has not begun to stop after `_STOP_ATTEMPTS` is an
+    error in two cases: no scheduler runs that could pass the request on, or fleet regards the unit
+    as stopped although it runs.
+    """
     name, stopping = state["name"], state.get("systemdActiveState") == "deactivating"
-    # Any other cause, such as a restart loop, is about the run that is ending.
+    # Only a cause that begins with CANNOT_STOP is about the stop. Others, such as a restart loop,
+    # are about the run that is ending.
     if stopping and state.get("cause", "").startswith(CANNOT_STOP):
         cause = state["cause"]
     elif stopping or deadline.attempts < _STOP_ATTEMPTS:
@@ -336,7 +369,7 @@ def _check_stopping(client: Client, state: Json, gone: bool, deadline: Deadline)
     elif "no machine is running the scheduler" in reasons(client, name).get("reasons", ()):
         cause = "no machine is running the scheduler"
     elif gone or state.get("since"):
-        return
+        return  # The agent has yet to act on the request.
     else:
         cause = "something has started it again, or the machine's fleetd is too old to stop it"
     where = machine_label_for(client, state.get("machineID", ""))
