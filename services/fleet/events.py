@@ -19,6 +19,7 @@ class UnitSet:
 
     unit: Unit
     revision: int = field(default=0, compare=False)
+    """The etcd revision at which the unit was last written."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +56,7 @@ class AssignmentsObserved:
 
 @dataclass(frozen=True, slots=True)
 class UnitReleased:
-    """A machine stopped a unit and released its assignment."""
+    """A unit's assignment to a machine was deleted, usually by that machine after the stop."""
 
     unit: str
     machine: str

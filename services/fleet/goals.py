@@ -87,13 +87,13 @@ class Phase(StrEnum):
     UPDATING = "updating"
     UPDATED = "updated"
     UNSCHEDULED = "unscheduled"
-    """It has the new version, and has no machine, as before."""
+    """It has the new version but no machine. It had none before the update either."""
     STILL_DOWN = "still-down"
-    """It was down before and fails again. It keeps the new version, which works elsewhere."""
+    """It was down before and fails again. It keeps the new version, as other copies work."""
     RESTORING = "restoring"
     RESTORED = "restored"
     RESTORED_DOWN = "restored-down"
-    """It has its previous version again, which has not come up."""
+    """It has its previous version again, but that version has not come up either."""
     OVERWRITTEN = "overwritten"
     """Someone else has changed or destroyed it, so the update has left it alone."""
     SKIPPED = "skipped"
@@ -118,7 +118,7 @@ class Failure:
     machine: str = ""
     cause: str = ""
     has_run: bool = False
-    """Whether the unit's journal can say more."""
+    """Whether the unit was started, so that its journal may explain the failure."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,7 +168,11 @@ class Update:
 
     @property
     def is_too_large(self) -> bool:
-        """Whether the update and one of its units may not fit into one transaction."""
+        """Whether the update and one of its units may not fit into one transaction.
+
+        A step writes the whole update, which has each distinct unit file once, and also one unit.
+        The estimate assumes that this unit is the largest.
+        """
         versions = (version for unit in self.units for version in (unit.new, unit.old) if version)
         sizes = [len(text.encode()) for text in {version.contents for version in versions}]
         return sum(sizes) + max(sizes) + _BYTES_PER_STEP * len(self.units) > MAX_UPDATE_BYTES
@@ -194,7 +198,10 @@ class MetadataRequest:
 
 
 Intent = Goal | DrainRequest | MetadataRequest
-"""A request that a command has not made yet. The API can preview which units it would interrupt."""
+"""A request that a command is about to make.
+
+The command can send it to the API as a preview, to learn which units the request would interrupt.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -208,7 +215,7 @@ class GoalChange:
     unit: Unit | None = None
     """A unit to store in the same transaction."""
     unit_revision: int = 0
-    """The revision at which that unit must still be."""
+    """The etcd revision at which `unit` was read. The write fails if it has changed since."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -128,6 +128,7 @@ class Requirements:
     machine: str = ""
     """`MachineID=`: a full machine ID or its first eight characters."""
     machine_of: tuple[str, ...] = ()
+    """`MachineOf=`: the units whose machine this unit must share."""
     metadata: Mapping[str, frozenset[str]] = field(default_factory=dict)
     """`MachineMetadata=`: for each key, the machine must have one of the listed values."""
     conflicts: tuple[str, ...] = ()
@@ -156,9 +157,10 @@ class Unit:
     desired: JobState = JobState.INACTIVE
     requirements: Requirements = Requirements()
     restarted: float = 0.0
-    """A restart request: restart the unit if it was last started before this Unix time.
+    """The Unix time of the latest request to restart or to stop the unit, or 0.
 
-    For a unit that is only loaded, a later value is a request to stop it.
+    If `desired` is `LAUNCHED`, each copy that was started before this time is restarted. If it is
+    `LOADED`, raising this value stops the unit, even if a timer or a socket has started it.
     """
     finished: bool = False
     """Whether a `RunOnce=` unit has ended successfully since it was last started or changed."""
@@ -178,7 +180,7 @@ class Drain:
     """The goal of moving all units but the global ones off a cordoned machine."""
 
     id: str
-    """It differs for each request, so that a repeated drain tries failed moves again."""
+    """Unique to each request. A new ID makes the engine retry the moves that have failed."""
     force: bool = False
     """Whether to stop the units that no other machine can take, and jobs that are running."""
     keep_single_writers: bool = False
@@ -200,7 +202,10 @@ class FleetMachine:
     disk_full: bool = False
     """Whether /var is full. The machine then gets only the units that fit nowhere else."""
     kept: tuple[str, ...] = ()
-    """The units that it keeps running although an emptied or restored registry disagrees."""
+    """The units that the machine keeps running although the registry disagrees.
+
+    For example, the registry was emptied, or restored from a backup that is older than the unit.
+    """
     drain: Drain | None = None
 
 
@@ -241,11 +246,17 @@ class Assignment:
 
     desired: JobState = JobState.LAUNCHED
     hash: str = ""
+    """The `Unit.hash` of the version that the machine is to run."""
     restarted: float = 0.0
+    """A copy of `Unit.restarted`."""
     exclusive: bool = False
     """Whether the unit file with this hash forbids running two copies at the same time."""
     graceful: bool = False
-    """Whether the machine first lets a timer's run end, and gives clients time to turn away."""
+    """Whether the unit is stopped because it is moving.
+
+    The machine then waits before the stop: for the end of a job that a timer has started, and for
+    clients to switch to the new copy.
+    """
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,6 +4,10 @@ A *job* is the record of a unit, and a *host* is that of a machine. An *assignme
 load or run a unit, and the unit's *holder* is the host that owns it. Each assignment counts the
 unit's resources, ports and conflicts on its host, so choosing a host needs no scan of the units.
 
+A *goal* is an operator's request that takes many steps, such as a rolling update. A *scheduling
+class* stands for all units that have the same constraints. The *machine index* keeps, for each
+class, a *ranking* of the hosts that fit. `_index.offer(host)` ranks a host again after a change.
+
 There is no clock here. A timeout is an event in `timers` or `new_deadlines`, which the caller
 delivers when its time is up.
 """
@@ -37,6 +41,7 @@ class ClusterState:
         self.jobs: dict[str, Job] = {}
         self.hosts: dict[str, MachineRecord] = {}
         self.ready = False
+        """Whether the initial snapshot of the registry is complete, so that decisions may begin."""
         self.global_jobs: dict[str, Job] = {}
         """The global units, by name."""
         self.followers: dict[str, dict[str, None]] = {}
@@ -48,7 +53,11 @@ class ClusterState:
         self.pending: dict[object, dict[str, None]] = {}
         """The units that could not be placed, in queues keyed by the condition that blocks them."""
         self.keepers: dict[str, MachineRecord] = {}
-        """Maps a unit name to the host that keeps the unit although the registry disagrees."""
+        """Maps a unit name to the host that keeps the unit although the registry disagrees.
+
+        For example, etcd is restored from a backup that is older than web.service. The host that
+        runs web.service keeps it running, and lists it in `FleetMachine.kept`.
+        """
         self.goals: dict[str, Goal] = {}
         """The updates and rebalancings, by ID."""
         self.drained: dict[str, MachineRecord] = {}
@@ -70,6 +79,10 @@ class ClusterState:
         """Maps a unit name to the units that list it literally in `Conflicts=` or `Replaces=`."""
         self._by_short_id: dict[str, str] = {}
         self._classes: dict[object, SchedulingClass] = {}
+        """The shared scheduling classes, by the tuple of their fields.
+
+        A class is also a key here. Its value is the copy of that class that avoids full disks.
+        """
 
     # Units
 
@@ -79,7 +92,8 @@ class ClusterState:
         job = self.jobs[name] = Job(unit, self._patterns.add_name(name))
         prefix, _, rest = name.partition("@")
         if rest:
-            job.template = sys.intern(f"{prefix}@.{rest.rpartition('.')[2]}")
+            unit_type = rest.rpartition(".")[2]
+            job.template = sys.intern(f"{prefix}@.{unit_type}")  # web@.service for web@1.service
             self._instances.setdefault(job.template, {})[name] = job
         self._index_references(job)
         return job
@@ -94,7 +108,9 @@ class ClusterState:
             self.remove_from_host(host, job)
         self._unindex_references(job)
         job.unit, job.scheduling_class = unit, None
-        # Hide the assignments while the job's own globs are indexed, or they would count twice.
+        # A glob of the job may match its own name, as `Conflicts=web@*` does in `web@1`. Indexing
+        # would count that match on each host of the job, and `add_to_host` would count it again.
+        # So the assignments are hidden during the indexing.
         assignments, job.assignments = job.assignments, {}
         self._index_references(job)
         job.assignments = assignments
@@ -122,7 +138,7 @@ class ClusterState:
         return [self.hosts[machine_id] for machine_id in job.assignments]
 
     def is_last_healthy_copy(self, job: Job, host: MachineRecord) -> bool:
-        """Return whether a unit serves on `host`, and no other copy or instance does anywhere."""
+        """Return whether a unit is healthy on `host`, and no other copy or instance is healthy."""
         if not job.is_serving(host):
             return False
         copies = (
@@ -137,6 +153,7 @@ class ClusterState:
         )
 
     def _index_references(self, job: Job) -> None:
+        """Index the names and globs by which a unit refers to other units."""
         name, requirements = job.unit.name, job.unit.requirements
         for pattern in (*requirements.conflicts, *requirements.replaces):
             if is_glob(pattern):
@@ -260,6 +277,7 @@ class ClusterState:
         return subject in self._overdue
 
     def pass_deadline(self, deadline: DeadlinePassed) -> None:
+        """Mark the deadline's subject as overdue, unless the deadline was replaced or cleared."""
         if self._deadlines.get(deadline.subject) is deadline:
             self._overdue.add(deadline.subject)
 
@@ -287,24 +305,33 @@ class ClusterState:
     def set_machine(self, machine: FleetMachine) -> MachineRecord:
         """Mark a machine as alive and update its properties."""
         host = self.host(machine.id)
-        counted = [(self.jobs[name], host.jobs[name]) for name in host.jobs]
-        for job, _ in counted:
+        # `Spread=` counts units by their machine's metadata, which may be changing. So the host's
+        # units are subtracted under the old metadata, and added under the new metadata.
+        jobs = [self.jobs[name] for name in host.jobs]
+        for job in jobs:
             self._count_spread(host, job, -1)
         for name in host.machine.kept:
             if self.keepers.get(name) is host:
                 del self.keepers[name]
         self.keepers.update(dict.fromkeys(machine.kept, host))
-        (self._full_disks.add if machine.disk_full else self._full_disks.discard)(machine.id)
+        if machine.disk_full:
+            self._full_disks.add(machine.id)
+        else:
+            self._full_disks.discard(machine.id)
         if machine.drain != host.machine.drain:
             self._set_drain(host, machine)
         host.machine, host.alive = machine, True
-        for job, _ in counted:
+        for job in jobs:
             self._count_spread(host, job, 1)
         host.update_load()
         self._index.offer(host)
         return host
 
     def _set_drain(self, host: MachineRecord, machine: FleetMachine) -> None:
+        """Record that a drain has begun, has ended or was requested again.
+
+        The results of the previous drain are forgotten, so that a new one retries the failed moves.
+        """
         if machine.drain:
             self.drained[machine.id] = host
         else:
@@ -367,6 +394,7 @@ class ClusterState:
         self._index.offer(host)
 
     def _count_resources(self, host: MachineRecord, job: Job, sign: int) -> None:
+        """Add (`sign` 1) or subtract (`sign` -1) a unit's resources and ports on a host."""
         resources = host.jobs[job.unit.name]
         host.account(resources, job.unit.requirements.resources, sign)
         for port in resources.ports:
@@ -401,21 +429,29 @@ class ClusterState:
         excluded, ports = self.excluded_hosts(job)
         if exclude:
             excluded |= exclude
-        apart = "" if requirements.pack else job.template
-        group = template(job.unit.name) if requirements.spread else ""
-        usual = self.scheduling_class(job)
+        # Instances of one template prefer different hosts, except with `Pack=`. "" avoids nothing.
+        avoided_template = "" if requirements.pack else job.template
+        # `Spread=` distributes the instances of this template over the values of a metadata key.
+        spread_template = template(job.unit.name) if requirements.spread else ""
+        own_class = self.scheduling_class(job)
         if self._full_disks:
-            if usual not in self._classes:
-                self._classes[usual] = replace(usual, avoids_full_disks=True)
-            key: Key = (self._classes[usual], ports, requirements.spread)
-            if best := self._index.best_host(key, group, excluded, apart):
+            # Search first with a copy of the class that no host with a full disk fits.
+            if own_class not in self._classes:
+                self._classes[own_class] = replace(own_class, avoids_full_disks=True)
+            key: Key = (self._classes[own_class], ports, requirements.spread)
+            if best := self._index.best_host(key, spread_template, excluded, avoided_template):
                 return best
-        return self._index.best_host((usual, ports, requirements.spread), group, excluded, apart)
+        key = (own_class, ports, requirements.spread)
+        return self._index.best_host(key, spread_template, excluded, avoided_template)
 
     def best_other_host(
         self, job: Job, source: MachineRecord, excluded: Iterable[str]
     ) -> MachineRecord | None:
-        """Return the best host for a unit that leaves `source`, except for some machine IDs."""
+        """Return the best host for a unit that leaves `source`, or None if no host fits.
+
+        `excluded` has the IDs of the machines that must not be chosen. During the search, `Spread=`
+        counts the unit as if it had already left `source`.
+        """
         self._count_spread(source, job, -1)
         best = self.best_host(job, frozenset(self.hosts[key].index for key in excluded))
         self._count_spread(source, job, 1)
@@ -456,7 +492,11 @@ class ClusterState:
         return ""
 
     def set_pending(self, job: Job, key: object) -> None:
-        """Put a job that cannot be placed into the pending queue for `key`."""
+        """Put a job that cannot be placed into the pending queue for `key`.
+
+        The key stands for what the job is waiting for. For example, it is the abbreviated ID of the
+        machine that the job is pinned to.
+        """
         if job.pending_key != key:
             self.clear_pending(job)
             job.pending_key = key

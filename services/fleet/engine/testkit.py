@@ -50,9 +50,11 @@ class Harness:
         self.send(Ready())
 
     def send(self, *events: Event, auto_release: bool = True) -> list[Decision]:
-        """Apply events and return the decisions.
+        """Apply events, advance updates and drains, and return the placements and removals.
 
-        With `auto_release`, machines release each removed unit immediately.
+        Health timers fire at once. With `auto_release`, each live machine from which a unit is
+        removed reports at once that it has stopped the unit. The decisions that follow from both
+        are returned too.
         """
         new: list[Decision] = []
         for event in events:

@@ -1,7 +1,9 @@
 """Carry out a rolling update: replace units one at a time, and roll back if one fails.
 
 The update and its progress are stored in etcd, and are called the *goal*. A `Job` is the engine's
-record of a unit, and its *holder* is the machine that owns the unit.
+record of a unit, and its *holder* is the machine that owns the unit. A *copy* is one unit on one
+machine. Where possible, a new version starts on another machine, and the old copy is stopped once
+the new copy is healthy. A unit's *group* is the unit and those that `MachineOf=` ties to it.
 
 The rules:
 
@@ -13,9 +15,11 @@ The rules:
 3. If a unit fails, it and the updated instances of its template get their old versions back, and
    the remaining units are skipped.
 4. A failure causes no rollback if the instance was down before, and the new version already works
-   in another instance. The same goes for a global unit on a machine where it was down before.
-5. Two updates of one template do not run at the same time. If a waiting update has yet another
-   version of the unit that is being updated, the running update is rolled back to make way for it.
+   in another instance. Nor does the failure of a global unit on a machine where it was down before,
+   if the unit was up on some other machine.
+5. Two updates of one template do not run at the same time: the later one waits. But if `api@1` is
+   being updated to v2, and a waiting update has v3 for `api@1`, the update to v2 is rolled back, so
+   that the update to v3 can begin.
 6. A unit that already has the new version when its turn comes is only checked.
 
 For example, `api@1` and `api@2` are updated, and the new `api@2` never gets healthy. Its old copy
@@ -55,7 +59,10 @@ def advance(scheduler: Scheduler, goal: Update) -> GoalChange | None:
 
 
 def preview(scheduler: Scheduler, goal: Update) -> dict[str, str]:
-    """Return each unit of an update with the reason why it would be down meanwhile, or ""."""
+    """Return, for each existing unit of an update, why the update would interrupt its service.
+
+    The reason is "" if the service would stay up.
+    """
     updating, jobs = _Updating(scheduler, goal), scheduler.cluster.jobs
     return {
         unit.name: updating.interruption(job, _with_version(job.unit, unit.new))
@@ -77,10 +84,12 @@ class _Updating:
         if not _has_begun(self._goal) and any(map(self._goes_first, self._other_updates())):
             return None
         waiting = [unit for unit in self._goal.units if unit.phase is Phase.WAITING]
+        # After the last unit, instances that have come to share a machine are moved apart.
         if not waiting:
             return None if self._separate_instances() else self._finish()
-        family = template(waiting[0].name)
-        unit = min((unit for unit in waiting if template(unit.name) == family), key=self._rank)
+        next_template = template(waiting[0].name)
+        candidates = (unit for unit in waiting if template(unit.name) == next_template)
+        unit = min(candidates, key=self._rank)
         job = self._cluster.jobs.get(unit.name)
         if job is None or job.gone:
             return self._change(replace(unit, phase=Phase.OVERWRITTEN, failure=_destroyed()))
@@ -100,11 +109,14 @@ class _Updating:
         return self._finish()
 
     def _awaits_move(self, job: Job) -> bool:
-        """Return whether the update has to wait for a move of the unit's group or of a sibling.
+        """Return whether the update of a unit has to wait until a move has ended.
 
-        The group is the units that `MachineOf=` ties together, and a sibling is another instance of
-        the template. If the unit runs in two versions, its own move is not waited for, because this
-        update may be what repairs it.
+        It waits while a member of the unit's group is moving. It also waits while another instance
+        of a member's template is moving or being updated, so that `api@1` and `api@2` are not
+        replaced at the same time.
+
+        There is one exception. If the unit already runs in two versions, a move of its own group is
+        not waited for: the newer version may be broken, and this update may be the repair.
         """
         group = moves.group_of(self._cluster, job)
         if job.has_one_version and any(moves.is_moving(self._cluster, member) for member in group):
@@ -114,7 +126,9 @@ class _Updating:
     def _rank(self, unit: UnitUpdate) -> tuple[bool, bool]:
         """Sort the healthy instances first, then those that are down, and then the template."""
         job = self._cluster.jobs.get(unit.name)
-        return "@." in unit.name, job is None or not self._serving_hosts(job)
+        is_template = "@." in unit.name
+        is_down = job is None or not self._serving_hosts(job)
+        return is_template, is_down
 
     def _other_updates(self) -> list[Update]:
         others = (goal for goal in self._cluster.goals.values() if goal.id != self._goal.id)
@@ -142,7 +156,10 @@ class _Updating:
             down_on=tuple(host.machine.id for host in down if job.unit.requirements.is_global),
             interruption=self.interruption(job, _with_version(job.unit, unit.new)),
         )
-        change = self._change(begun, job, begun.old if _has_version(job, unit.new) else unit.new)
+        # Rule 6: a unit that already has the new version is stored as it is. That keeps `finished`,
+        # so a `RunOnce=` unit does not run again.
+        version = begun.old if _has_version(job, unit.new) else unit.new
+        change = self._change(begun, job, version)
         if isinstance(change.goal, Update) and change.goal.is_too_large:
             failure = Failure("is too large to be updated together with the other units")
             return self._change(replace(unit, phase=Phase.SKIPPED, failure=failure))
@@ -150,7 +167,11 @@ class _Updating:
         return change
 
     def interruption(self, job: Job, new: Unit) -> str:
-        """Return why the last healthy copy of a service is restarted in place, if it is."""
+        """Return why the update to `new` would interrupt a service, or "" if it would not.
+
+        A service is interrupted if `job` is its last healthy copy, and that copy has to stop before
+        the new version can start. For example, a unit with `CutOff=stop` must not run twice.
+        """
         serving = self._serving_hosts(job)
         is_service = new.name.endswith((".service", ".socket"))
         if not (is_service and serving and new.desired is JobState.LAUNCHED):
@@ -158,13 +179,14 @@ class _Updating:
         is_unchanged = new.contents == job.unit.contents
         if is_unchanged or not self._cluster.is_last_healthy_copy(job, serving[0]):
             return ""
+        # `new` still has the requirements of the old unit file. Decoding parses the new file.
         wanted = decode_unit(new.name, changes.encode_unit(new)).requirements
         if job.exclusive or wanted.cut_off is not CutOff.KEEP:
             return "it must not run twice"
         if job.unit.requirements.is_global:
             return "it is global, and is up on only one machine"
         move = self._scheduler.plan_update(job, serving[0])
-        return move if isinstance(move, str) else ""
+        return move if isinstance(move, str) else ""  # A string says why no move is possible.
 
     def _restore(self, unit: UnitUpdate, job: Job) -> GoalChange:
         restoring = self._cluster.updating[unit.name] = replace(unit, phase=Phase.RESTORING)
@@ -173,7 +195,8 @@ class _Updating:
     def _separate_instances(self) -> bool:
         """Move apart the updated instances that share a machine. Return whether one is moving.
 
-        They can come to share one because each new version starts on another machine.
+        Each new version starts on another machine than its old copy, and that machine may already
+        run another instance. An instance is moved only if no unit has to stop first.
         """
         names = (unit.name for unit in self._goal.units if unit.phase is Phase.UPDATED)
         jobs = [job for job in map(self._cluster.jobs.get, names) if job and job.template]
@@ -197,10 +220,12 @@ class _Updating:
     # Following the current unit
 
     def follow(self, unit: UnitUpdate) -> GoalChange | None:
-        """Judge the unit that is being updated or restored."""
+        """Check whether the unit that is being updated or restored has come up, or has failed."""
         job, is_restoring = self._cluster.jobs.get(unit.name), unit.phase is Phase.RESTORING
         if job is not None and not job.gone and job.revision < self._goal.revision:
-            return None  # The unit was stored with the goal, but has not arrived yet.
+            # The unit was stored in one transaction with the goal. Each has its own watch, and the
+            # engine has received only the goal so far.
+            return None
         if job is None or not _has_version(job, unit.old if is_restoring else unit.new):
             failure = _destroyed() if job is None or job.gone else _overwritten()
             overwritten = replace(unit, phase=Phase.OVERWRITTEN, failure=unit.failure or failure)
@@ -215,13 +240,19 @@ class _Updating:
         return self._change(replace(unit, phase=Phase.UPDATED)) if verdict else None
 
     def _follow_restore(self, unit: UnitUpdate, job: Job) -> GoalChange | None:
+        """Wait for the old version to come up again, unless it was down before the update."""
         verdict = self._judge(unit, job) if unit.was_up else True
         if isinstance(verdict, Failure):
             return self._change(replace(unit, phase=Phase.RESTORED_DOWN, restore_failure=verdict))
         return self._change(replace(unit, phase=Phase.RESTORED)) if verdict else None
 
     def _on_failure(self, unit: UnitUpdate, job: Job, failure: Failure) -> GoalChange:
-        """Restore a unit that has failed, unless it had no machine before or rule 4 excuses it."""
+        """Restore a unit whose new version has failed, with two exceptions.
+
+        A unit that had no machine before the update, and still has none, keeps the new version and
+        becomes `UNSCHEDULED`. A unit whose failure rule 4 excuses keeps it too, and becomes
+        `STILL_DOWN`.
+        """
         if not unit.had_machine and not self._live_hosts(job):
             return self._change(replace(unit, phase=Phase.UNSCHEDULED, failure=None))
         if job.unit.requirements.is_global:
@@ -236,14 +267,19 @@ class _Updating:
         return self._restore(unit, job)
 
     def _is_superseded(self, unit: UnitUpdate) -> bool:
+        """Return whether a waiting update has a different new version of this unit (rule 5)."""
         later = (other for goal in self._other_updates() for other in goal.units)
         waiting = (other for other in later if other.phase is Phase.WAITING)
         return any(other.name == unit.name and other.new != unit.new for other in waiting)
 
     def _judge(self, unit: UnitUpdate, job: Job) -> Failure | bool:
-        """Return how the stored version has failed, or else whether it is up everywhere."""
+        """Return the verdict on the version of a unit that is stored now.
+
+        The verdict is a `Failure` if that version has failed, True if it is up wherever it should
+        run, and False if it is too early to tell.
+        """
         if not job.should_be_scheduled:
-            return True
+            return True  # An inactive unit has nothing to start.
         if job.unit.requirements.is_global:
             return self._judge_global(unit, job)
         holder = job.holder
@@ -253,18 +289,28 @@ class _Updating:
             return self._fits_no_machine(job)
         if job.is_placed and job.assignments[holder.machine.id].hash != job.unit.hash:
             return self._fits_no_machine(job)  # The scheduler has left the old version running.
-        for other in moves.group_of(self._cluster, job)[1:]:
+        # The other units of the group move to the new holder too. If one of them fails there while
+        # its old copy is still running, the update of this unit has failed.
+        _, *companions = moves.group_of(self._cluster, job)
+        for other in companions:
             failure = moves.failure_of(other, holder)
             if failure and moves.old_hosts(self._cluster, other):
                 cause = moves.describe(other.unit.name, failure)
                 return Failure("has a companion that is not up", cause=cause)
         verdict = self._judge_copy(unit, job, holder)
+        # A healthy new copy is not enough while an old copy is still meant to run, or while the new
+        # copy is being removed from its holder.
         if verdict is True and (moves.old_hosts(self._cluster, job) or not job.is_placed):
             return self._timeout(unit, job, holder) or False
         return verdict
 
     def _judge_global(self, unit: UnitUpdate, job: Job) -> Failure | bool:
-        """Like `_judge`. The machines on which the unit was down before are considered last."""
+        """Like `_judge`, for a global unit.
+
+        Suppose that the unit was up on A and down on B before the update. Then B is judged only
+        once the new version is up on A, so a failure that is returned for B is one that rule 4
+        excuses. During a restore, B is not judged at all.
+        """
         hosts = [host for host in self._cluster.hosts_of(job) if job.is_wanted_on(host)]
         if not hosts:
             return self._fits_no_machine(job)
@@ -285,39 +331,59 @@ class _Updating:
     def _judge_copy(self, unit: UnitUpdate, job: Job, host: MachineRecord) -> Failure | bool:
         """Like `_judge`, for one machine."""
         machine_id = host.machine.id
+        # "Converged" means that the machine reports the stored version in its desired state.
         if job.is_converged(machine_id):
             outcome = job.states[machine_id].outcome
             if job.unit.desired is not JobState.LAUNCHED:
                 return True
-            # A global unit may use a condition to run on only some of the machines.
+            # A global unit may use a start condition to run on only some of the machines. Being
+            # skipped here is then fine, unless the unit is skipped on all machines.
             is_exempt = outcome is Outcome.SKIPPED and not self._is_skipped_everywhere(job)
+            # `FINISHED`: the unit is meant to end, and has succeeded. `EXITED`: it is meant to keep
+            # running, but has exited with the status 0. That is accepted only if the old version
+            # was not up either.
             has_ended = outcome is Outcome.FINISHED or (
                 outcome is Outcome.EXITED and not unit.was_up
             )
             if is_exempt or has_ended:
                 return True
+        # With `strict`, which applies to a new version, one automatic restart is a failure.
         if failure := moves.failure_of(job, host, strict=unit.phase is Phase.UPDATING):
             return failure
         if job.is_working(machine_id):
             return self._scheduler.check_healthy(job, machine_id)
-        has_its_turn = job.rollout is None or machine_id not in job.rollout.remaining
-        return (has_its_turn and self._timeout(unit, job, host)) or False
+        # A global unit is updated in batches of machines. One that still waits cannot time out.
+        if job.rollout is not None and machine_id in job.rollout.remaining:
+            return False
+        return self._timeout(unit, job, host) or False
 
     def _is_skipped_everywhere(self, job: Job) -> bool:
+        """Return whether a unit that one machine has skipped is skipped on all of its machines."""
         if not job.unit.requirements.is_global:
             return True
         states = (job.states.get(host.machine.id) for host in self._live_hosts(job))
-        return all(s and s.hash == job.unit.hash and s.outcome is Outcome.SKIPPED for s in states)
+        return all(
+            state and state.hash == job.unit.hash and state.outcome is Outcome.SKIPPED
+            for state in states
+        )
 
     def _timeout(self, unit: UnitUpdate, job: Job, host: MachineRecord) -> Failure | None:
-        """Return a failure once the time for a unit, or for a batch of a global unit, is up."""
+        """Return a failure once the time for a unit, or for a batch of a global unit, is up.
+
+        The operator's timeout applies to a new version. For a restore, or if the operator gave
+        none, the limit is `moves.START_TIMEOUT_S`. That default does not apply to a task that is
+        still running, such as a backup: a `RunOnce=` unit, or a unit that fleet has not started
+        itself.
+        """
         seconds = self._goal.timeout if unit.phase is Phase.UPDATING else 0.0
         state = job.states.get(host.machine.id)
         if not seconds and job.is_running_on(host) and state:
-            is_job = job.unit.requirements.run_once or not state.since
-            if is_job:
-                return None  # A job takes as long as it takes.
+            is_task = job.unit.requirements.run_once or not state.since
+            if is_task:
+                return None
         seconds = seconds or moves.START_TIMEOUT_S
+        # The time starts again whenever `stage` changes: at each step of the update, and at each
+        # batch of a global unit.
         stage = (self._goal.revision, len(job.rollout.remaining) if job.rollout else 0)
         if not self._cluster.is_overdue(self._goal.id, stage, seconds):
             return None
@@ -325,6 +391,7 @@ class _Updating:
         return Failure("did not come up", host.machine.id, cause, has_run=True)
 
     def _fits_no_machine(self, job: Job) -> Failure:
+        """Return the failure of a unit that no machine can take, with the first of the reasons."""
         return Failure(_FITS_NO_MACHINE, cause="".join(infeasible_reasons(self._cluster, job)[:1]))
 
     # Helpers

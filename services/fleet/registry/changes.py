@@ -9,9 +9,9 @@
     changed/MACHINE       {metadata, cordoned, drain}: overrides set through the API; no lease
     states/MACHINE/NAME   {hash, load, active, sub, ...}: a unit state, on the machine's lease
     seen/MACHINE          a marker by which the machine recognizes a new or restored registry
-    kept/NAME/MACHINE     {text, desired, discard}: a unit that the machine keeps although such a
-                          registry disagrees; on the machine's lease. For a worker's, see
-                          `retained_units`
+    kept/NAME/MACHINE     {text, desired, discard}: a unit that the machine keeps running although
+                          a new or restored registry disagrees. The key is on the machine's lease,
+                          unless the machine is a worker; see `retained_units`
     engine                the leader's machine ID and lease ID, attached to that lease
     mover, goals/ID, drained/MACHINE
                           see `goal_keys`
@@ -25,7 +25,8 @@ Different versions of fleetd share these keys, so they must not change. The JSON
 unknown JSON keys. Version 1 of fleetd rejects them at the top level of a unit state, so newer
 fields of a state are stored in `used.details`.
 
-A worker writes its keys under `machines/` and `states/` itself, so their decoders trust nothing.
+A *worker* is a machine that is no member of etcd, and has limited rights in it. It writes its own
+keys under `machines/` and `states/`, so the decoders of those keys validate what they read.
 
 A unit's holder changes in only four ways:
 
@@ -34,7 +35,8 @@ A unit's holder changes in only four ways:
 3. The holder is down, and the transaction verifies that it is still down.
 4. A non-exclusive unit is moved or updated, and the old holder runs its copy in the meantime.
 
-An exclusive unit is therefore never reassigned while a live machine runs it.
+An *exclusive* unit, which must never run twice, is therefore never reassigned while a live machine
+runs it.
 """
 
 from __future__ import annotations
@@ -68,10 +70,14 @@ _OUTCOMES = {outcome.value: outcome for outcome in Outcome}
 _NOTHING = Resources()
 _MIN_CPU, _MAX_AMOUNT, _MAX_TIME = 1e-6, 1 << 63, 1e11
 _ADDRESS = re.compile(r"[\w:\[][\w.:%\[\]/-]*", re.ASCII)
-"""`fleetctl` passes a machine's address to ssh."""
+"""A valid address of a machine. `fleetctl` passes it to ssh, so it must not look like an option."""
 _HEALTHS = {health.value: health for health in Health}
 _ENDS_A_MOVE = re.compile(r"it runs on \S+|\S+ is no longer on this machine")
-"""The reasons with which an older leader, which writes no `graceful`, finishes a move."""
+"""The `reason` texts with which a leader removes the old copy of a unit that has moved.
+
+Such a removal is graceful. A leader of an older release does not write `graceful`, so the decoder
+recognizes the move by these texts.
+"""
 
 
 def dump(value: Any) -> bytes:
@@ -91,20 +97,26 @@ def load(value: bytes) -> dict[str, Any]:
 
 
 def place(decision: Placement) -> Change:
-    """Build the transaction that assigns a unit to a machine and records it as the holder."""
+    """Build the transaction that assigns a unit to a machine and records it as the holder.
+
+    A `Change` has guards, puts, deletes and a lease, in that order. It applies only if all of its
+    guards hold. The "ways" below are those of the list in the module's docstring.
+    """
     name, machine, previous = decision.unit, decision.machine, decision.previous
     put = (f"placed/{machine}/{name}", encode_assignment(decision.assignment, decision.reason))
     holder = f"holder/{name}"
     if decision.is_global:
         return Change((), (put,))
-    if previous == machine:
+    if previous == machine:  # The holder stays, and gets a changed assignment.
         return Change((Guard(holder, machine.encode()),), (put,))
     puts = (put, (holder, machine.encode()))
-    if not previous:
+    if not previous:  # Way 1.
         return Change((Guard(holder, exists=False),), puts)
-    if decision.overlap:
+    if decision.overlap:  # Way 4.
         old = Guard(f"placed/{previous}/{name}", exists=True)
         return Change((Guard(holder, previous.encode()), old), puts)
+    # Way 3. The old assignment of an exclusive unit is deleted, so that the previous machine does
+    # not resume the unit when it comes back.
     guards = Guard(holder, previous.encode()), Guard(f"machines/{previous}", exists=False)
     return Change(guards, puts, (f"placed/{previous}/{name}",) if decision.exclusive else ())
 
@@ -150,7 +162,10 @@ def kept_key(name: str, machine: str) -> str:
 
 
 def keep(unit: Unit, machine: str, lease: int, by_worker: bool = False) -> Change:
-    """Build the transaction that announces a kept unit, with all that is needed to submit it."""
+    """Build the transaction with which a machine announces that it keeps a unit.
+
+    The value has the whole unit, so that the unit can be submitted again from it.
+    """
     value = encode_unit(unit)
     if by_worker:
         value = dump(load(value) | {"worker": True})
@@ -174,7 +189,11 @@ def initialize() -> Change:
 
 
 def report(state: UnitState, lease: int, kept: bool = False) -> Change:
-    """Build the transaction that stores a unit state, provided that it is assigned or `kept`."""
+    """Build the transaction that stores a unit state.
+
+    It applies only while the unit is assigned to the machine. With `kept`, it applies only while
+    the machine's key under `kept/` exists instead.
+    """
     fields: dict[str, Any] = {
         "hash": state.hash,
         "load": state.load,
@@ -268,12 +287,14 @@ def _present(**fields: object) -> dict[str, Any]:
 
 
 def decode_resources(fields: dict[str, Any]) -> Resources:
-    """Decode resources, such that the engine can compute with them. Raises DECODE_ERRORS."""
+    """Decode resources. Raises one of `feed.DECODE_ERRORS` for a wrong type or range."""
     cpu, memory, disk = fields.get("cpu", 0.0), fields.get("memory", 0), fields.get("disk", 0)
     ports = frozenset(fields.get("ports", ()))
+    # The bitwise operators also check the type: they raise TypeError for anything but integers.
+    # `memory | disk` is in the range only if both are, and `port & 0xFFFF == port` for 0 to 65535.
     if not (
         (cpu == 0 or _MIN_CPU <= cpu < _MAX_AMOUNT)
-        and 0 <= memory | disk < _MAX_AMOUNT  # The operator rejects all but integers.
+        and 0 <= memory | disk < _MAX_AMOUNT
         and (not ports or all(port & 0xFFFF == port for port in ports))
     ):
         raise ValueError("an amount is out of range")
@@ -281,10 +302,14 @@ def decode_resources(fields: dict[str, Any]) -> Resources:
 
 
 def decode_machine(machine_id: str, value: bytes, changed: bytes | None) -> FleetMachine:
-    """Decode a machine and apply the API's overrides. An empty metadata value hides the key.
+    """Decode a machine's registration, and apply the overrides that were set through the API.
 
-    A machine with a malformed registration is cordoned and has no properties of its own. Ignoring
-    it would leave the engine with what it knew before, and hide the machine from the operator.
+    `changed` is the value of `changed/MACHINE`, if that key exists. An override with an empty
+    value, such as `{"metadata": {"zone": ""}}`, removes that key from the machine's metadata.
+
+    A malformed registration gives a cordoned machine without an address, metadata or capacity. If
+    it were skipped instead, the engine would go on using the previous registration, and the
+    operator would not see the machine.
     """
     overrides = load(changed) if changed else {}
     try:
@@ -303,7 +328,11 @@ def decode_machine(machine_id: str, value: bytes, changed: bytes | None) -> Flee
 
 
 def _decode_drain(overrides: dict[str, Any]) -> Drain | None:
-    """An older release leaves the drain in place when it uncordons a machine."""
+    """Return the drain in the overrides, or None if the machine is not being drained.
+
+    When an older release uncordons a machine, it does not remove the field `drain`. So that field
+    is ignored unless the machine is cordoned.
+    """
     fields = overrides.get("drain")
     if not (fields and overrides.get("cordoned")):
         return None
@@ -320,9 +349,11 @@ def checked_time(value: float) -> float:
 def default_metadata(
     machine_id: str, items: Mapping[str, Item], key: str, value: str
 ) -> Change | None:
-    """Build the transaction that overrides a metadata key, unless the machine has or hides it.
+    """Build the transaction that adds `key=value` to a machine's overrides, as a default.
 
-    `items` has the machine's registration and overrides. If one is malformed, nothing is changed.
+    `items` has the current values of `machines/MACHINE` and `changed/MACHINE`. Return None if the
+    machine is down, if it declares `key` itself, if `key` already has an override (even an empty
+    one), or if either value is malformed.
     """
     name = f"changed/{machine_id}"
     own, changed = items.get(f"machines/{machine_id}"), items.get(name)
@@ -356,7 +387,7 @@ def _decode_registration(machine_id: str, fields: dict[str, Any]) -> FleetMachin
 
 
 def decode_state(machine: str, name: str, value: bytes) -> UnitState:
-    """Decode a unit state. Raises DECODE_ERRORS."""
+    """Decode a unit state. Raises one of `feed.DECODE_ERRORS`."""
     fields = load(value)
     digest, loaded, since = fields["hash"], fields.get("load", ""), fields.get("since", 0.0)
     active, sub = fields.get("active", ""), fields.get("sub", "")

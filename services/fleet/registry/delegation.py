@@ -1,12 +1,18 @@
 """The changes of shared keys that a worker asks a member to make, and the member's rule for them.
 
-etcd's permissions cover key ranges, so they cannot say "delete `holder/web.service` if it names
-you". A worker therefore sends such a transaction to a member. The member rebuilds what an honest
-agent would have sent, and commits only that, with the same guards:
+A *member* is a machine that runs etcd, and may write all keys. A *worker* may write only its own.
+But a worker sometimes has to change a key that all machines share: after it has stopped
+web.service, it deletes `holder/web.service` if that key names it. etcd's permissions cover key
+ranges, and cannot depend on a value.
+
+The worker therefore sends such a transaction to a member. The member builds the transaction that a
+correct agent would have sent, and refuses the worker's unless the two are equal. The *guards* of a
+transaction are the conditions under which it applies. These changes are allowed:
 
 - the release of a unit that the engine has taken away from the machine,
 - the end of a `RunOnce=` unit, or the last run of a timer, that is assigned to the machine,
-- the announcement or the withdrawal of a unit that the machine keeps,
+- the announcement that the machine keeps running a unit that an emptied or restored registry
+  disagrees about, and the withdrawal of that announcement,
 - the response to a request for the machine's journal,
 - the layout version of an empty registry.
 """
@@ -47,11 +53,15 @@ def is_shared(change: Change) -> bool:
 def approve(change: Change, machine: str, stored: Mapping[str, Item]) -> Change | None:
     """Return the transaction to commit for `machine`, or None if its guards have already failed.
 
-    `stored` has the current values of the guarded keys. The result has no lease, because etcd lets
-    a worker renew its lease only if it may write all keys on it. Raises RefusedError.
+    `stored` has the current values of the guarded keys. Raises RefusedError.
+
+    The result has no lease. etcd lets a worker renew a lease only if the worker may write all keys
+    on that lease, so one shared key on it would keep the worker from renewing it.
     """
     key = change.puts[0][0] if change.puts else change.deletes[0] if change.deletes else ""
     try:
+        # The first key tells the kind of change. True means that it is written, False that it is
+        # deleted.
         match key.split("/"), bool(change.puts):
             case [["placed", _, name], False]:
                 return _release(change, name, machine, stored)
@@ -71,9 +81,13 @@ def approve(change: Change, machine: str, stored: Mapping[str, Item]) -> Change 
 
 
 def _release(change: Change, name: str, machine: str, stored: Mapping[str, Item]) -> Change | None:
+    """Approve the release of a unit, if the engine has set its assignment to `INACTIVE`.
+
+    Return None if the assignment has changed since the worker read it.
+    """
     revision = _guarded_revision(change)
     approved = _one_of(change, *changes.release(name, machine, revision))
-    item = stored.get(approved.guards[0].key)
+    item = stored.get(approved.guards[0].key)  # The first guard is on the assignment.
     if item is None or item.revision != revision:
         return None
     if changes.decode_assignment(item.value or b"").desired is not JobState.INACTIVE:
@@ -82,7 +96,11 @@ def _release(change: Change, name: str, machine: str, stored: Mapping[str, Item]
 
 
 def _finish(change: Change, name: str, machine: str, stored: Mapping[str, Item]) -> Change | None:
-    """Approve storing a timer's last run, or the end of a `RunOnce=` unit."""
+    """Approve storing a timer's last run, or the end of a `RunOnce=` unit.
+
+    Return None if the unit has changed since the worker read it. Otherwise a guard is added, so
+    that the change applies only if the unit is assigned to this machine.
+    """
     item, revision = stored.get(f"units/{name}"), _guarded_revision(change)
     if item is None or item.revision != revision:
         return None
@@ -102,6 +120,7 @@ def _finish(change: Change, name: str, machine: str, stored: Mapping[str, Item])
 
 
 def _keep(change: Change, name: str, machine: str) -> Change:
+    """Approve the announcement of a kept unit, and mark it as a worker's, which has no lease."""
     check_name(name)
     fields = changes.load(change.puts[0][1])
     text = fields["text"] + ""  # This raises TypeError unless it is a string.
@@ -111,6 +130,7 @@ def _keep(change: Change, name: str, machine: str) -> Change:
 
 
 def _guarded_revision(change: Change) -> int:
+    """Return the revision that the first guard demands. Raises ValueError if it demands none."""
     if not (change.guards and change.guards[0].revision):
         raise ValueError("the change is unconditional")
     return change.guards[0].revision

@@ -21,15 +21,19 @@ async def campaign(
 ) -> None:
     """Wait until there is no leader, then try to take over and run `lead` for one term.
 
-    A leader notices late that it has been replaced, so `lead` must add the guard that it receives
-    to its transactions. Raises StoreError.
+    The value of `key` is "MACHINE_ID LEASE_ID". The function returns when the term is over, or at
+    once if another machine wins. Raises StoreError.
 
-    `marker` names a second key, to which the leader writes the same value as to `key`. A leader
-    that has not done so is of an older release, and is replaced without waiting.
+    A leader may still be writing after it has been replaced, because it notices that only later. So
+    `lead` receives a guard that holds only during its term, and must add it to its transactions.
+
+    `marker` optionally names a second key, to which the leader writes the same value as to `key`.
+    Older releases do not know the marker. If the present leader has not written it, that leader
+    runs an older release, and this machine replaces it without waiting.
     """
     items, revision = await store.read(key)
     may_take_over, replaced_lease = Guard(key, exists=False), 0
-    for item in items:
+    for item in items:  # There is an item only if there is a leader.
         leader, _, leaders_lease = (item.value or b"").decode().partition(" ")
         if leader == machine_id and leaders_lease.isdecimal():
             # An earlier process on this machine was killed as leader. Revoke its lease.
@@ -37,6 +41,7 @@ async def campaign(
         elif marker and leaders_lease.isdecimal() and not await _is_marked(store, marker, item):
             may_take_over, replaced_lease = Guard(key, item.value), int(leaders_lease)
         else:
+            # Wait until the leader's key is deleted.
             async for _ in store.watch(key, revision + 1, only_deletes=True):
                 break
     lease = await store.grant(ttl)

@@ -45,9 +45,11 @@ from services.lib.runtime.tasks import cancel
 log = logging.getLogger("strake.fleet.registry")
 
 KINDS = ("units/", "machines/", "changed/", goal_keys.GOALS, "states/", "placed/")
+"""The watched prefixes. `placed/` must be last, because the snapshot reads it separately."""
 DECODE_ERRORS = (ValueError, LookupError, TypeError, AttributeError, units.UnitError)
 """The exceptions that decoding a malformed registry value can raise."""
 _AFTER_INSTANCE = re.compile(r"^After=(?:[^\n]*\\\n)*[^\n]*%", re.MULTILINE)
+"""Matches an `After=` setting with a specifier such as `%i`, also on a continuation line."""
 
 
 class EventDecoder:
@@ -93,6 +95,11 @@ class EventDecoder:
     def _machine(
         self, known: dict[str, bytes], machine_id: str, value: bytes | None
     ) -> Event | None:
+        """Record a change of a registration or of overrides, and return its event, if any.
+
+        `known` is `_machines` or `_changed`, whichever the key belongs to. A change of the
+        overrides of a machine that is down gives no event.
+        """
         if value is None:
             known.pop(machine_id, None)
         else:
@@ -118,8 +125,8 @@ def decode_unit(name: str, value: bytes) -> Unit:
     """Decode a stored unit. Raises UnitError, ValueError or KeyError."""
     fields = changes.load(value)
     text = fields["text"]
-    # Instances of a template share their contents. Parse them per instance only if the requirements
-    # contain specifiers.
+    # The instances of a template have the same text, which is usually parsed only once. But with a
+    # specifier, as in `MachineOf=db@%i.service`, each instance has requirements of its own.
     per_instance = "%" in text.partition("[X-Fleet]")[2] or _AFTER_INSTANCE.search(text) is not None
     requirements = _requirements(name, text) if per_instance else _shared_requirements(text)
     units.check_name(name)

@@ -5,7 +5,7 @@ A *goal* is a rolling update, a rebalancing or a drain, which the scheduler carr
     goals/ID          an `Update` or a `Rebalance`, with its progress
     drained/MACHINE   a `DrainReport`, which lists the units that are left on a drained machine
     engine            the machine ID and lease of the scheduler's leader
-    mover             a copy of `engine`, by which a leader shows that it carries out goals
+    mover             a copy of `engine`, which only a leader that supports goals writes
 
 Older releases know only `engine`, and ignore the other keys. For a malformed value, the decoders
 raise one of `feed.DECODE_ERRORS`.
@@ -47,7 +47,10 @@ def new_id() -> str:
 
 
 def store(goal: Goal) -> Change:
-    """Build the transaction that stores a goal if it is still at its revision, or is new."""
+    """Build the transaction that stores a goal, unless it has changed since it was read.
+
+    A new goal has the revision 0, which demands that its key does not exist.
+    """
     key = GOALS + goal.id
     return Change((Guard(key, revision=goal.revision),), ((key, _encode(goal)),))
 
@@ -94,13 +97,20 @@ def _encode(goal: Goal) -> bytes:
         units = [_encode_unit(unit, texts) for unit in goal.units]
         fields |= {"kind": "update", "timeout": goal.timeout, "units": units, "texts": list(texts)}
     else:
-        moves = goal.moves and [(m.name, m.source, m.target, m.reason) for m in goal.moves]
+        moves = goal.moves and [
+            (move.name, move.source, move.target, move.reason) for move in goal.moves
+        ]
         fields |= {"kind": "rebalance", "moves": moves}
     return changes.dump(fields)
 
 
 def _encode_unit(unit: UnitUpdate, texts: dict[str, int]) -> dict[str, Any]:
-    """Instances share their unit file, so a version has only the index of its text in `texts`."""
+    """Encode one unit of an update, and add its unit files to `texts`.
+
+    The instances of a template have the same unit file, which is stored only once, in the list
+    `texts` of the update. `texts` here maps each file to its index in that list. A version is
+    encoded as `[index, desired, finished]`.
+    """
     fields = {key: value for key, value in asdict(unit).items() if value}
     for key, version in (("new", unit.new), ("old", unit.old)):
         if version:
@@ -111,7 +121,8 @@ def _encode_unit(unit: UnitUpdate, texts: dict[str, int]) -> dict[str, Any]:
 
 def _decode_unit(fields: dict[str, Any], texts: list[str]) -> UnitUpdate:
     def version(row: list[Any]) -> Version:
-        return Version(texts[row[0]], JobState(row[1]), row[2])
+        text_index, desired, finished = row[0], row[1], row[2]
+        return Version(texts[text_index], JobState(desired), finished)
 
     def failure(row: dict[str, Any] | None) -> Failure | None:
         return Failure(row["what"], row["machine"], row["cause"], row["has_run"]) if row else None

@@ -102,7 +102,8 @@ class Registry:
         def change(unit: Unit) -> Unit:
             if unit.desired is desired:
                 return unit
-            # Only a persistent timer makes up for what fell due while it was stopped.
+            # A timer that is started with a `last_run` makes up for the runs that it has missed
+            # since then. After a stop by the operator, only one with `Persistent=true` should.
             remembers = unit.last_run and timers.read(name, unit.contents).is_persistent
             last_run = unit.last_run if remembers else 0.0
             return replace(unit, desired=desired, finished=False, last_run=last_run)
@@ -119,9 +120,11 @@ class Registry:
         )
 
     async def stop(self, name: str, request: float) -> bool:
-        """Request that a unit is only loaded, and is stopped even if fleet did not start it.
+        """Set a unit's desired state to `LOADED`, and request that it is stopped.
 
-        `request` must be later than the unit's `restarted`. Return False if it does not exist.
+        The request also stops a unit that fleet has not started, such as the job of a timer.
+        `request` is a Unix time, which is stored as the unit's `restarted` and must be later than
+        the present value. Return False if the unit does not exist.
         """
         return await self._change(
             name,
@@ -140,11 +143,11 @@ class Registry:
         await self._change(state.name, None, change)
 
     async def record_run(self, state: UnitState) -> None:
-        """Record a timer's last run, from which it goes on wherever it is started next."""
+        """Store the time of a timer's last run, so that its next machine knows what was missed."""
 
         def change(unit: Unit) -> Unit:
-            is_news = unit.desired is JobState.LAUNCHED and unit.last_run < state.last_run
-            return replace(unit, last_run=state.last_run) if is_news else unit
+            is_later = unit.desired is JobState.LAUNCHED and unit.last_run < state.last_run
+            return replace(unit, last_run=state.last_run) if is_later else unit
 
         await self._change(state.name, None, change)
 
@@ -156,6 +159,7 @@ class Registry:
     async def _change(
         self, name: str, known: Stored | None, change: Callable[[Unit], Unit]
     ) -> bool:
+        """Apply `change` to a unit by compare-and-swap. Return False if there is no such unit."""
         for _ in range(MAX_ATTEMPTS):
             known = known or await self._unit(name)
             if known is None:
@@ -206,7 +210,9 @@ class Registry:
     ) -> None:
         """Override a machine's metadata or cordon flag, or request a drain.
 
-        An empty metadata value hides the key. A drain lasts until the machine is uncordoned.
+        An empty metadata value removes that key from the machine's metadata. With `cordoned=None`,
+        the flag stays as it is. A drain cordons the machine, and lasts until the machine is
+        uncordoned.
         """
         key = f"changed/{machine_id}"
         for _ in range(MAX_ATTEMPTS):
@@ -214,6 +220,8 @@ class Registry:
             item = next((entry for entry in items if entry.key == key), None)
             fields = changes.load(item.value) if item and item.value else {}
             fields["metadata"] = {**fields.get("metadata", {}), **metadata}
+            # Uncordoning ends a drain. An older release uncordons without removing the drain, so
+            # such a leftover is removed too, or a new cordon would revive it.
             if cordoned is False or not fields.get("cordoned"):
                 fields.pop("drain", None)
             if cordoned is not None:
@@ -226,18 +234,18 @@ class Registry:
         raise StoreError(f"too many concurrent updates of machine {machine_id}", "try again")
 
     async def default_metadata(self, machine_ids: Collection[str], key: str, value: str) -> None:
-        """Set an override on those live machines that neither declare nor override a key."""
+        """Give the metadata `key=value` to those live machines that have no setting for `key`."""
         pending = list(machine_ids)
         for _ in range(MAX_ATTEMPTS):
             kinds = ("machines", "changed")
-            found = await self.get(*(f"{kind}/{each}" for each in pending for kind in kinds))
+            found = await self.get(*(f"{kind}/{machine}" for machine in pending for kind in kinds))
             planned = {
-                each: change
-                for each in pending
-                if (change := changes.default_metadata(each, found, key, value))
+                machine: change
+                for machine in pending
+                if (change := changes.default_metadata(machine, found, key, value))
             }
             applied = await self.store.commit(list(planned.values())) if planned else ()
-            pending = [each for each, done in zip(planned, applied, strict=True) if not done]
+            pending = [machine for machine, done in zip(planned, applied, strict=True) if not done]
             if not pending:
                 return
         raise StoreError(f"too many concurrent updates of machine {pending[0]}", "try again")
@@ -256,10 +264,11 @@ class Registry:
             items, _ = await self.store.read("states/")
         found = []
         for item in items:
-            with suppress(*DECODE_ERRORS):  # The engine logs them.
+            with suppress(*DECODE_ERRORS):  # The engine logs malformed states.
                 _, machine, name = item.key.split("/", 2)
                 found.append(changes.decode_state(machine, name, item.value or b""))
-        # Version 1 of fleetd publishes a state before it has read systemd's fields.
+        # Version 1 of fleetd publishes a state before it has read systemd's fields. Such a state
+        # has an empty `load`, and is left out.
         return tuple(state for state in found if state.load)
 
     # Decisions

@@ -25,7 +25,11 @@ from services.fleet.sim.world import World
 
 
 class Engine:
-    """An engine that becomes the leader on creation, which fences the previous leader's writes."""
+    """An engine that becomes the leader on creation.
+
+    It writes a new value to the key `engine`, and guards each of its transactions with that value.
+    Writes of the previous leader that are still under way therefore fail.
+    """
 
     def __init__(self, world: World) -> None:
         self.cluster = ClusterState()
@@ -34,7 +38,10 @@ class Engine:
         self._in_flight: dict[str, deque[Sequence[Event]]] = {kind: deque() for kind in KINDS}
         self._unwritten: deque[Sequence[Decision | GoalDecision]] = deque()
         world.commit(Change(puts=(("engine", self._leader_guard.value or b""),)))
-        found = [e for kind in KINDS[:-1] for e in self._decoder.events(world.keys.read(kind))]
+        # The last kind is `placed/`, which `_assignments` reads.
+        found = [
+            event for kind in KINDS[:-1] for event in self._decoder.events(world.keys.read(kind))
+        ]
         world.watchers.append(self._on_changes)
         self._process(snapshot_events(found, self._assignments()))
 
@@ -43,9 +50,14 @@ class Engine:
         self._world.watchers.remove(self._on_changes)
 
     def _on_changes(self, items: Sequence[Item]) -> None:
-        """Each kind of key has its own watch. A watch preserves order, despite the latency."""
+        """Deliver changes with a random latency, as if each kind of key had its own watch.
+
+        Changes of one kind must stay in order. So they are queued, and each delivery takes the
+        oldest batch of its kind, whichever delivery comes first.
+        """
         for kind in KINDS:
-            if events := list(self._decoder.events(i for i in items if i.key.startswith(kind))):
+            of_kind = (item for item in items if item.key.startswith(kind))
+            if events := list(self._decoder.events(of_kind)):
                 self._in_flight[kind].append(events)
                 self._world.send(partial(self._receive, kind))
 
@@ -69,6 +81,7 @@ class Engine:
             self._world.after(deadline.seconds, partial(self._process, [deadline]))
 
     def _write(self, decisions: Sequence[Decision | GoalDecision]) -> None:
+        """Commit decisions. After a failed one, send the engine the unit's stored assignments."""
         conflicts = set()
         for decision in decisions:
             change = transaction(decision)
@@ -76,7 +89,8 @@ class Engine:
             applied = self._world.commit(replace(change, guards=guards))
             if not applied and isinstance(decision, Decision):
                 conflicts.add(decision.unit)
-        if conflicts and self._on_changes in self._world.watchers:
+        is_running = self._on_changes in self._world.watchers
+        if conflicts and is_running:
             events = conflict_events(conflicts, self._assignments())
             self._world.after(CONFLICT_DELAY_S, lambda: self._process(events))
 

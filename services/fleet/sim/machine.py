@@ -30,6 +30,7 @@ TIMEOUT_S = 2.0
 TICK_S = 1.0
 """The interval between periodic reconciliations."""
 START_S, STOP_S = (0.05, 0.6), (0.05, 4.0)
+"""The shortest and the longest time that a start and a stop take."""
 
 
 class SimulatedMachine:
@@ -40,6 +41,7 @@ class SimulatedMachine:
         self.can_receive = self.can_send = True
         """Whether messages from and to the registry are delivered."""
         self._unanswered = False
+        """Whether a request has arrived whose response was lost. No further one then arrives."""
         self.powered = False
         self._world = world
         self._boot_count = 0
@@ -86,8 +88,9 @@ class SimulatedMachine:
     def send_request(self, request: Callable[[], Callable[[], None]]) -> None:
         """Run `request` at the registry, then run the callback that it returns on this machine.
 
-        A machine that cannot receive gets only one request through, on its existing connection,
-        because opening a new connection needs a reply.
+        Suppose that the machine can send but not receive. Its first request still arrives, on the
+        connection that is already open. Later requests would need a new connection, which cannot be
+        opened without a reply, so they are dropped.
         """
 
         def arrive() -> None:
@@ -100,6 +103,7 @@ class SimulatedMachine:
         self._world.send(arrive)
 
     def _deliver(self, agent: _Agent | None, callback: Callable[[], None]) -> None:
+        """Run the callback of a response, unless the agent that sent the request has died."""
         if self.can_receive and agent is not None and agent is self.agent:
             callback()
 
@@ -131,7 +135,11 @@ class SimulatedMachine:
         self._expires = max(self._expires, expires)
 
     def load(self, unit: Unit, stop_request: float) -> None:
-        """Load a unit without starting it."""
+        """Load a unit without starting it.
+
+        `stop_request` is the time of the operator's last request to stop the unit. The reconciler
+        reads it back from `local`, to tell a new request from one that it has carried out.
+        """
         state = UnitState(unit.name, self.id, unit.hash, "loaded", "inactive", "dead")
         self._local[unit.name], self._files[unit.name] = state, unit
         self._stop_requests[unit.name] = stop_request
@@ -159,7 +167,7 @@ class SimulatedMachine:
         self._local.pop(name, None)
 
     def before_report(self, state: UnitState) -> None:
-        """Write to the registry what has to be there before a state."""
+        """A hook for subclasses, which runs just before a state is written to the registry."""
 
     def _up(self, name: str) -> None:
         self._set(name, "active")
@@ -178,12 +186,17 @@ class SimulatedMachine:
         action: Callable[[], None],
         done: Callable[[], None],
     ) -> None:
-        """Simulate a systemd job, which finishes even if the agent that queued it has died."""
+        """Simulate a systemd job, which finishes even if the agent that queued it has died.
+
+        After a random number of seconds within `span`, `action` changes the unit's state, and
+        `done` is called. A power failure in between cancels both.
+        """
         boot_count, transition = self._boot_count, self._local[name].active
 
         def finish() -> None:
             if self.powered and boot_count == self._boot_count and name in self._local:
-                if self._local[name].active == transition:  # Otherwise another job has replaced it.
+                # If the state is no longer "activating", say, a later job has replaced this job.
+                if self._local[name].active == transition:
                     action()
                 done()
 
@@ -191,14 +204,20 @@ class SimulatedMachine:
 
 
 class _Agent:
+    """One process of the agent: it renews its lease, and carries out the reconciler's plans."""
+
     def __init__(self, world: World, machine: SimulatedMachine) -> None:
         self._world, self._machine = world, machine
         self._lease = 0
+        """The ID of the lease, or 0 until the first one is granted."""
         self._current = False
+        """Whether `_assigned` was read under this lease, and the registry still responds."""
         self._assigned: dict[str, AssignedUnit] = {}
         self._reported: dict[str, UnitState] = {}
         self._busy: set[str] = set()
+        """The units whose steps are still running."""
         self._lingering: set[str] = set()
+        """The units that have moved away, and run a little longer for their remaining clients."""
         self._revision = 0
         self._last_response = world.now
 
@@ -264,6 +283,7 @@ class _Agent:
         self._machine.send_request(fetch)
 
     def _on_assignments(self, lease: int, assigned: dict[str, AssignedUnit], revision: int) -> None:
+        """Use the assignments, unless they were read without the present lease, or are outdated."""
         if lease == self._lease and lease and revision >= self._revision:
             self._last_response, self._revision = self._world.now, revision
             self._assigned, self._current = assigned, True

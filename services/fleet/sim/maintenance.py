@@ -62,9 +62,10 @@ EFFECTS = {
     *("reboot", "cancelled drain", "move that goes back", "rebalancing"),
     *("deployment", "bad deployment", "repeated deployment", "leader change", "agent restart"),
 }
-"""The keys of `History.effects`. A search in which one does not occur has not tested it."""
+"""The keys of `History.effects`. A test can check that its runs have produced each of them."""
 _DEPLOYED = ("web", "api", "shop")
 _JOBS = {"report": "", "cleanup": "[X-Fleet]\nMachineOf=shop@1.service\n"}
+"""For each job that a timer starts, the `[X-Fleet]` section of its service."""
 
 
 class History:
@@ -85,6 +86,8 @@ class History:
         world.run(1.0)
         self._submit_all()
         world.run(30.0)
+        # The observer checks that these services stay up. `db` must not run twice, so it may be
+        # down during a move.
         world.copies = {name: count for name, (count, _) in SERVICES.items() if name != "db"}
         self._check_spread("after their start")
 
@@ -132,14 +135,16 @@ class History:
         self.effects["cancelled drain"] += bool(machine.local)
 
     def _drain_among_broken_machines(self) -> None:
-        """Drain the machine of `shop@1`, after making it or its sidekick fail on other machines.
+        """Drain the machine of `shop@1`, while `shop` or `announce` fails on other machines.
 
-        If it fails on only one, the drain must succeed. If on all, the drain must report that.
+        `announce@1` has to move with `shop@1`. If only one other machine is broken, the drain must
+        succeed. If all others are broken, the drain must report that `shop@1` stays because of a
+        failure.
         """
         world = self.world
         self._await_updates()
         world.run(60)
-        ((_, here),) = world.healthy["shop"]
+        ((_, here),) = world.healthy["shop"]  # The one key is a unit's name and a machine's ID.
         others = [machine.id for machine in self.machines if machine.id != here]
         broken = world.random.choice((others, others[:1]))
         world.broken = {(world.random.choice(("shop", "announce")), other) for other in broken}
@@ -163,7 +168,9 @@ class History:
             self._update(service, self._programs[service], "repeated deployment")
 
     def _deploy_bad_version(self) -> None:
-        self._await_updates()  # It would end a good version's update, as it is meant to.
+        # A later update rolls back a running update of the same unit. The good version would then
+        # be lost, and `_check_end` would miss it. So the running updates must end first.
+        self._await_updates()
         random = self.world.random
         program = random.choice((NEVER_HEALTHY, CRASHES))
         self._update(random.choice(_DEPLOYED), program, "bad deployment")
@@ -207,6 +214,7 @@ class History:
         self._updates[goal.id] = effect
 
     def _drain(self, machine: WorkloadMachine) -> DrainReport:
+        """Drain a machine, wait until no more units can leave, and return the report."""
         drain = Drain(self._next_id())
         self._set_overrides(machine, drain)
 
@@ -226,6 +234,7 @@ class History:
         return report()
 
     def _set_overrides(self, machine: WorkloadMachine, drain: Drain | None = None) -> None:
+        """Cordon and drain a machine, or without `drain`, uncordon it."""
         fields = {"cordoned": True, "drain": asdict(drain)} if drain else {}
         self.world.commit(Change(puts=((f"changed/{machine.id}", changes.dump(fields)),)))
 
@@ -253,6 +262,7 @@ class History:
             self._await_update(goal_id, self._updates.pop(goal_id))
 
     def _await_update(self, goal_id: str, effect: str) -> None:
+        """Wait for the end of an update, and count `effect` if a unit has ended as expected."""
         self._wait("an update", lambda: self._goal(goal_id).done)
         result = self._goal(goal_id)
         assert isinstance(result, Update)
@@ -265,6 +275,7 @@ class History:
                 self.world.record_violation(f"instances of {service} share a machine {when}")
 
     def _check_end(self) -> None:
+        """Check that each instance runs once, in its last good version, and check the timers."""
         world = self.world
         for service, program in self._programs.items():
             found = world.healthy[service]
@@ -278,6 +289,8 @@ class History:
                 world.record_violation(f"{service} ends with the copies {sorted(running)}")
             if not all(f"={program}\n" in text for text in found.values()):
                 world.record_violation(f"{service} does not end with the version {program}")
+        # Due times are numbered in periods. Each needs exactly one run, except one in the last half
+        # period, whose run may not have ended yet.
         last_due = int((world.now - PERIOD_S / 2) // PERIOD_S)
         for job in _JOBS:
             runs = Counter(world.runs[f"{job}.service"])

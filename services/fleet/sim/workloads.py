@@ -26,6 +26,7 @@ PERIOD_S = 60
 NEVER_HEALTHY, CRASHES = "/bin/unhealthy", "/bin/false"
 """The programs of broken versions."""
 WARM_UP_S, RUN_S = (0.5, 8.0), (0.1, 25.0)
+"""The ranges of the time until a health check passes, and of the time that a job runs."""
 _GIVES_UP_S = 30.0
 """The time after which a unit that never gets healthy is reported as unhealthy."""
 
@@ -50,7 +51,8 @@ class Observer(World):
         running = sum(
             len(where) for unit, where in self.running.items() if service_of(unit) == service
         )
-        if running > self.copies.get(service, running) + 1:
+        # A move adds one copy for a while. Only the services in `copies` are checked.
+        if service in self.copies and running > self.copies[service] + 1:
             self.record_violation(f"several instances of {service} move at once")
 
     def stopped(self, name: str, machine: str, started: float) -> None:
@@ -67,7 +69,11 @@ class WorkloadMachine(SimulatedMachine):
         self._observer = world
         self._stamps: dict[str, float] = {}
         self._timed_runs: dict[str, object] = {}
-        """A token for each job that a timer has started and that has not ended."""
+        """For each job that a timer has started and that has not ended, an object for that run.
+
+        A run completes only if its object is still here, and was not removed by a stop or a power
+        cut.
+        """
         super().__init__(world, member)
         self._poll_timers()
 
@@ -108,6 +114,7 @@ class WorkloadMachine(SimulatedMachine):
         return decode_unit(name, item.value or b"").last_run if item else 0.0
 
     def _up(self, name: str) -> None:
+        """End a start: the unit fails if it is broken, and otherwise its health check begins."""
         contents, state = self._files[name].contents, self._local[name]
         if CRASHES in contents or (service_of(name), self.id) in self._observer.broken:
             self._set(name, "failed")
@@ -120,7 +127,7 @@ class WorkloadMachine(SimulatedMachine):
         def check() -> None:
             current = self._local.get(name)
             if current is None or current.since != state.since:
-                return
+                return  # The unit was stopped or restarted during the warm-up.
             self._amend(name, health=Health.UNHEALTHY if NEVER_HEALTHY in contents else Health.OK)
             if NEVER_HEALTHY not in contents:
                 self._observer.healthy[service_of(name)][name, self.id] = contents
@@ -133,6 +140,7 @@ class WorkloadMachine(SimulatedMachine):
         self._local[name] = replace(self._local[name], health=health, last_run=last_run)
 
     def _timers(self) -> dict[str, str]:
+        """Return the name of the job of each loaded timer."""
         names = (name for name in self._local if name.endswith(".timer"))
         return {name: name.replace(".timer", ".service") for name in names}
 

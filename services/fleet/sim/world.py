@@ -40,8 +40,8 @@ class World:
         self._had_replacement: dict[tuple[str, str], bool] = {}
         """For each unit and machine, whether the unit was running elsewhere when it was unassigned.
 
-        A copy that exited within the last TTL counts as running, because the engine could not know
-        yet.
+        A copy on another machine that exited within the last `TTL_S` still counts as running. That
+        machine may have lost power, which the engine learns only when the machine's lease expires.
         """
         self._exited_at: dict[str, dict[str, float]] = defaultdict(dict)
         """For each unit and machine, the time when the unit last exited there."""
@@ -100,17 +100,21 @@ class World:
             self.renew(lease)
 
     def _expire(self, lease: int) -> None:
-        if not self.down and self.now >= self._lease_expiry.get(lease, self.now + 1):
+        """End a lease, unless it was renewed or has ended since this call was scheduled."""
+        is_due = lease in self._lease_expiry and self.now >= self._lease_expiry[lease]
+        if is_due and not self.down:
             del self._lease_expiry[lease]
             seen = len(self.keys.history)
             self.keys.expire(lease)
             self._notify(seen)
 
     def _notify(self, seen: int) -> None:
+        """Tell the watchers of the changes that follow the first `seen` entries of the history."""
         new = self.keys.history[seen:]
         for item in new:
             kind, _, rest = item.key.partition("/")
-            # The assignment is gone or inactive: neither `loaded` nor `launched`.
+            # A unit is unassigned if its assignment is deleted or `inactive`. The other two desired
+            # states, `loaded` and `launched`, both begin with an "l".
             if kind == "placed" and b'"desired":"l' not in (item.value or b""):
                 machine, _, name = rest.partition("/")
                 others = self._exited_at[name].items()
@@ -148,15 +152,19 @@ class World:
         self.running[name].add(machine)
 
     def stopped(self, name: str, machine: str, started: float) -> None:
-        """Check that an agent had a valid reason to stop a healthy unit, such as a replacement."""
+        """Check that an agent had a valid reason to stop a healthy unit, such as a replacement.
+
+        `started` is the time at which the stopped copy was started.
+        """
         unit = self.units.get(name)
         if unit is None or unit.desired is not JobState.LAUNCHED:
             return
         if started < max(unit.restarted, self._changed[name]):
-            return
+            return  # The user has restarted or changed the unit since.
+        # With `CutOff=stop`, a unit is meant to stop before its replacement starts.
         if unit.requirements.cut_off is CutOff.STOP or self.running[name] - {machine}:
             return
-        # The replacement may have died since, which the engine cannot know yet.
+        # The engine was right if a replacement ran when it decided, even if that has died since.
         if self._had_replacement.get((name, machine)):
             return
         self.record_violation(f"{name} was stopped on {machine} without a replacement")

@@ -40,6 +40,7 @@ from services.fleet.unit.text import parse as parse
 from services.fleet.unit.text import scan
 
 _INSTALL = {"WantedBy": ".wants", "RequiredBy": ".requires", "UpheldBy": ".upholds", "Alias": ""}
+"""For each key of `[Install]`, the suffix of the directory of its links. An alias has none."""
 _MAX_CACHED_CHARS = 1 << 14
 """Unit files with more characters than this bypass the parse cache."""
 
@@ -50,7 +51,11 @@ def requirements(name: str, options: Sequence[Option]) -> Requirements:
 
 
 def stored_requirements(name: str, options: Sequence[Option]) -> Requirements:
-    """Return the requirements of a unit that an older version may have accepted."""
+    """Return the requirements of a unit that is already in the registry.
+
+    Version 1 of fleetd stored `RunOnce=` without checking it. So if the options are invalid, they
+    are read again without `RunOnce=`, and such a unit stays usable.
+    """
     try:
         return requirements(name, options)
     except OptionError:
@@ -78,6 +83,9 @@ def links(name: str, text: str) -> tuple[str, ...]:
     """Return the symlinks that `systemctl enable` would create for the `[Install]` section.
 
     The paths are relative to the unit directory. Dependencies with invalid names are skipped.
+
+    For example, `WantedBy=multi-user.target` in web.service gives
+    `multi-user.target.wants/web.service`, and `Alias=www.service` gives `www.service`.
     """
     parts, options, paths = check_name(name), parse(text), list[str]()
     for key, suffix in _INSTALL.items():
@@ -92,7 +100,8 @@ def unit(
 ) -> Unit:
     """Parse and validate a unit file. Raises UnitError if the name or the contents are invalid.
 
-    Set `source` for a user's file, whose comments and long lines are read as systemd reads them.
+    Set `source` if `text` is a file as its author wrote it, and not a normalized one. Comments and
+    long lines are then read as systemd reads them.
     """
     parts = check_name(name)
     if len(text) <= _MAX_CACHED_CHARS:
@@ -109,7 +118,7 @@ def unit(
         )
     try:
         parsed = fleet_section.requirements(parts, options)
-        discovery.read(parts, options)
+        discovery.read(parts, options)  # This only validates the settings.
     except OptionError as error:
         error.line = next((line for line, option in lines if option is error.option), 0)
         raise

@@ -1,9 +1,12 @@
 """Read the settings of a systemd timer that matter when fleet moves it to another machine.
 
 A run can fall due after the timer has stopped on one machine, and before it starts on the next. The
-timer *catches up* if the new machine then makes up for that run. That needs `OnCalendar=`. It also
-needs `Persistent=true`, which fleet adds unless the file sets `Persistent=` itself or has an
-interval such as `OnBootSec=`.
+timer *catches up* if the new machine then makes up for that run. Only a timer with `OnCalendar=`
+and `Persistent=true` does so.
+
+If the file does not set `Persistent=`, fleet adds `Persistent=true`. It does not add that to a
+timer with an interval such as `OnBootSec=`, because systemd skips such intervals in a persistent
+timer that has run before. So `OnCalendar=daily` alone catches up, but not with `OnBootSec=5min`.
 """
 
 from __future__ import annotations
@@ -46,8 +49,8 @@ def read(name: str, contents: str) -> Timer:
         return Timer(default_job, is_persistent=False, catches_up=False)
     persistent = setting(options, "Persistent", "Timer").lower()
     is_persistent = persistent in TRUE_VALUES
-    # systemd skips `OnBootSec=` and its like in a persistent timer that has run before.
     has_interval = any(setting(options, key, "Timer") for key in _INTERVALS)
-    may_be_persistent = is_persistent or not (persistent or has_interval)
+    fleet_adds_persistent = not persistent and not has_interval
     has_calendar = bool(setting(options, "OnCalendar", "Timer"))
-    return Timer(job or default_job, is_persistent, has_calendar and may_be_persistent)
+    catches_up = has_calendar and (is_persistent or fleet_adds_persistent)
+    return Timer(job or default_job, is_persistent, catches_up)
