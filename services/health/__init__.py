@@ -11,7 +11,7 @@ The layers, from top to bottom:
     report                 the list, and its formats
     privileged             the socket of the checks that need root
     docker                 the check of Docker Engine
-    user_units, containers, essential_units, firewall, network, sshd   those checks
+    user_units, containers, essential_units, firewall, network, sshd   the checks that need root
     network_files          the lines, addresses and MTUs that systemd-networkd has left out
     arrays, bonds, sysctls   the checks of RAID, of bonded links and of kernel settings
     system_units           applies the checks of units to the system's manager
@@ -23,6 +23,6 @@ The layers, from top to bottom:
     service_manager        asks systemd about units
     kernel_modules         the check of a vendor's kernel modules
     secrets                removes secrets from text
-    startup                what the commands put off loading
+    startup                makes the commands start quickly, by deferring imports
     unit_list              asks for the list of units while the commands load
 """

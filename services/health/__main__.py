@@ -21,10 +21,13 @@ from services.update import client as updates
 
 @report_errors()
 def main(arguments: Sequence[str]) -> int:
-    """Print the list. The exit status is 1 if it has anything."""
+    """Print the problems. The exit status is 1 if there are any."""
+    # This runs at each login, so `--login` alone is recognized without loading argparse.
     mode = arguments[0] if list(arguments) == ["--login"] else _mode(arguments)
     collect = report.collect
-    if mode == "--login":  # The login ends a slow check with SIGTERM, and says that it did.
+    if mode == "--login":
+        # If the checks take too long, the login script sends SIGTERM and tells the user so. The
+        # signal is turned into KeyboardInterrupt, so that the problems found so far are printed.
         signal.signal(signal.SIGTERM, signal.default_int_handler)
         collect = report.collect_until_interrupted
     manager = ServiceManager()
@@ -41,6 +44,7 @@ def main(arguments: Sequence[str]) -> int:
 
 
 def _mode(arguments: Sequence[str]) -> str:
+    """Return "--json", "--login", or "" for the default format."""
     parser = argparse.ArgumentParser(
         "strakectl health",
         description="List what needs your attention, with the next step for each problem.",

@@ -41,9 +41,12 @@ def _md_array(md: Path, path: str) -> Iterator[Problem]:
     failed = [f"/dev/{name}" for name, state in states.items() if "faulty" in state]
     details = f"sudo mdadm --detail {path}"
     array_state, missing = _text(md / "array_state"), int(_text(md / "degraded") or 0)
-    # The container of a firmware RAID is always inactive.
+    # A firmware RAID has a *container*, an md device that only groups the disks and is always
+    # inactive. Its metadata_version is like `external:imsm`. The arrays in a container have one
+    # like `external:/md127/0` or `external:-md127/0`.
     is_container = re.match(r"external:[^/-]", _text(md / "metadata_version"))
-    if array_state == "broken" or (array_state == "inactive" and states and not is_container):
+    has_not_started = array_state == "inactive" and states and not is_container
+    if array_state == "broken" or has_not_started:
         message = f"the RAID array {path} is not running: it lacks disks"
         yield Problem(KIND, message, f"attach its disks, and see: {details}", "critical", path)
     elif missing:
@@ -64,6 +67,7 @@ def _md_array(md: Path, path: str) -> Iterator[Problem]:
 
 
 def _percentage(completed: str) -> str:
+    """Return ", 25% done" for the progress "100 / 400", and "" for a word such as "delayed"."""
     done, _, total = completed.partition(" / ")
     return f", {100 * int(done) // int(total)}% done" if total.isdigit() and int(total) else ""
 
@@ -82,6 +86,7 @@ def is_needed(root: Path) -> bool:
         if name.startswith("dm-"):
             mapping = root / "sys/block" / name / "dm"
             mapped_name = _text(mapping / "name")
+            # LVM names the legs of a RAID volume or a mirror like `vg-data_rimage_0`.
             is_image = "_rimage_" in mapped_name or "_mimage_" in mapped_name
             if is_image or _text(mapping / "uuid").startswith("mpath-"):
                 return True
@@ -97,10 +102,13 @@ def judge_mappings(status: str) -> Iterator[Problem]:
     """Yield the problems in the output of `dmsetup status`.
 
     In `vg-data: 0 8192 raid raid1 2 AD 8192/8192 idle 0 0 -`, the field `AD` has a letter for each
-    disk: `A` works, `a` is not yet in sync, and any other has failed.
+    disk: `A` works, `a` is not yet in sync, and any other has failed. A mirror has such letters
+    too, as in `vg-log: 0 8192 mirror 2 253:1 253:2 8/8 1 AD 1 core`. A multipath device lists each
+    path with its state, such as `8:16 A` for one that works and `8:32 F` for one that has failed.
     """
     for line in status.splitlines():
         name, _, rest = line.partition(": ")
+        # The first two words are the offset and the length. The padding is for short lines.
         _, _, target, *fields = *rest.split(), "", "", ""
         path = f"/dev/mapper/{name}"
         if target == "multipath" and "F" in fields:
@@ -109,6 +117,7 @@ def judge_mappings(status: str) -> Iterator[Problem]:
             severity: Severity = "critical" if lost == total else "warning"
             yield Problem(KIND, message, "see which: sudo multipath -ll", severity, path)
         elif target in ("raid", "mirror"):
+            # In a mirror, the letters follow the number of disks, the disks, and two more fields.
             health = fields[2] if target == "raid" else fields[int(fields[0]) + 3]
             hint = "see which, and repair it with `lvconvert --repair`: sudo lvs -a -o +devices"
             if health.strip("Aa"):

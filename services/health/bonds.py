@@ -1,4 +1,7 @@
-"""Finds bonds that have lost a link. A bond fails over silently, and the next loss is an outage."""
+"""Finds bonds that have lost a link.
+
+A bond fails over silently, so nobody would notice the first failed link until the last one fails.
+"""
 
 from __future__ import annotations
 
@@ -13,6 +16,7 @@ Settings = Mapping[str, Mapping[str, str]]
 """A .network file, by section and key."""
 
 _IDENTITIES = {"Name", "MACAddress", "PermanentMACAddress"}
+"""The keys of `[Match]` that name particular interfaces."""
 
 
 def names(root: Path) -> list[str]:
@@ -21,10 +25,14 @@ def names(root: Path) -> list[str]:
 
 
 def degraded(root: Path, networks: Sequence[Settings]) -> Iterator[Problem]:
-    """Yield each bond that is up, and uses fewer links than it has or `networks` give it."""
+    """Yield a problem for each bond that is up, but has fewer working links than it should.
+
+    A bond should have all of its present members, and at least as many as the .network files in
+    `networks` assign to it. So an interface that has disappeared is noticed too.
+    """
     interfaces = root / "sys/class/net"
     for bond in names(root):
-        is_up = int(_text(interfaces / bond / "flags") or "0", 16) & 1
+        is_up = int(_text(interfaces / bond / "flags") or "0", 16) & 1  # IFF_UP
         members = _text(interfaces / bond / "bonding/slaves").split()
         down = [name for name in members if not _carries_traffic(interfaces, bond, name)]
         total, working = max(len(members), _configured(bond, networks)), len(members) - len(down)
@@ -66,7 +74,13 @@ def _carries_traffic(interfaces: Path, bond: str, name: str) -> bool:
 
 
 def _configured(bond: str, networks: Sequence[Settings]) -> int:
-    """Return how many members the .network files name. A pattern such as `en*` counts as none."""
+    """Return how many interfaces the .network files assign to a bond.
+
+    For example, `Name=eth0 eth1` with `Bond=bond0` counts as two. A file counts as none if its
+    number of interfaces is unknown: if it has a pattern such as `Name=en*`, or another key such as
+    `Driver=`. An interface must match all keys of a file, so the key with the fewest values
+    decides.
+    """
     count = 0
     for settings in networks:
         match = settings.get("Match", {})

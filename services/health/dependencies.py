@@ -42,13 +42,18 @@ def obstacle(name: str, manager: ServiceManager) -> str:
 
 
 def _why_unavailable(name: str, manager: ServiceManager, *, is_requisite: bool) -> str:
+    """Return why a required unit cannot be started, or "" if nothing is known against it.
+
+    An inactive unit is normally fine, because systemd starts it along with the unit that requires
+    it. `Requisite=` does not start it, so with `is_requisite` it has to be active already.
+    """
     values = manager[name]
     if values.get("ActiveState") not in ("inactive", "failed"):
         return ""
     if name.endswith(".device"):
         return "is not attached"
     if values.get("Job"):
-        return ""
+        return ""  # systemd has already queued a job for it.
     if values["LoadState"] in UNUSABLE:
         return UNUSABLE[values["LoadState"]]
     if values["ActiveState"] == "failed":
@@ -64,16 +69,24 @@ def has_failed_assertion(name: str, manager: ServiceManager) -> bool:
 
 
 def awaited(name: str, manager: ServiceManager) -> str:
-    """Return the unit whose start has held up this one for `MAX_WAIT_S`, or ""."""
+    """Return the unit whose slow start holds up the unit `name`, or "" if there is none.
+
+    The search follows `After=` through the units that have a pending job. It ends at a unit that
+    has been activating for more than `MAX_WAIT_S`.
+    """
     latest_start = time.monotonic() - MAX_WAIT_S
+    # The monotonic clock starts at boot. Soon after the boot, no start can be that old.
     level = [name] if latest_start > 0 else []
     for _ in range(_MAX_DEPTH):
         earlier = {other for unit in level for other in manager.related(unit, "After")}
-        pending = [u for u in earlier if u in manager.listed and manager.state(u) != "active"]
+        pending = [
+            unit for unit in earlier if unit in manager.listed and manager.state(unit) != "active"
+        ]
         manager.load(pending)
         level = sorted(unit for unit in pending if manager[unit].get("Job"))
         for unit in level:
             is_starting = manager[unit]["ActiveState"] == "activating"
+            # "InactiveExit" is the time at which the start began.
             if is_starting and manager.time(unit, "InactiveExit") < latest_start:
                 return unit
     return ""

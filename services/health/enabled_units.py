@@ -10,6 +10,11 @@ a unit that it needs was not available". The problem ends with `systemctl start 
 
 The service of an active timer, path unit or socket is meant to be inactive. It is a problem while
 something would keep it from starting.
+
+`manager[name]` has a unit's properties from `systemctl show`. `manager.time(name, event)` is the
+time of an event, or 0 if it has not happened in this boot: "InactiveExit" is when the last start
+began, "ActiveExit" when the last stop began, and "InactiveEnter" when that stop ended. A name with
+"@." is a template, which has no state and is skipped.
 """
 
 from __future__ import annotations
@@ -26,9 +31,13 @@ KIND = "units-not-started"
 
 _BOUND_TO = ("BindsTo", "StopPropagatedFrom")
 _STOPPED_WITH = (*_BOUND_TO, "Requires", "Requisite", "PartOf")
+"""The relations by which a stop job of another unit also stops a unit.
+
+With those in `_BOUND_TO`, the unit also stops if the other unit ends by itself.
+"""
 _DAEMON_TYPES = ("forking", "notify", "notify-reload")
 _EXITED = "1"
-"""The ExecMainCode of a process that was not killed."""
+"""The ExecMainCode of a process that exited and was not killed. It is "0" if none has ended."""
 _SAME_MOMENT_S = 1.0
 
 
@@ -74,7 +83,11 @@ def judge(
     events: Sequence[UnitEvent],
     in_cycles: Collection[str] = (),
 ) -> Iterator[Problem]:
-    """Yield a problem for each unit that is down, unless the owner has stopped it."""
+    """Yield a problem for each unit that is down, unless the owner has stopped it.
+
+    `names` are the units that are down, and `events` is their history from the journal. `in_cycles`
+    has the units that systemd left out at boot, to break an ordering cycle.
+    """
     for name in names:
         if not (cause := _cause(name, manager, events, is_in_cycle=name in in_cycles)):
             continue
@@ -91,12 +104,14 @@ def failed_stops(manager: ServiceManager, uid: int | None = None) -> Iterator[Pr
     events = unit_history.read(history_units(names, manager), uid)
     for name in names:
         last = unit_history.last_job(name, events)
-        if not last or last.kind != "stop" or _stopped_along_with(name, last, manager, events):
+        had_stop_job = last is not None and last.kind == "stop"
+        if not had_stop_job or _stopped_along_with(name, last, manager, events):
             yield system.failure(name, manager)
 
 
 def blocked_jobs(triggers: Collection[str], manager: ServiceManager) -> Iterator[Problem]:
     """Yield the services that active timers, path units and sockets cannot start."""
+    # backup.timer usually starts backup.service, so one request to systemd fetches both.
     namesakes = (f"{trigger.rpartition('.')[0]}.service" for trigger in triggers)
     manager.load((*triggers, *(name for name in namesakes if "@." not in name)))
     for trigger in sorted(triggers):
@@ -106,6 +121,11 @@ def blocked_jobs(triggers: Collection[str], manager: ServiceManager) -> Iterator
 
 
 def _blocked_job(name: str, trigger: str, manager: ServiceManager) -> Iterator[Problem]:
+    """Yield a problem if `trigger` cannot start the inactive service `name`, or never will.
+
+    A timer with only `OnUnitActiveSec=1h` counts from the last run of its service. If the service
+    has never run, that timer never fires.
+    """
     was_triggered = manager[trigger].get("LastTriggerUSecMonotonic", "0") != "0"
     if cause := _obstacle(name, manager):
         what, hint = f"cannot be started by {trigger}: it {cause.text}", "repair that, and run it"
@@ -142,12 +162,15 @@ def _cause(
     last = unit_history.last_job(name, events)
     has_run = manager.time(name, "InactiveExit") > 0
     if last is not None and last.kind == "start":
+        # Nobody has stopped the unit. It has either ended by itself, or could not be started.
         if last.result == "done" and has_run:
             return _ended_by_itself(name, manager)
         return _obstacle(name, manager) or _refused(last)
     if last is not None or has_run:
+        # The unit was stopped. That is a problem only if a dependency did it, not the owner.
         other = _stopped_along_with(name, last, manager, events)
         return _stopped_by(other, name, manager) if other else None
+    # Nothing has tried to start the unit in this boot.
     if is_in_cycle:
         text = "systemd left it out to break an ordering cycle; see `journalctl -b -g cycle`"
         return _Cause(text, needs_repair=True)
@@ -182,12 +205,13 @@ def _ended_by_itself(name: str, manager: ServiceManager) -> _Cause | None:
     """
     values = manager[name]
     if not name.endswith(".service"):
-        return None  # as after `swapoff`
+        return None  # For example, a swap unit ends without a job when the owner runs `swapoff`.
     if values["ExecMainCode"] not in ("0", _EXITED):
         return _Cause(f"was ended by the signal {values['ExecMainStatus']}")
     if values["ExecMainStatus"] != "0":
         return _Cause(f"has exited with the status {values['ExecMainStatus']}")
-    # The unit of every container has Type=notify and NotifyAccess=all, whatever it runs.
+    # These types usually mark a daemon. But the unit of every container has Type=notify with
+    # NotifyAccess=all, even if it runs a short script, so that combination does not count.
     is_daemon = values["Type"] in _DAEMON_TYPES and values["NotifyAccess"] != "all"
     run_time = manager.time(name, "InactiveEnter") - manager.time(name, "InactiveExit")
     if is_daemon or run_time >= system.STABLE_S:
@@ -204,7 +228,9 @@ def _stopped_along_with(
         other := unit_history.stopped_along_with(stop, events, needed=needed, bound=bound)
     ):
         return other
-    # The journal has nothing about devices, and it may have been vacuumed. Then the times decide.
+    # The journal cannot always tell: it has no entries about devices, and `stop` is None if it was
+    # vacuumed. A dependency is then taken for the cause if it began to stop while this unit was
+    # stopping, give or take `_SAME_MOMENT_S`.
     unrecorded = [other for other in needed if stop is None or other.endswith(".device")]
     manager.load(unrecorded)
     earliest = manager.time(name, "ActiveExit") - _SAME_MOMENT_S
@@ -214,6 +240,11 @@ def _stopped_along_with(
 
 
 def _stopped_by(other: str, name: str, manager: ServiceManager) -> _Cause | None:
+    """Return the cause for the unit `name`, which was stopped along with its dependency `other`.
+
+    If `other` is no longer inactive, `name` was left behind, which is critical. While `other` is
+    inactive too, it is only a warning, unless something keeps `name` from starting.
+    """
     is_back = manager.state(other) != "inactive"
     if other.endswith(".target") and not is_back:
         return None  # The owner has stopped the whole group.

@@ -1,6 +1,7 @@
 """Finds the units that are needed to reach the machine, but have stopped, such as ssh.socket.
 
-The health check `20-units` tests them once, at boot. This module asks it again later. It also
+The script `20-units` checks these units once, at boot. This module runs it again with `--list`,
+which prints those that are inactive although the owner has not turned them off. The module also
 reports /run/nologin, which keeps everybody but root from logging in.
 """
 
@@ -19,6 +20,7 @@ _LIST = ("/usr/lib/strake/health.d/20-units", "--list")
 
 def is_needed(root: Path, active_units: Set[str]) -> bool:
     """Return whether the boot is over, and one of the usual units is off or logins are blocked."""
+    # systemd creates this link when it starts the unit that runs the checks at boot.
     has_booted = os.path.lexists(root / "run/systemd/units/invocation:strake-health.service")
     runs_all = active_units >= {"systemd-networkd.service", "systemd-logind.service", "ssh.socket"}
     return has_booted and not (runs_all and _allows_logins(root))
@@ -35,4 +37,5 @@ def collect(root: Path) -> Iterator[Problem]:
 
 
 def _allows_logins(root: Path) -> bool:
+    """Return False if /run/nologin exists, unless a scheduled shutdown explains that file."""
     return not (root / "run/nologin").exists() or (root / "run/systemd/shutdown/scheduled").exists()

@@ -21,14 +21,20 @@ _LOADED = "run/strake/firewall-rules"
 """The ruleset just after nftables.service last loaded or flushed it."""
 _ENABLED = "etc/systemd/system/sysinit.target.wants/nftables.service"
 _HIDES_USER_DATA = "run/systemd/units/invocation:fleet-hide-user-data.service"
-"""It exists while the unit runs whose rules restrict access to the cloud's user data."""
+"""Exists while fleet-hide-user-data.service is active. Its rules guard the cloud's user data."""
 _PODMAN = "run/containers/networks/firewall"
 _TABLE = r"(?ms)^table (\w+ \S+) \{(.*?)^\}"
+"""A table in nft's output. The groups are its family and name (`inet filter`), and its body."""
 _CHAIN = r"(?ms)^\tchain (\S+) \{(.*?)^\t\}"
+"""A chain in the body of a table. The groups are its name and its body."""
 _HAS_RULE = r"(?m)^\t\t(?!type \w+ hook )\S"
+"""A line in a chain, other than a declaration such as `type filter hook input priority 0`."""
 _INCLUDE = r'(?m)^\s*include\s+"([^"]+)"'
 _MAX_CHAINS = 20
-"""Of each table. They are listed one by one, because a whole ruleset can be huge."""
+"""The number of chains that are checked in each table.
+
+Each chain takes one call of nft. The whole ruleset is not listed instead, because it can be huge.
+"""
 
 
 def is_needed(root: Path) -> bool:
@@ -66,16 +72,24 @@ def _rejected(unit: str, test: str) -> Iterator[Problem]:
 
 
 def _expected(root: Path) -> Iterator[tuple[str, str, str]]:
-    """Yield the unit that restores some rules, their description, and a chain that has some."""
-    # A chain counts as the owner's if their files have its name and that of its table.
+    """Yield each chain that should have rules, as (unit, description, chain).
+
+    The unit loads the rules again, and the description completes "the firewall rules ... are gone".
+    The chain is written as nft takes it, such as `inet filter input`.
+    """
+    # The recorded ruleset also has the tables of other programs, such as podman. A chain counts as
+    # the owner's if both its name and its table's name occur in the owner's rule files.
     own = _words_of_rule_files(root)
     for table, body in re.findall(_TABLE, _text(root / _LOADED)):
+        # Packets enter through the chains that have a hook, so the limit must not cut those off.
         hooked_first = sorted(re.findall(_CHAIN, body), key=lambda chain: " hook " not in chain[1])
         for name, rules in hooked_first[:_MAX_CHAINS]:
             if {table.split()[1], name} <= own and re.search(_HAS_RULE, rules):
                 yield "nftables.service", "of nftables.service", f"{table} {name}"
     for family in _iptables_families(root):
         unit = f"{family}tables-restore.service"
+        # In rules-save, each table begins with a line such as `*filter`, and a rule such as `-A
+        # INPUT -j DROP` names its chain.
         for section in re.split(r"(?m)^\*", _text(root / f"var/lib/{family}tables/rules-save"))[1:]:
             chains = dict.fromkeys(re.findall(r"(?m)^[^#\n]*?-A (\S+)", section))
             for name in list(chains)[:_MAX_CHAINS]:
@@ -88,7 +102,7 @@ def _expected(root: Path) -> Iterator[tuple[str, str, str]]:
 
 
 def _words_of_rule_files(root: Path) -> set[str]:
-    """Return the words in the owner's files. The loaded ruleset also has other programs' tables."""
+    """Return all words in the owner's nftables.conf, and in the files that it includes."""
     words: set[str] = set()
     paths = [root / "etc/nftables.conf", root / "etc/sysconfig/nftables.conf"]
     for path in paths:  # The list grows by the included files.
@@ -101,6 +115,7 @@ def _words_of_rule_files(root: Path) -> set[str]:
 
 
 def _iptables_families(root: Path) -> Iterator[str]:
+    """Yield "ip" if iptables-restore.service is enabled, and "ip6" for ip6tables-restore."""
     for family in ("ip", "ip6"):
         link = f"etc/systemd/system/basic.target.wants/{family}tables-restore.service"
         if os.path.lexists(root / link):

@@ -21,7 +21,11 @@ _HINT = "see why: sudo networkctl reload; journalctl -b -u systemd-networkd"
 
 
 def is_needed(root: Path) -> bool:
-    """Return whether there is a bond, or a network file that only root can check."""
+    """Return whether `collect`, which runs as root, has anything to check.
+
+    That is so if there is a bond. Once networkd has started, it is also so if there is a file in
+    /etc/systemd/network, a .netdev file, or a file that not everybody may read.
+    """
     if bonds.names(root):
         return True
     return _has_started(root) and any(
@@ -45,6 +49,8 @@ def collect(root: Path) -> Iterator[Problem]:
         settings = unit_file.settings("\n".join(part.read_text(errors="replace") for part in parts))
         networks[shown] = settings
         name = settings.get("NetDev", {}).get("Name")
+        # A .netdev file with `[Match]` may be meant for other machines, so its device may be
+        # absent.
         if name and not settings.get("Match") and not (root / "sys/class/net" / name).exists():
             message = f"the network interface {name} of {shown} does not exist"
             yield Problem("network", message, _HINT, "critical", name)
@@ -55,7 +61,7 @@ def collect(root: Path) -> Iterator[Problem]:
 
 
 def failed_interfaces(root: Path) -> Iterator[Problem]:
-    """Yield the interfaces whose configuration networkd has given up. This needs no rights."""
+    """Yield the interfaces that networkd has failed to set up. Any user can run this check."""
     for path in root.glob("run/systemd/netif/links/[0-9]*"):
         with suppress(FileNotFoundError):
             if b"ADMIN_STATE=failed" in path.read_bytes():
@@ -85,6 +91,7 @@ def _files(root: Path) -> list[Path]:
 
 
 def _is_readable(path: Path) -> bool:
+    """Return whether networkd's user may read a file, going by its mode, owner and group."""
     status = path.stat()
     if status.st_mode & 0o004:
         return True

@@ -30,7 +30,10 @@ _RELOAD = "sudo networkctl reload"
 
 
 def unapplied(root: Path, networks: Mapping[str, Settings]) -> Iterator[Problem]:
-    """Yield the static addresses, routes and MTUs that no interface has. `networks` is by path."""
+    """Yield the static addresses, routes and MTUs that no interface has.
+
+    `networks` maps the path of each file to its settings, by section and key.
+    """
     interfaces = _interfaces_by_file(root)
     for path, settings in networks.items():
         if not (path.startswith(f"/{DIRECTORY}/") and path.endswith(".network")):
@@ -68,7 +71,7 @@ def read_complaints() -> list[dict[str, Any]]:
 def ignored_lines(root: Path, complaints: Iterable[Mapping[str, Any]]) -> Iterator[Problem]:
     """Yield each file that has not changed since networkd skipped some of its lines.
 
-    The lines are not quoted, because they may hold a key.
+    The lines are not quoted, because they may hold a secret, such as a WireGuard key.
     """
     lines: dict[str, set[int]] = {}
     for entry in complaints:
@@ -111,7 +114,11 @@ def _pending(root: Path, interface: Path, path: str, settings: Settings) -> Iter
 
 
 def _is_unused_gateway(root: Path, gateway: str) -> bool:
-    """Return whether this is an IP address, and no route of the kernel has it."""
+    """Return whether `gateway` is an IP address that no route of the kernel has.
+
+    /proc shows addresses in hexadecimal, and those of IPv4 in the CPU's byte order: 10.0.0.1 is
+    `0100000A` on x86-64. A value that is no address, such as `_dhcp4`, gives False.
+    """
     try:
         if ":" in gateway:
             table, word = "ipv6_route", socket.inet_pton(socket.AF_INET6, gateway).hex()

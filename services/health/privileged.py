@@ -2,10 +2,11 @@
 
 Everybody must get the same list of problems. So `ask` connects to strake-user-units.socket, which
 runs this module as root for each request, and `collect` produces the response. Every user can read
-that response, so it quotes no file.
+that response, so it must not quote the contents of any file.
 
 Each check also has a cheap test that needs no rights, `is_needed`. For example, the check of users'
-units is needed only if a user lingers. If no check is needed, no request is made.
+units is needed only if `loginctl enable-linger` is set for a user. If no check is needed, no
+request is made.
 """
 
 from __future__ import annotations
@@ -50,7 +51,11 @@ _CHECKS = {
 
 
 def ask(root: Path, manager: ServiceManager) -> list[Problem]:
-    """Ask the socket for the problems. Without a whole response, name what is not checked."""
+    """Ask the socket for the problems.
+
+    If the response is missing or incomplete, return a "cannot be checked" problem for each check
+    that was needed.
+    """
     if not system_units.is_booted(root) or not (needed := _needed(root, manager)):
         return []
     try:
@@ -65,7 +70,7 @@ def ask(root: Path, manager: ServiceManager) -> list[Problem]:
 
 
 def collect(root: Path) -> Iterator[Problem]:
-    """Run the checks. One that fails hides no other."""
+    """Run the needed checks. One that fails is reported as a problem, and the others still run."""
     for name, check in _needed(root, ServiceManager()).items():
         try:
             yield from check()
@@ -74,6 +79,7 @@ def collect(root: Path) -> Iterator[Problem]:
 
 
 def _needed(root: Path, manager: ServiceManager) -> dict[str, Callable[[], Iterable[Problem]]]:
+    """Return the checks that have something to look at, by the name that messages use."""
     needed: dict[str, Callable[[], Iterable[Problem]]] = {
         name: partial(check.collect, root)
         for name, check in _CHECKS.items()

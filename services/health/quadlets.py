@@ -44,6 +44,11 @@ def of_user(root: Path, user: pwd.struct_passwd) -> Iterator[Problem]:
 
 
 def _unused(directories: Iterable[str], generated: Path) -> list[str]:
+    """Return the Quadlet files in `directories` that no unit in `generated` was made from.
+
+    A generated unit names its source in a line such as
+    `SourcePath=/etc/containers/systemd/web.container`. Only the file names are compared.
+    """
     names = {name for directory in directories for name in _files(directory)}
     if not names:
         return []
@@ -56,6 +61,7 @@ def _unused(directories: Iterable[str], generated: Path) -> list[str]:
 
 
 def _files(top: str) -> Iterator[str]:
+    """Yield the names of the Quadlet files below `top`. Those in `top`/users are left out."""
     for directory, subdirectories, names in os.walk(top):
         if directory == top and "users" in subdirectories:
             subdirectories.remove("users")

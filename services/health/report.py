@@ -32,11 +32,12 @@ from services.lib.text.controls import printable
 ROOT = Path("/")
 _MAX_AT_LOGIN = 8
 _APPLYING = ("provisioning", "applying")
-"""The kind and the subject that `services.config.progress` posts while it changes the machine."""
+"""The kind and the subject of the problem that is posted while a config is being applied."""
 _SET_UP_BY_CONFIG = frozenset(
     "bond-degraded extension-not-loaded network not-mounted sysctl units-not-started "
     "volume-locked".split()
 )
+"""The kinds of problem that a config may still solve while it is being applied."""
 
 
 def collect(
@@ -65,7 +66,8 @@ def _find(
 ) -> Iterator[Problem]:
     """Yield the problems of each check.
 
-    The disks come first: their checks are quick, and their problems slow down the others.
+    The disks come first. Their checks are quick, and a full or failing disk can slow down the other
+    checks, so that a login interrupts them.
     """
     now = datetime.datetime.now(datetime.UTC)
     posts = root / problems.DIRECTORY.relative_to("/")
@@ -124,7 +126,11 @@ def lines(found: Iterable[Problem]) -> Iterator[tuple[str, str]]:
 
 
 def at_login(found: Sequence[Problem]) -> str:
-    """Return the login message. It lists failed units as CoreOS does, and repeats no notice."""
+    """Return the login message, or "" if there is nothing to say.
+
+    Failed units are only listed by name, as on CoreOS. Problems that come from a notice in
+    /run/motd.d are left out, because the login shows those files anyway.
+    """
     units = [problem.subject for problem in found if problem.kind == system.FAILED_UNIT]
     others = [
         problem

@@ -30,6 +30,11 @@ class ListedUnit(NamedTuple):
 
 
 def _ask_system(*words: str) -> str:
+    """Run systemctl with `words`, and return its output.
+
+    The command may have started `systemctl list-units` early, to save time. Its output is then used
+    for the first request for that list.
+    """
     try:
         if words == unit_list.WORDS and (listed := unit_list.take(TIMEOUT_S)) is not None:
             return listed
@@ -63,6 +68,7 @@ class ServiceManager:
             except StrakeError as error:
                 self._failure = error
                 raise
+            # The columns are UNIT, LOAD, ACTIVE, SUB and DESCRIPTION.
             self._listed = {row[0]: ListedUnit(*row[2:4]) for row in rows if len(row) > 3}
         return self._listed
 
@@ -80,6 +86,7 @@ class ServiceManager:
     def load(self, names: Iterable[str]) -> None:
         """Get the properties of several units with one request."""
         if new := sorted(set(names) - self._shown.keys()):
+            # `ask` takes only the arguments, so the name of the program is dropped.
             output = self._ask(*systemctl.show_command(new, _PROPERTIES)[1:])
             self._shown.update(systemctl.parse_show(new, output))
 
@@ -88,7 +95,7 @@ class ServiceManager:
         return self._shown.get(name, {})
 
     def related(self, name: str, *relations: str) -> list[str]:
-        """Return the units that these properties of a unit list."""
+        """Return the units that `name` lists in properties such as `Requires` and `Wants`."""
         return [
             # systemctl quotes a name that has a backslash.
             word.strip('"').replace("\\\\", "\\")

@@ -23,13 +23,14 @@ from services.update import client as updates
 @report_errors()
 def main(arguments: Sequence[str]) -> int:
     """Print the status. Problems do not change the exit status."""
+    # The two valid forms skip argparse, which is slow to load. It handles help and errors.
     if list(arguments) not in ([], ["--json"]):
         _parser().parse_args(arguments)
     manager, now = ServiceManager(), datetime.datetime.now(datetime.UTC)
     snapshot = updates.read_snapshot(manager.active_units())
     of_updates = list(updates.problems(snapshot))
     found, secure_boot = report.collect(lambda: of_updates, manager=manager), Firmware().state
-    if arguments:
+    if arguments:  # --json
         document = updates.as_json(snapshot, now) | {"problems": report.as_json(found)}
         document["secure_boot"] = secure_boot
         print(json.dumps(document, indent=1))
@@ -38,6 +39,8 @@ def main(arguments: Sequence[str]) -> int:
     if secure_boot != "unsupported":
         step = "off; for the next step: sudo strakectl secure-boot"
         print(f"{'firmware:':12}Secure Boot is {'on' if secure_boot == 'on' else step}")
+    # The text above already shows the problems of updates. The notes about the merge of /etc are
+    # not listed here, but `strakectl health` has them.
     others = [
         problem for problem in found if problem not in of_updates and problem.kind != "etc-merge"
     ]

@@ -16,12 +16,13 @@ from services.lib.machine.problems import Problem
 from services.lib.text.sizes import mebibytes
 
 _LOCAL = frozenset({"btrfs", "exfat", "ext2", "ext3", "ext4", "vfat", "xfs"})
-"""A network file system is not asked, because that would hang a login while its server is down."""
+"""The types that are checked. A network file system would hang a login if its server is down."""
 _IN_MEMORY = ("/run", "/tmp", "/dev/shm")
 _RELOAD_BYTES = 16 << 20
 """systemd refuses to reload unless this much of /run is free."""
 _ESP = "/boot"
 _ON_DEMAND = (_ESP, "/oem")
+"""These are mounted only while they are in use. /boot is the EFI system partition (ESP)."""
 _ESP_HEADER = "/run/strake/esp-header"
 """The first sectors of the ESP, which strake-esp-usage.service copies after each unmount."""
 _FULL_BYTES, _LOW_BYTES = 64 << 20, 10 << 30
@@ -64,7 +65,12 @@ def space(root: Path) -> Iterator[Problem]:
 
 
 def hidden_local_files(root: Path) -> Iterator[Problem]:
-    """Yield a problem if the files of the owner and of extensions in /usr/local hide each other."""
+    """Yield a problem if the files of the owner and of extensions in /usr/local hide each other.
+
+    The owner's /usr/local is stored in /var/local. If no extension has files in /usr/local, it is a
+    link, and nothing is hidden. Otherwise it is either a mount, in which the owner's files hide an
+    extension's files of the same name, or it shows only the extensions' files.
+    """
     if (root / "usr/local").is_symlink() or not (root / "usr/.systemd-sysext").exists():
         return
     if any(mount.path == "/usr/local" for mount in _host_mounts(root)):
@@ -91,6 +97,9 @@ def _replaced_local_files(root: Path) -> Iterator[Problem]:
 def fat32_usage(header: bytes) -> os.statvfs_result | None:
     """Return the usage from a boot sector and its FSInfo sector, or None if they do not tell."""
     try:
+        # The boot sector has, from offset 11: the bytes per sector, the sectors per cluster, the
+        # reserved sectors and the number of FATs. From offset 32, it has the number of sectors, the
+        # sectors per FAT, and the position of FSInfo. FSInfo has the number of free clusters.
         sector, per_cluster, reserved, tables = struct.unpack_from("<HBHB", header, 11)
         sectors, per_table, info = struct.unpack_from("<II8xH", header, 32)
         signature, free = struct.unpack_from("<4sI", header, info * sector + 484)
@@ -100,15 +109,16 @@ def fat32_usage(header: bytes) -> os.statvfs_result | None:
         return None
     size, clusters = sector * per_cluster, (sectors - reserved - tables * per_table) // per_cluster
     if free > clusters:
-        return None
+        return None  # 0xFFFFFFFF means that the number is unknown.
     return os.statvfs_result((size, size, clusters, free, free, 0, 0, 0, 0, 255))
 
 
 def judge(path: str, usage: os.statvfs_result) -> Problem | None:
-    """Return the problem of a file system that lacks space or inodes, if it does.
+    """Return the problem of a file system that lacks space or inodes, or None.
 
-    It is full below 2% and low below 10%, unless that is still a lot, such as 10 GiB of a large
-    disk.
+    It is *full* if less than 2% and also less than 64 MiB are free. It is *low* if less than 10%
+    and also less than 10 GiB are free. So a disk of 1 TiB with 50 GiB free is no problem. Inodes
+    have the same percentages, with the limits 1,000 and 1,000,000. /run is also full below 16 MiB.
     """
     size, free = usage.f_blocks * usage.f_frsize, usage.f_bavail * usage.f_frsize
     files, free_files = usage.f_files, usage.f_favail
@@ -123,6 +133,8 @@ def judge(path: str, usage: os.statvfs_result) -> Problem | None:
         hint = "updates need its space, so remove the files that you added: sudo du -ah /boot"
     elif path in _IN_MEMORY:
         hint = f"it is in memory, so delete files or reboot: sudo du -xh -d2 {path}"
+    # The first row that applies decides. Each has: whether it means full and not just low, whether
+    # it applies, and the text.
     for is_full, is_short, detail in (
         (True, path == "/run" and free < _RELOAD_BYTES, f"{bytes_left}, so systemd cannot reload"),
         (True, free < min(size // 50, _FULL_BYTES), bytes_left),
@@ -141,13 +153,21 @@ def judge(path: str, usage: os.statvfs_result) -> Problem | None:
 
 
 def volumes(root: Path, manager: ServiceManager) -> Iterator[Problem]:
-    """Yield the disks that are set up for every boot, and that the owner has not unmounted."""
+    """Yield a problem for each disk that should be in use, but is unusable, locked or not mounted.
+
+    That covers STATE, and the encrypted volumes and mounts that are set up for every boot. A mount
+    that the owner has unmounted is no problem.
+    """
+    # If the boot cannot use STATE, it writes the device to `damaged` and the reason to `volatile`,
+    # and keeps all changes in memory.
     if _text(root, "/run/strake/damaged"):
         message = f"{_text(root, '/run/strake/volatile')}: all changes are lost at the next reboot"
         hint = "see `journalctl -k -g preinit`; to erase STATE: sudo strakectl reset"
         yield Problem("state-unusable", message, hint, "critical", "/state")
     locked = [
-        each for each in mounts.volumes(root) if not _exists(root, f"/dev/mapper/{each.target}")
+        volume
+        for volume in mounts.volumes(root)
+        if not _exists(root, f"/dev/mapper/{volume.target}")
     ]
     for volume in locked:
         name = shlex.quote(volume.target)
@@ -174,10 +194,15 @@ def volumes(root: Path, manager: ServiceManager) -> Iterator[Problem]:
 
 
 def _was_unmounted(name: str, manager: ServiceManager) -> bool:
-    """Return whether the owner has ended a mount, given by its path or its unit.
+    """Return whether the owner has unmounted a mount. `name` is its path or its unit.
 
-    That is so if it was mounted in this boot, and everything that it needs has outlasted it. The
-    exception is a mount above it, which the owner may have unmounted too.
+    systemd also unmounts /data when something that it needs goes away, such as its disk. So the
+    owner is taken to have done it if /data was mounted in this boot, and each unit that /data needs
+    is active and was started before the unmount.
+
+    A mount also needs the mount above it. If the owner unmounts /data/db and then /data, that
+    second mount is inactive too. This is accepted if the same test shows that the owner has
+    unmounted /data.
     """
     unmounted = manager.time(name, "ActiveExit")
     if manager[name].get("ActiveState") != "inactive" or not unmounted:
@@ -195,7 +220,10 @@ def _was_unmounted(name: str, manager: ServiceManager) -> bool:
 
 
 def _host_mounts(root: Path) -> list[mounts.Mounted]:
-    """Return the mounts of PID 1. In the sandbox of the metrics, all of them look read-only."""
+    """Return the mounts of PID 1, or those of this process if PID 1's cannot be read.
+
+    The service that serves the metrics runs in a sandbox, where its own mounts all look read-only.
+    """
     lines = _text(root, "/proc/1/mountinfo").split("\n")
     return [mounts.Mounted(line) for line in lines if line] or mounts.mounted(root)
 
@@ -203,10 +231,11 @@ def _host_mounts(root: Path) -> list[mounts.Mounted]:
 def _esp_usage(root: Path) -> os.statvfs_result | None:
     """Return the usage of the EFI system partition, or None if it is unknown.
 
-    It is not mounted for this, because frequent checks would keep it mounted.
+    Looking at /boot would mount it, and frequent checks would keep it mounted. So unless it is
+    mounted already, the usage is read from a saved copy of its first sectors.
     """
     try:
-        if any(each.path == _ESP and each.type in _LOCAL for each in mounts.mounted(root)):
+        if any(mount.path == _ESP and mount.type in _LOCAL for mount in mounts.mounted(root)):
             return os.statvfs(f"{root}{_ESP}")
         return fat32_usage(Path(f"{root}{_ESP_HEADER}").read_bytes())
     except OSError:
@@ -214,7 +243,11 @@ def _esp_usage(root: Path) -> os.statvfs_result | None:
 
 
 def _prominence(mount: mounts.Mounted) -> tuple[bool, bool, int]:
-    """Rank the mounts of one device, to choose the name for messages. /mnt and /media come last."""
+    """Return the sort key that chooses which mount of a device names it in messages.
+
+    A mount of the whole file system comes before a bind mount of one directory. Then paths outside
+    /mnt and /media come first, and then shorter paths.
+    """
     return mount.top != "/", mount.path.startswith(("/mnt/", "/media/")), len(mount.path)
 
 

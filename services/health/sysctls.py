@@ -42,7 +42,9 @@ In the metal flavor, a udev rule applies such settings when their module loads.
 _DIRECTORIES = ("usr/lib", "usr/local/lib", "run", "etc")
 """A file replaces those with the same name in the directories before it."""
 _ROUNDED_UP = ("fs/pipe-max-size", "net/netfilter/nf_conntrack_buckets")
+"""The kernel rounds these values up, so they are not compared."""
 _OF_CONTAINER_NETWORK = r"net/ipv[46]/(?:conf|neigh)/(?:podman|docker|cni|flannel|br-)"
+"""The settings of interfaces that exist only once a container network is in use."""
 _MAX_PROBLEMS = 20
 
 
@@ -79,14 +81,22 @@ def _compare(root: Path) -> Iterator[Problem]:
     for key, setting in owners.items():
         is_optional = setting.name.startswith("-") or any(char in key for char in "*?[")
         if not is_optional and (found := _why_not_in_force(root, key, setting, last[key])):
-            message = f"{setting.name} of {setting.file} is not in force: {found[0]}"
-            yield Problem(KIND, message, found[1], "warning", setting.name)
+            reason, hint = found
+            message = f"{setting.name} of {setting.file} is not in force: {reason}"
+            yield Problem(KIND, message, hint, "warning", setting.name)
 
 
 def _why_not_in_force(
     root: Path, key: str, setting: _Setting, last: _Setting
 ) -> tuple[str, str] | None:
-    """Return the reason and a hint."""
+    """Return the reason why the owner's `setting` is not in force and a hint, or None if it is.
+
+    None is also returned if the kernel does not show the value. `key` is the path below /proc/sys.
+    `last` is the setting for that key that is applied last, which may be in a file of the image.
+
+    An unprivileged process that cannot read the value raises PermissionError, so that root is
+    asked.
+    """
     path = root / "proc/sys" / key
     if not path.exists():
         return _why_missing(root, key, setting.value)
@@ -107,11 +117,13 @@ def _why_not_in_force(
 
 
 def _why_missing(root: Path, key: str, value: str) -> tuple[str, str] | None:
+    """Return the reason why /proc/sys lacks `key` and a hint, or None if that is no problem."""
     module = next((name for prefix, name in MODULES.items() if key.startswith(prefix)), "")
     can_load = module and any(root.glob("usr/lib/modules/*/modules.dep"))
     if can_load and not (root / "sys/module" / module).exists():
-        # Other modules load as soon as their feature is used. br_netfilter does not: bridges work
-        # without it, but their traffic is not filtered.
+        # Most modules load as soon as their feature is used, and the setting is applied then. The
+        # exception is br_netfilter: bridges work without it, but their traffic is not filtered.
+        # That is no problem only if the owner's value is 0, which turns the filtering off.
         if module != "br_netfilter" or value == "0":
             return None
         hint = f"name it in a file of /etc/modules-load.d, and run: sudo modprobe {module}"
@@ -125,10 +137,11 @@ def _why_missing(root: Path, key: str, value: str) -> tuple[str, str] | None:
 
 
 def _agrees(wanted: str, present: str) -> bool:
-    """Return whether the kernel has the wanted value.
+    """Return whether the kernel has the wanted value, although it may print it differently.
 
-    The kernel may print a number in another base or an IPv6 address in full, and keeps the fields
-    that were not given.
+    `0x10` agrees with `16`, and an IPv6 address with its long form. `4096 87380` agrees with `4096
+    87380 6291456`, because the kernel keeps the fields that were not given. A value with a comma is
+    a list of ports, so `80,81,82` agrees with `80-82`.
     """
     given, shown = wanted.split(), present.split()
     if "," in wanted or "," in present:
@@ -137,6 +150,7 @@ def _agrees(wanted: str, present: str) -> bool:
 
 
 def _number(word: str) -> int | str:
+    """Return a number or an IPv6 address as an integer, and any other word as it is."""
     with suppress(OSError, ValueError):
         return int.from_bytes(socket.inet_pton(socket.AF_INET6, word))
     try:
@@ -151,7 +165,11 @@ def _ports(text: str) -> set[int]:
 
 
 def _path(name: str) -> str:
-    """Return a setting's path below /proc/sys, such as `vm/swappiness` for `vm.swappiness`."""
+    """Return a setting's path below /proc/sys, such as `vm/swappiness` for `vm.swappiness`.
+
+    If the first separator is a dot, dots and slashes swap their meanings:
+    `net.ipv4.conf.eth0/5.forwarding` is `net/ipv4/conf/eth0.5/forwarding`.
+    """
     has_dots = re.match(r"[^/]*\.", name)
     return (name.translate(str.maketrans("./", "/.")) if has_dots else name).lstrip("/")
 
@@ -180,7 +198,8 @@ def _is_owners(root: Path, path: Path) -> bool:
     """Return whether the owner has written or changed a file.
 
     A file in /usr/lib belongs to the image or to an extension. A link there can still lead to one
-    of the owner's, such as /etc/sysctl.conf.
+    of the owner's, such as /etc/sysctl.conf. The image has files outside /usr/lib too. All of its
+    files have the time of the build, so one with another time was written by the owner.
     """
     is_writable = path.is_symlink() or not path.is_relative_to(root / "usr/lib")
     return is_writable and path.stat().st_mtime != system.build_time(root)

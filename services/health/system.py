@@ -31,11 +31,20 @@ TIMEOUT_S = service_manager.TIMEOUT_S
 MIN_RESTARTS = 3
 STABLE_S = 60
 _PER_CLIENT = ("sshd@", "strake-metrics@", "strake-user-units@", "user@", "user-runtime-dir@")
-"""These have always just started when somebody logs in or asks, and are never restarted."""
+"""Units that are not checked for a crash loop.
+
+They start for each login or request, so they often look freshly started. systemd never restarts
+them.
+"""
 _HEALTH_CHECK = r"([0-9a-f]{12})[0-9a-f]{52}(?:-[0-9a-f]+)?\.service"
 """The units in which podman runs health checks. Their names begin with the container's ID."""
 _MAX_NOTICE_CHARACTERS = 4000
 _BETWEEN_ENTRIES = r"(?<=[^\s.:;,])\n(?=[A-Z][a-z])"
+"""A line break between two entries of a notice, which becomes "; " in the problem's message.
+
+It is recognized by a line that ends without punctuation, followed by one that begins with a
+capitalized word.
+"""
 
 
 def check_failed(name: str, error: Exception) -> Problem:
@@ -52,8 +61,9 @@ def build_time(root: Path) -> float:
 def failing(manager: ServiceManager, settled: Container[str] = ()) -> Iterator[Problem]:
     """Yield a problem for each unit that has failed or keeps restarting.
 
-    `settled` names the services that are known not to have restarted lately. The units of
-    `failed_while_stopping` are left out, because only the journal shows whether they are a problem.
+    `settled` names the services that are known not to have restarted lately, so that systemd need
+    not be asked about them. A unit that failed while it was stopping is left out. That is no
+    problem if the owner has stopped it, which only root can find out, from the journal.
     """
     failed, suspects = [], []
     for name, unit in manager.listed.items():
@@ -83,21 +93,28 @@ def failed_while_stopping(manager: ServiceManager) -> list[str]:
     """
     failed = [name for name, unit in manager.listed.items() if unit.active == "failed"]
     manager.load(failed)
+    # When the unit began to start, when it began to stop, and when its process ended.
     events = ("InactiveExit", "ActiveExit", "ExecMainExit")
     times = {name: [manager.time(name, event) for event in events] for name in failed}
     return [name for name, (began, stopped, ended) in times.items() if began < stopped < ended]
 
 
 def is_looping(values: Mapping[str, str], now: float) -> bool:
-    """Return whether a service with `Restart=` is in a crash loop, which systemd calls no failure.
+    """Return whether a service with `Restart=` is in a crash loop.
 
-    The result is the same in each phase of the loop, because an alert needs a steady condition.
+    systemd does not list such a service as failed. It is in a loop if it was restarted at least
+    `MIN_RESTARTS` times, and is either starting again or last went down less than `STABLE_S` ago.
+    So the result stays True during the few seconds that it runs between crashes, and an alert does
+    not flap.
+
+    `values` are the unit's properties, and `now` is the monotonic time.
     """
     if int(values.get("NRestarts") or 0) < MIN_RESTARTS:
         return False
     if values["ActiveState"] == "activating":
         # A service may exit successfully on purpose, to be run again after a pause.
-        return not values["SubState"].startswith("auto-restart") or values["Result"] != "success"
+        is_pausing = values["SubState"].startswith("auto-restart") and values["Result"] == "success"
+        return not is_pausing
     stopped = int(values["ActiveExitTimestampMonotonic"]) / 1e6
     return values["ActiveState"] in ("active", "deactivating") and now - stopped < STABLE_S
 
@@ -106,9 +123,10 @@ def failure(unit: str, manager: ServiceManager) -> Problem:
     """Return the problem of a unit that has failed."""
     user = manager.user
     if found := re.fullmatch(_HEALTH_CHECK, unit):
-        command = f"{'' if user else 'sudo '}podman ps --all --filter id={found[1]}"
+        short_id = found[1]
+        command = f"{'' if user else 'sudo '}podman ps --all --filter id={short_id}"
         what, hint = "has failed its health check", f"see its name and status: {command}"
-        return unit_problem("container-unhealthy", found[1], what, hint, user, noun="container")
+        return unit_problem("container-unhealthy", short_id, what, hint, user, noun="container")
     what = f"has failed{_missing_environment(manager[unit])}"
     return unit_problem(
         FAILED_UNIT, unit, what, f"see why: {manager.command('status', unit)}", user

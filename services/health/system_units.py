@@ -35,7 +35,7 @@ def collect_unprivileged(root: Path, manager: ServiceManager) -> Iterator[Proble
         return
     yield from system.failing(manager, set(system.started_long_ago(root)))
     wanted, triggers = unit_links.wanted(root, manager), unit_links.own_triggers(root, manager)
-    if wanted or triggers:  # Otherwise the rules need not be loaded.
+    if wanted or triggers:  # Otherwise `enabled_units`, which is imported lazily, is not loaded.
         yield from enabled_units.waiting(wanted, manager)
         yield from enabled_units.blocked_jobs(triggers, manager)
     yield from quadlets.of_system(root)
@@ -63,7 +63,8 @@ def collect(root: Path, manager: ServiceManager) -> Iterator[Problem]:
         if (unit := manager.listed.get(f"{name}.service"))
     )
     for problem in enabled_units.judge(names, manager, events, in_cycles):
-        # A config starts its units one after another, so this one may still get its turn.
+        # While a config is being applied, it starts its units one after another. A mere warning,
+        # such as "has not been started", may then be about a unit that still gets its turn.
         if problem.severity == "critical" or not is_provisioning:
             yield problem
 

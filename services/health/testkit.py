@@ -25,7 +25,11 @@ _DEFAULTS = {
 
 
 class FakeSystemd:
-    """`units` describes each unit as "Key=value Key=value". `requests` has the verbs so far."""
+    """A mock of systemd for `ServiceManager`.
+
+    `units` maps each name to its properties, such as "ActiveState=active SubState=running".
+    `requests` records the verb of each call: "list-units" or "show".
+    """
 
     def __init__(self, units: Mapping[str, str]) -> None:
         self._units = units

@@ -6,8 +6,8 @@ gets a lower number than those that follow from it. With `Requires=db.service` i
     systemctl stop db        job 265 stops db, and job 266 stops web: db has stopped web
     systemctl stop web db    job 320 stops web, and job 321 stops db: the owner has stopped web
 
-`BindsTo=` also stops a unit when the other one ends by itself. That end then comes first in the
-journal. Only root can read all of the journal.
+With `BindsTo=db.service`, web is also stopped when db ends by itself, without any job. The journal
+then has the end of db before the stop job of web. Only root can read all of the journal.
 """
 
 from __future__ import annotations
@@ -31,7 +31,9 @@ class UnitEvent(NamedTuple):
     kind: str
     """`start`, `stop`, `restart` or `end`."""
     job: int = 0
+    """The job's number, or 0 for an `end`."""
     result: str = ""
+    """Such as `done` or `dependency`. It is empty at a job's beginning, and for an `end`."""
 
 
 def read(units: Collection[str], uid: int | None = None) -> list[UnitEvent]:
@@ -71,16 +73,18 @@ def stopped_along_with(
     """Return the dependency that has caused a stop job, or "" if the job was asked for.
 
     Args:
+        stop: the stop job of the unit in question.
         needed: the units whose stop job also stops this unit.
         bound: those of them that also stop it by ending in any other way.
     """
+    # Only the events since the unit was last started can have stopped it.
     since_start: list[UnitEvent] = []
     for event in events:
         if (event.unit, event.kind) == (stop.unit, "start"):
             since_start.clear()
         else:
             since_start.append(event)
-    is_stopping = False
+    is_stopping = False  # Whether the stop job has begun. A later end cannot be its cause.
     for event in since_start:
         is_stopping = is_stopping or (event.unit, event.job) == (stop.unit, stop.job)
         if event.unit in needed and event.kind in ("stop", "restart") and event.job < stop.job:

@@ -22,6 +22,10 @@ _BOOT_TARGETS = frozenset(
 """The units that these targets want are meant to run, even if the target was not reached."""
 _CHECKED_ELSEWHERE = ("systemd-cryptsetup@", "systemd-remount-fs.", "nftables.")
 _OFTEN_INACTIVE = r"(?m)^(?:Type=oneshot|Condition(?!FileIsExecutable)|ExecCondition)"
+"""Matches the file of a service that may rightly be inactive: a one-off or a conditional one.
+
+`ConditionFileIsExecutable=` does not count as such a condition.
+"""
 _CYCLES = "run/strake/ordering-cycles"
 """The messages about ordering cycles, which strake-units.service copies from the journal."""
 TRIGGERS = (".timer", ".path", ".socket")
@@ -31,8 +35,9 @@ TRIGGERS = (".timer", ".path", ".socket")
 def wanted(root: Path, manager: ServiceManager) -> frozenset[str]:
     """Return the enabled units that are inactive, although the boot or an active unit wants them.
 
-    Mounts have a check of their own. A unit that the image enables counts only if it is a daemon,
-    or if the owner has given it a drop-in.
+    Mounts are left out, because they have a check of their own. The image enables many units that
+    are rightly inactive, such as one-off services. So a unit that the image has enabled, and not
+    the owner, is returned only if it is a daemon, or if the owner has given it a drop-in.
     """
     has_booted = manager.state("basic.target") == "active"
     found = set(left_out_of_cycles(root))
@@ -42,7 +47,8 @@ def wanted(root: Path, manager: ServiceManager) -> frozenset[str]:
             continue
         if name.startswith(_CHECKED_ELSEWHERE):
             continue
-        if manager.state(wanted_by) != "active" and not (has_booted and wanted_by in _BOOT_TARGETS):
+        is_wanted_by_boot = has_booted and wanted_by in _BOOT_TARGETS
+        if manager.state(wanted_by) != "active" and not is_wanted_by_boot:
             continue
         if _is_owners(root, link) or _is_daemon(root, name):
             found.add(name)
@@ -70,7 +76,11 @@ def left_out_of_cycles(root: Path) -> list[str]:
 
 
 def _links(root: Path) -> Iterator[tuple[os.DirEntry[str], str]]:
-    """Yield each link that enables a unit, with the unit that wants it."""
+    """Yield each link that enables a unit, with the unit that wants it.
+
+    For example, `multi-user.target.wants/web.service` is wanted by multi-user.target. Templates,
+    whose names have "@.", are skipped.
+    """
     for directory in _DIRECTORIES:
         for entry in _entries(f"{root}/{directory}"):
             wanted_by, _, relation = entry.name.rpartition(".")
@@ -92,7 +102,7 @@ def _is_owners(root: Path, link: os.DirEntry[str]) -> bool:
 
 
 def _is_daemon(root: Path, name: str) -> bool:
-    """Return whether a service of the image runs on every machine, such as a vendor's database."""
+    """Return whether this is a service of the image that should always run, such as a database."""
     if not name.endswith(".service"):
         return False
     try:

@@ -1,7 +1,8 @@
 """Gets systemd's list of units while the status commands are still loading their modules.
 
-On most machines, that is their only child process. It is started without `subprocess`, whose
-import takes longer than the request.
+`request` starts `systemctl list-units`, and `take` collects its output later. On most machines, the
+commands start no other program. So this module avoids `subprocess`, whose import takes longer than
+systemctl does.
 """
 
 from __future__ import annotations
@@ -46,7 +47,7 @@ def take(timeout_s: float) -> str | None:
                 has_failed = os.waitpid(pid, 0)[1]
                 return None if has_failed else b"".join(chunks).decode(errors="replace")
             chunks.append(chunk)
-    import signal
+    import signal  # Only a timeout gets here, so the usual start saves this import.
 
     os.kill(pid, signal.SIGKILL)
     os.waitpid(pid, 0)

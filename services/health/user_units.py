@@ -28,12 +28,12 @@ def is_needed(root: Path) -> bool:
 
 
 def collect(root: Path) -> Iterator[Problem]:
-    """Ask each user's manager. One that does not answer hides no other."""
+    """Check each user. If one user's systemd does not answer, the others are still checked."""
     for name in _lingering(root):
         try:
             user = pwd.getpwnam(name)
         except KeyError:
-            continue  # `userdel` leaves the file behind.
+            continue  # The user was deleted, but `userdel` leaves the linger file behind.
         try:
             # If the manager itself has failed, that is a problem of the system's units.
             if systemctl.is_active(f"user@{user.pw_uid}.service"):
