@@ -1,7 +1,8 @@
 """The unattended installer, which runs when a live ISO boots.
 
-A released ISO has an empty file. `./strake installer` writes settings into a copy, and changes no
-signed byte. If the live system finds such settings, it runs `coreos-install` with them.
+A released ISO has a file INSTALL.TAR that is filled with zeros. `./strake installer` copies the ISO
+and writes settings into that file, which leaves all signed parts unchanged. If the live system
+finds such settings, it runs `coreos-install` with them.
 
 The parts, from top to bottom:
 

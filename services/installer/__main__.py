@@ -53,6 +53,7 @@ def main() -> int:
 
 
 def _install(release: Mapping[str, str]) -> None:
+    # This is the ISO's volume label, such as STRAKE_400_0_0.
     label = f"{release['ID']}_{release['IMAGE_VERSION']}".upper()
     label = label.replace(".", "_").replace("-", "_")[:32]
     medium = _wait_for(Path("/dev/disk/by-label", label))
@@ -76,6 +77,8 @@ def _install(release: Mapping[str, str]) -> None:
         _write(disk, wanted, receipt)
     starts_next = _prefer(disk, release["NAME"])
     is_ejected = _eject(medium)
+    # A reboot must not lead back to the installer for ever. It is safe if the firmware has taken a
+    # new boot order. After a fresh installation, it is also safe once the CD is out.
     if starts_next or (is_ejected and action is Action.INSTALL):
         _say(f"{release['NAME']} is installed on {disk}. Rebooting into it.")
         systemctl.run("reboot")
@@ -84,7 +87,11 @@ def _install(release: Mapping[str, str]) -> None:
 
 
 def _wait_for(*devices: Path) -> Path | None:
-    """Return the first device that exists, once udev has seen those that the kernel has found."""
+    """Return the first of `devices` that exists, with links resolved, or None.
+
+    Devices can appear late, and the first one is preferred. So the others are considered only after
+    it has not appeared for `_DEVICE_TIMEOUT_S`.
+    """
     deadline = time.monotonic() + _DEVICE_TIMEOUT_S
     run(["udevadm", "settle"], check=False)
     while not devices[0].exists() and time.monotonic() < deadline:
@@ -93,6 +100,8 @@ def _wait_for(*devices: Path) -> Path | None:
 
 
 def _target(wanted: Settings, medium: Path) -> Path:
+    """Return the disk to install on. It is never the one that holds `medium`, the ISO."""
+    # If the ISO was found on a partition, `pkname` names the whole disk.
     parent = _block_devices(medium)[0]["pkname"]
     installer = Path("/dev", parent) if parent else medium
     others = [Path(name) for name in wanted.disks if Path(name).resolve() != installer]
@@ -100,7 +109,7 @@ def _target(wanted: Settings, medium: Path) -> Path:
         raise StrakeError(
             f"this machine has no disk {' or '.join(wanted.disks)} besides the installer"
         )
-    if disk == installer:
+    if disk == installer:  # A link that appeared during the wait may lead to the installer.
         raise StrakeError(f"{disk} is the installer itself")
     return disk
 
@@ -138,6 +147,7 @@ def _has_signature(device: Path) -> bool:
 
 
 def _write(disk: Path, wanted: Settings, receipt: str) -> None:
+    """Install on the disk. The receipt is written last, so it shows that the work is complete."""
     with tempfile.NamedTemporaryFile(prefix="config-") as config:
         config.write(wanted.config)
         config.flush()
@@ -164,6 +174,8 @@ def _prefer(disk: Path, title: str) -> bool:
         return False
     row = _partitions(disk)[0]
     sector = row["log-sec"]
+    # lsblk gives the start in units of 512 bytes and the size in bytes. UEFI wants the disk's own
+    # sectors.
     esp = boot_entry.Esp(
         uuid=UUID(row["partuuid"]), start=row["start"] * 512 // sector, size=row["size"] // sector
     )

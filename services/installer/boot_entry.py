@@ -10,8 +10,10 @@ from services.lib.secureboot.firmware import GLOBAL, Firmware
 
 _ACTIVE = 1
 _MEDIA, _HARD_DRIVE, _FILE_PATH = 4, 1, 4
+"""The type of a node in a device path, and the two subtypes that are used here."""
 _GPT = 2
 _END = b"\x7f\xff\x04\0"
+"""The node that ends a device path."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -25,6 +27,7 @@ class Esp:
 
 def load_option(title: str, esp: Esp, program: str) -> bytes:
     """Return the value of a Boot#### variable for a program on an ESP."""
+    # The partition's number, start, size and GUID, then the kinds of table and of signature.
     partition = struct.pack("<IQQ16sBB", 1, esp.start, esp.size, esp.uuid.bytes_le, _GPT, _GPT)
     file = _text("\\" + program.replace("/", "\\"))
     path = _node(_HARD_DRIVE, partition) + _node(_FILE_PATH, file) + _END
@@ -34,14 +37,18 @@ def load_option(title: str, esp: Esp, program: str) -> bytes:
 def put_first(firmware: Firmware, option: bytes) -> bool:
     """Put an entry first in the boot order, and select it for the next boot.
 
-    Return False if it was first already. The firmware has then booted the installer despite that
-    order, and a reboot would only start the installer again.
+    `option` is the entry, from `load_option`. An existing Boot#### variable with the same value is
+    reused, and otherwise the lowest free number is taken.
+
+    Return False, and change nothing, if the entry was first already. The firmware has then booted
+    the installer despite that order, and a reboot would only start the installer again.
 
     Raises:
         OSError: the firmware refuses a variable.
     """
     stored = firmware.read("BootOrder", GLOBAL)
     order = list(struct.unpack_from(f"<{len(stored) // 2}H", stored))
+    # An earlier run may have left an entry that is not in the order, so low numbers are read too.
     values = {number: firmware.read(_name(number), GLOBAL) for number in (*order, *range(0x100))}
     existing_numbers = [number for number, value in values.items() if value == option]
     if existing_numbers and order[:1] == existing_numbers[:1]:

@@ -5,8 +5,9 @@ A machine may boot from the installer again and again, because nobody removes it
 1. A disk on which this very installer has finished is never written again, even with `erase`. The
    installer knows it by a *receipt*, a file on the ESP with a hash of its release and settings.
 2. A disk with any other data is written only with `erase`.
-3. An installation that a power cut has interrupted is done again. It has our partitions, but STATE,
-   which the first boot would format, is still blank.
+3. An installation that a power cut has interrupted is done again, even without `erase`. Such a disk
+   has this system's partitions, but no receipt. Its partition STATE, which the first boot would
+   format, is still blank, so there is no data to lose.
 
 For example, a customer boots the USB stick on a new server. The disk is blank, so it is installed.
 A year later the stick is still there, and the firmware forgets its boot order. The receipt matches,

@@ -21,6 +21,7 @@ _FILE = b"INSTALL.TAR"
 _SECTOR = 2048
 _PRIMARY_DESCRIPTOR = 16 * _SECTOR
 _ROOT_RECORD = 156
+"""The offset of the root directory's record in the primary volume descriptor."""
 _RECORD = struct.Struct("<BxI4xI18xB")
 """A directory record up to the name: its length, the file's sector and size, the name's length."""
 _MAX_BYTES = 16 << 20
@@ -45,7 +46,10 @@ class Settings:
     config: bytes = b""
 
     def encode(self, size: int = 0) -> bytes:
-        """Return the archive, padded to `size`. Raises SettingsError if it is larger than that."""
+        """Return the archive, padded to `size`. Raises SettingsError if it is larger than that.
+
+        With a `size` of 0, there is neither padding nor a limit.
+        """
         fields = {"version": FORMAT, "disks": self.disks, "erase": self.erase}
         fields["config_sha256"] = hashlib.sha256(self.config).hexdigest()
         archive = io.BytesIO()
@@ -101,7 +105,9 @@ def locate(iso: BinaryIO) -> tuple[int, int]:
         name = records[at + _RECORD.size :][:name_length]
         if length and name.partition(b";")[0] == _FILE and size <= _MAX_BYTES:
             return sector * _SECTOR, size
-        at += length or _SECTOR - at % _SECTOR  # No record crosses the end of a sector.
+        # No record crosses the end of a sector, so the rest of a sector may be zeros. A length of 0
+        # therefore means that the next record is at the start of the next sector.
+        at += length or _SECTOR - at % _SECTOR
     raise SettingsError(
         "it cannot install unattended", "use the ISO of a release with a newer base"
     )

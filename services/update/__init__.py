@@ -9,7 +9,7 @@ The layers, from top to bottom:
     install, locksmith   stage one release; take and release the cluster's reboot lock
     history              earlier releases that stay on the machine
     extensions           system extensions that follow updates
-    repository           the way to the repository, which `services.lib.trust` verifies
+    repository           where releases are fetched from; `services.lib.trust` verifies them
     settings             the owner's settings, in all their forms
     machine              the slots, the ESP, the current boot and the stored state
     delta                applies the delta updates that `release.contents.delta` generates

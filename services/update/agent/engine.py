@@ -8,9 +8,11 @@ The `recorder` holds the `State` during an operation, and publishes the status. 
 to it, through which `follower` asks what to install. The server *governs* a staged version that it
 has granted, and may then *hold* the reboot.
 
-A new machine's channel is *open*: its first check chooses the most stable channel that has carried
-its release. For example, an alpha image of 400.0.0 follows stable if 400.0.0 was promoted there.
-Metadata that is older than the machine may lack that promotion, so the update may have to wait.
+If the owner has set no channel, a new machine's channel is *open*: its first check chooses the most
+stable channel that has carried its release. For example, an alpha image of 400.0.0 follows stable
+if 400.0.0 was promoted there. A lagging mirror may not show that promotion yet, and the machine
+would wrongly take the next alpha release. So before it takes such a release, the machine waits for
+metadata that was signed after its first check.
 """
 
 from __future__ import annotations
@@ -39,9 +41,9 @@ if TYPE_CHECKING:
     from services.update.install.preview import Preview
 
 _HEALTH_POLL_S = 20
-"""How often a new release looks whether it is marked good, so that it can tell the server."""
+"""The interval between checks while a new release waits to be marked good, to tell the server."""
 _FRESH_METADATA = datetime.timedelta(hours=1)
-"""How much older than a new machine the metadata may be, if its owner asks for the update."""
+"""If the owner asks for the update, metadata may be this much older than the first check."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +78,9 @@ class Engine:
     def check(self) -> None:
         """Run the periodic update check, unless the settings forbid it or it is not due.
 
-        A staged version still gets its result, or its reboot under the current settings.
+        Even if no check runs, two things are done for a staged version. If the machine has rebooted
+        since, the result of that boot is recorded. If not, the reboot is scheduled according to the
+        current settings.
         """
         state = self.recorder.load_or_new()
         try:
@@ -91,13 +95,19 @@ class Engine:
         elif due:
             self.update(periodic=True)
             return
+        # The outbox has the events that the update server has not received yet.
         if state.staged is not None or server_state.load(self._server_state_path).outbox:
             # An empty operation records the boot, sends queued events, and schedules the reboot.
             with self._operation():
                 pass
 
     def attempt(self) -> Outcome:
-        """Update now, in the way that update_engine's AttemptUpdate does."""
+        """Update now, in the way that update_engine's AttemptUpdate does.
+
+        Scripts call AttemptUpdate and then poll the status, and take IDLE to mean that there is no
+        update. So the recorder has been announcing CHECKING_FOR_UPDATE since the call. Here that
+        status is really published, and the announcement ends.
+        """
         try:
             self.recorder.report(Operation.CHECKING_FOR_UPDATE)
         finally:
@@ -105,7 +115,9 @@ class Engine:
         try:
             return self.update()
         finally:
-            if not self.recorder.is_resting:  # state.json could not be loaded
+            # `update` normally returns the status to IDLE or UPDATED_NEED_REBOOT itself. It does
+            # not if it fails to load state.json.
+            if not self.recorder.is_resting:
                 self.recorder.rest(self.recorder.state)
 
     def preview(
@@ -149,6 +161,8 @@ class Engine:
                 )
                 status.save(self.recorder.state, self._env.state_path)  # before any installation
                 self._link = self._open_link(installer.running, self.recorder.state, channel)
+                # If the metadata is too old to choose a channel, a periodic check just waits. The
+                # owner gets an error, unless the owner has named the version to install.
                 if stale_metadata and periodic:
                     self.recorder.state = self.recorder.state.after_check(self._env.now())
                     return Outcome(None, stale_metadata.message)
@@ -157,13 +171,15 @@ class Engine:
             pin = self.recorder.state.pin
             if requested is not None and (pin is not None or requested < installer.running):
                 pin = requested
-                # Save the pin on disk only. It survives a power failure during the attempt, and the
-                # old pin is written back if the attempt fails.
+                # Write the new pin to disk now, so that it survives a power failure during the
+                # attempt. The state in memory keeps the old pin until the attempt has succeeded.
+                # So after a failure, the end of the operation writes the old pin back.
                 status.save(replace(self.recorder.state, pin=pin), self._env.state_path)
             request = self._request(settings, self.recorder.state, requested, channel, origin)
             outcome = self._attempt(installer, request, periodic=periodic)
             if outcome.checked:
                 self.recorder.state = self.recorder.state.after_check(self._env.now())
+                # `awaited` is a release that not enough rebuilders have reproduced yet, or None.
                 self.recorder.change(awaited=outcome.awaited)
             self._remember_channel(settings, channel)
             self.recorder.change(pin=pin)
@@ -181,8 +197,11 @@ class Engine:
     def roll_back(self) -> Outcome:
         """Stage a rollback to the inactive slot, and mark the running version as failed.
 
-        A failed version is not installed again automatically. A staged update has replaced the
-        previous release, so it is cancelled and marked as failed instead, and nothing is staged.
+        A failed version is not installed again automatically.
+
+        If an update is staged, it has overwritten the previous release in the inactive slot, so
+        there is nothing to go back to. That update is then cancelled and marked as failed, and the
+        machine stays on the running version.
         """
         with self._operation() as installer:
             update = installer.next_boot_version
@@ -190,6 +209,8 @@ class Engine:
                 return self._cancel_update(installer, update)
             self._refuse_cancelled_update(installer)
             outcome = installer.roll_back()
+            # A rollback removes the good mark from the target's boot entry. So if the target is
+            # known to have run here, the state has to remember that.
             if outcome.staged and (outcome.was_good or self.recorder.state.has_run(outcome.staged)):
                 self.recorder.change(rolled_back_to=outcome.staged)
             self._take_over()
@@ -214,7 +235,12 @@ class Engine:
             self.recorder.change(pin=version)
 
     def _remember_channel(self, settings: Settings, given: str) -> None:
-        """Record the first check's channel, and a `given` one if it overrides the settings."""
+        """Store in the state which channel later checks follow.
+
+        If `followed` is empty, it gets the configured channel. `given` is the value of
+        `--channel`, or "". It is stored as an override of the settings. If it is the channel that
+        the machine would follow anyway, any earlier override is removed instead.
+        """
         configured = settings.effective_channel(replace(self.recorder.state, channel=""))
         self.recorder.change(followed=self.recorder.state.followed or configured)
         if given:
@@ -229,7 +255,10 @@ class Engine:
         *,
         periodic: bool = False,
     ) -> tuple[State, UpdateError | None]:
-        """Return the state with a new machine's channel, and why it must install nothing yet.
+        """Choose the channel of a new machine, if its channel is still open.
+
+        Return the state with that choice, and an error or None. An error means that the metadata is
+        too old to rely on the choice. It is not raised, because the caller may go on regardless.
 
         Raises:
             StrakeError: no channel can be chosen.
@@ -242,7 +271,8 @@ class Engine:
         state = replace(
             state, followed=chosen.name, chosen_for=installer.running, first_chosen=since
         )
-        # `as_of` is when the metadata was signed. It is set only if a promotion would matter.
+        # `since` is the time of the machine's first check, and `as_of` is when the metadata was
+        # signed. `as_of` is None if a promotion that the metadata lacks would change nothing.
         oldest = since if periodic else since - _FRESH_METADATA
         if chosen.as_of is None or chosen.as_of >= oldest or state.pin:
             return state, None
@@ -268,9 +298,14 @@ class Engine:
         return Outcome(None, why, checked=False)
 
     def _refuse_cancelled_update(self, installer: Installer) -> None:
-        """Raise if the inactive slot was last written with a release that never booted.
+        """Refuse a rollback into a release that was staged, but cancelled before it ever booted.
 
-        An older one is refused only if rebuilders are demanded, which a rollback cannot check.
+        For example, the machine runs 400.0.0, and 401.0.0 was staged and then cancelled. The
+        inactive slot now has 401.0.0, so a "rollback" would be an update.
+
+        If the cancelled release is older than the running one, the rollback is allowed, with one
+        exception. The owner may demand that rebuilders, who are independent parties, have
+        reproduced each release. A rollback cannot check that, so it is then refused too.
         """
         state = self.recorder.state
         if not state.history or state.history[-1].result is not Result.DROPPED:
@@ -289,6 +324,7 @@ class Engine:
             )
 
     def _may_demand_rebuilders(self) -> bool:
+        """Return whether the settings demand rebuilders. Return True if they cannot be read."""
         try:
             return self._env.settings().demand.applies
         except SettingsError:
@@ -296,12 +332,15 @@ class Engine:
 
     def _attempt(self, installer: Installer, request: UpdateRequest, *, periodic: bool) -> Outcome:
         """Install what the update server grants, or without one, what the channel offers."""
-        if installer.is_development:  # An update server would take it for its release.
+        if installer.is_development:
+            # A development image has the version number of a release. An update server would
+            # mistake it for that release, so the server is not asked what to install.
             self._take_over()
             return installer.attempt(request)
         if self._link is not None:
             now = self._env.now()
             return follower.attempt(self._link, installer, request, now, periodic=periodic)
+        # The machine has no update server, so anything stored about an earlier one is obsolete.
         with suppress(OSError):
             self._server_state_path.unlink()
         return installer.attempt(request)
@@ -316,6 +355,7 @@ class Engine:
         return self._env.state_path.with_name(server_state.PATH.name)
 
     def _open_link(self, running: Version, state: State, channel: str) -> ServerLink | None:
+        """Return the link to the update server, or None if the machine has no server."""
         try:
             settings = self._env.settings()
         except SettingsError:
@@ -365,7 +405,11 @@ class Engine:
                 self._schedule_reboot()
 
     def _installer(self, channel: str) -> Installer:
-        """Return the installer. A machine that has none still shows up on the update server."""
+        """Return the installer, or raise UnsupportedError on a machine that cannot update.
+
+        In that case the reason is first sent to the update server, so that the machine is listed
+        there.
+        """
         try:
             return self._env.installer()
         except UnsupportedError as error:
@@ -377,9 +421,14 @@ class Engine:
             raise
 
     def _finish_link(self, installer: Installer | None, *, rebooting: bool) -> None:
+        """Report the operation's result to the update server, if there is one.
+
+        While the running version is not yet marked good, a report would make the server count the
+        update as a success. So only another check is scheduled.
+        """
         if self._link is None or installer is None:
             return
-        if installer.boot_unconfirmed:  # The server would take this version as a success.
+        if installer.boot_unconfirmed:
             self._env.server.schedule_check(_HEALTH_POLL_S)
         else:
             self._link.finish(self.recorder.state, rebooting=rebooting)
@@ -390,7 +439,8 @@ class Engine:
         held = (
             self._link is not None and self._link.server_state.hold(self.recorder.state) is not None
         )
-        # A reboot is futile if the last two have booted something else than the staged version.
+        # If this version was staged twice before, and both reboots started another version, a third
+        # reboot is futile.
         due = staged and not held and not self.recorder.state.reboot_is_futile
         if due or (not staged and self._env.is_reboot_requested()):
             self._env.schedule_reboot()
@@ -405,7 +455,10 @@ class Engine:
             result=installer.boot_result,
         )
         if self._link is not None:
-            self._link.observe(before)  # A power failure may have come between the two files.
+            # `observe` queues events for what has changed since the link last saw the state. The
+            # link has its own file, and a power failure may have left that behind state.json. So
+            # the link catches up with the earlier state first.
+            self._link.observe(before)
             self._link.observe(self.recorder.state)
 
     def _reconcile_with_disk(self, installer: Installer) -> None:
@@ -418,8 +471,11 @@ class Engine:
     def _record_staged(self, installer: Installer, outcome: Outcome) -> Outcome:
         """Record a newly staged version. Return the outcome, with any note for the owner.
 
-        An older release may have no client for the update server. So a downgrade that the server
-        ordered is remembered, and the settings are rewritten into a form that it can use.
+        A downgrade on a machine with an update server needs two more steps, because the older
+        release may be too old to talk to that server. It would then follow its channel, and undo
+        the downgrade. So if the server has ordered the downgrade, the running version is added to
+        `downgraded_from`, which the older release reads as failed versions. And where necessary,
+        the settings are rewritten into a form that the older release can use.
         """
         staged, link = outcome.staged, self._link
         if staged is None or staged == self.recorder.state.staged:

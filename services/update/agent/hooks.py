@@ -58,7 +58,8 @@ def hooks(directory: Path) -> Iterator[Path]:
 def skipped(directory: Path, kind: str) -> Iterator[str]:
     """Yield a note for each file that looks like a hook but cannot be run.
 
-    Hidden files and links to /dev/null are left out on purpose, and get no note.
+    `kind` begins the note, such as "drain hook". A hidden file or a link to /dev/null gets no note,
+    because the owner does not mean it to run.
     """
     for path in _entries(directory):
         if path.name.startswith(".") or _is_executable(path):

@@ -1,4 +1,9 @@
-"""The engine's `Installer` for a real disk and repository."""
+"""The update engine's `Installer` for a real disk and repository.
+
+The engine decides when to update, and records the results. `ThisMachine` does the work: it reads
+the repository, and writes a release into the inactive slot. A release that is still on the machine,
+in a slot or kept as a delta, can be restored without a download.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +31,7 @@ from services.update.repository import sources
 from services.update.repository.first_channel import FirstChannel, choose_channel, is_at_stake
 
 _PEEK_TIMEOUT_S = 10.0
-"""How long the return to a local release waits for the repository."""
+"""How long to wait for the repository before restoring a release that is on the machine."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,15 +71,20 @@ class ThisMachine:
         return slots.boot_result(self.machine.read_disk_state().entries, version)
 
     def first_channel(self, request: UpdateRequest) -> FirstChannel:
-        """Return the channel of a new machine, whose image names that of the request.
+        """Choose the channel of a new machine. `request.channel` is the one that its image names.
 
-        It is the most stable one that has carried the running release, as the names of the TUF
-        roles show. If a later promotion would matter, the metadata's date is returned too.
+        The choice is the most stable channel that has carried the running release. The TUF snapshot
+        shows that by its roles: `stable-400.0.0.json` means that 400.0.0 was promoted to stable.
+
+        The metadata may be too old to show a promotion. That matters if the chosen channel has an
+        update, and a more stable channel exists. The result then also has the time at which the
+        metadata was signed, so that the caller can wait for newer metadata.
         """
         answers: dict[str, Collection[str] | StrakeError] = {}
         signed: list[datetime.datetime] = []
 
         def roles_at(channel: str) -> Collection[str]:
+            """Return the snapshot's file names at a channel's URL. Each URL is asked only once."""
             location = request.origin.location or request.settings.repository_url(channel)
             if location not in answers:
                 try:
@@ -125,7 +135,12 @@ class ThisMachine:
     def _peek_at_channel(
         self, request: UpdateRequest, version: Version
     ) -> trust.Channel | StrakeError:
-        """Read the channel briefly. An error is raised only for what the command itself names."""
+        """Read the channel, to learn whether `version`, which is on the machine, was withdrawn.
+
+        Going back to such a version must work offline. So the repository gets `_PEEK_TIMEOUT_S`,
+        and an error is returned instead of raised. But if the command names a source, or another
+        channel than the machine follows, there is no such limit and errors are raised.
+        """
 
         def look() -> trust.Channel:
             with self._private_session(request) as session:
