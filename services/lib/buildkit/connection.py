@@ -1,5 +1,8 @@
 """The connection to a daemon.
 
+A *session* is a second connection in the other direction: the daemon calls the client over it, for
+example to read local files and secrets.
+
 buildkitd speaks gRPC on its socket, and tunnels a session through the method `Session`. dockerd
 speaks HTTP/1.1, and hands a connection over to BuildKit after a request to upgrade it: `/grpc` for
 calls, and `/session` for a session. grpcio cannot use an open socket, so it reaches dockerd through
@@ -67,7 +70,7 @@ def find_daemon(env: Mapping[str, str] = os.environ, timeout: float = 10.0) -> s
     addresses = [env["DOCKER_HOST"]] if env.get("DOCKER_HOST") else candidates(env)
     for address in addresses:
         try:
-            _is_docker(address, timeout)
+            _is_docker(address, timeout)  # Either answer will do. An unusable address raises.
         except DaemonError as error:
             causes.append(error.message)
         else:
@@ -91,7 +94,7 @@ class Connection:
             else:
                 place = _parse(address)
             target = f"unix:{quote(place)}" if isinstance(place, str) else urlsplit(address).netloc
-            # A socket's path is not a valid authority.
+            # gRPC would send a socket's path as the HTTP/2 `:authority`, where it is not valid.
             local = [("grpc.default_authority", "localhost")] if isinstance(place, str) else []
             self.channel = stack.enter_context(
                 grpc.secure_channel(target, _credentials(tls), [*_OPTIONS, *local])
@@ -117,6 +120,7 @@ class Connection:
         return connection
 
     def _tunnel(self, headers: Headers) -> socket.socket:
+        """Return a socket whose bytes travel both ways through a call of buildkitd's `Session`."""
         ours, theirs = socket.socketpair()
 
         def outgoing() -> Iterator[Chunk]:
@@ -140,6 +144,7 @@ class Connection:
 
 
 def _parse(address: str) -> str | tuple[str, int]:
+    """Return the path of a Unix socket, or the host and the port of a TCP address."""
     if address.startswith(("unix://", "/")):
         return address.removeprefix("unix://")
     with suppress(ValueError):
@@ -156,13 +161,18 @@ def _credentials(tls: Tls) -> grpc.ChannelCredentials:
     if bool(tls.key) != bool(tls.certificate):
         raise DaemonError("a client certificate and its key must be given together")
     try:
-        ca, key, chain = (p.read_bytes() if p else None for p in (tls.ca, tls.key, tls.certificate))
+        paths = (tls.ca, tls.key, tls.certificate)
+        ca, key, chain = (path.read_bytes() if path else None for path in paths)
     except OSError as error:
         raise DaemonError(f"cannot read {error.filename}: {error.strerror}") from error
     return grpc.ssl_channel_credentials(ca, key, chain)
 
 
 def _is_docker(address: str, timeout: float) -> bool:
+    """Return True for dockerd, and False for a server without HTTP/1.1, which buildkitd is.
+
+    Raises DaemonError if nothing listens, or if an HTTP server such as podman refuses the upgrade.
+    """
     connection = _upgrade(address, "/grpc", (), timeout)
     if connection:
         connection.close()
@@ -191,7 +201,7 @@ def _upgrade(address: str, path: str, headers: Headers, timeout: float) -> socke
                     f"{server} at {address} has no BuildKit", "use buildkitd or Docker Engine"
                 )
             connection.settimeout(None)
-            stack.pop_all()
+            stack.pop_all()  # The caller closes the connection.
             return connection
     except OSError as error:
         hint = (
@@ -203,7 +213,10 @@ def _upgrade(address: str, path: str, headers: Headers, timeout: float) -> socke
 
 
 def _response_head(connection: socket.socket) -> bytes:
-    """Read a response's head, or nothing. It is read by the byte, as HTTP/2 may follow at once."""
+    """Read the status line and the headers of a response. Return b"" if it is not HTTP/1.
+
+    HTTP/2 may follow at once, and must stay in the socket. So the bytes are read one at a time.
+    """
     head = b""
     while not head.endswith(b"\r\n\r\n"):
         byte = b""
@@ -217,7 +230,11 @@ def _response_head(connection: socket.socket) -> bytes:
 
 @contextmanager
 def _relay(connect: Callable[[], socket.socket]) -> Iterator[str]:
-    """Yield the path of a private socket, each of whose clients is joined with `connect()`."""
+    """Yield the path of a private socket that forwards to the daemon.
+
+    Each client of that socket gets a new connection from `connect()`, and bytes are copied both
+    ways.
+    """
 
     def accept() -> None:
         with suppress(OSError):

@@ -29,11 +29,20 @@ Network = Literal["default", "host", "none"]
 _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _NETWORKS = {"default": pb.Exec.DEFAULT, "host": pb.Exec.HOST, "none": pb.Exec.NONE}
 _NONE = -1
-"""No input, no output, or the source's own mode or time."""
+"""LLB's value for "not set".
+
+As an index, it means that there is no input or no output. As a mode or a time, it keeps the
+default, which for a copy is that of the source file.
+"""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class _Node:
+    """One operation of the graph, with the nodes whose results it reads.
+
+    `name` is shown in the progress output. `directory` is set only for a `local` source.
+    """
+
     op: pb.Op
     name: str
     inputs: tuple[_Node, ...] = field(default=(), repr=False)
@@ -74,6 +83,7 @@ class State:
     """A file system and the settings for commands. Relative paths start at the `workdir`."""
 
     _node: _Node | None = None
+    """The operation that produces the files, or None for an empty file system."""
     _env: Mapping[str, str] = field(default_factory=lambda: {"PATH": _PATH})
     _cwd: str = "/"
     _user: str = ""
@@ -111,7 +121,8 @@ class State:
         inputs: list[_Node] = []
         env = dict(self._env)
         table = [pb.Mount(input=_index(inputs, self), dest="/")]
-        for dest, source in sorted((self._path(path), s) for path, s in (mounts or {}).items()):
+        absolute = ((self._path(path), mounted) for path, mounted in (mounts or {}).items())
+        for dest, source in sorted(absolute):
             table.append(_mount(dest, source, inputs))
             if isinstance(source, Ssh):
                 env.setdefault("SSH_AUTH_SOCK", dest)
@@ -198,6 +209,8 @@ def scratch() -> State:
 
 def image(name: str, *, pull: bool = False) -> State:
     """Return the files of an image. Its variables, directory and user are not inherited."""
+    # Complete the name as Docker does: `golang` gets the default registry, `library/` and
+    # `:latest`.
     first, slash, _ = name.partition("/")
     looks_like_host = "." in first or ":" in first or first == "localhost"
     if not (slash and looks_like_host):
@@ -221,6 +234,7 @@ def local(directory: Path, *, include: Sequence[str] = (), exclude: Sequence[str
 
 def git(url: str, ref: str = "") -> State:
     """Return the files of a branch, tag or commit in a Git repository."""
+    # The identifier is the URL without its scheme and its login.
     place = url.rpartition("://")[2].rpartition("@")[2]
     return _source(f"git://{place}" + (f"#{ref}" if ref else ""), {"git.fullurl": url})
 
@@ -269,6 +283,7 @@ def marshal(state: State, platform: str, *, host_network: bool = False) -> Marsh
         raise BuildKitError(f"{platform} is not a platform", "write it as linux/amd64")
     definition, directories, uses_host = pb.Definition(), {}, False
     digests: dict[_Node, str] = {}
+    # An empty file system has no operation, but the graph needs one as its result.
     result = state._node or state.mkdir("/")._node
     assert result
     # LLB ends with an empty operation that names the result. Each operation refers to its inputs by
@@ -276,10 +291,10 @@ def marshal(state: State, platform: str, *, host_network: bool = False) -> Marsh
     todo = [_Node(pb.Op(), "", (result,))]
     while todo:
         node = todo[-1]
-        if missing := [each for each in node.inputs if each not in digests]:
+        if missing := [needed for needed in node.inputs if needed not in digests]:
             todo += missing
             continue
-        op = pb.Op(inputs=[pb.Input(digest=digests[each]) for each in todo.pop().inputs])
+        op = pb.Op(inputs=[pb.Input(digest=digests[needed]) for needed in todo.pop().inputs])
         op.MergeFrom(node.op)
         if op.HasField("exec") and host_network and op.exec.network == pb.Exec.DEFAULT:
             op.exec.network = pb.Exec.HOST

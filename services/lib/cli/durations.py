@@ -17,6 +17,7 @@ _LONG_UNITS = {
 }
 """These units may be in any case, and may follow a space."""
 _TERM = r"([0-9]+\.?[0-9]*|\.[0-9]+)([^0-9.]*)"
+"""One term, such as `1.5h`. The groups are the number and the unit, which may be empty."""
 _GO_MAXIMUM = ((1 << 63) - 1) / _SECOND
 
 
@@ -37,18 +38,23 @@ def parse_duration(
     body = text[1:] if text[:1] in ("-", "+") else text
     nanos, at = 0.0, 0
     while term := re.compile(_TERM).match(body, at):
-        unit = term[2] or ("s" if body == "0" or (bare_seconds and term.end() == len(body)) else "")
+        number, unit = term.groups()
         if not unit:
-            raise GoError(f"time: missing unit in duration {quoted}")
+            is_last_term = term.end() == len(body)
+            means_seconds = body == "0" or (bare_seconds and is_last_term)
+            if not means_seconds:
+                raise GoError(f"time: missing unit in duration {quoted}")
+            unit = "s"
         size = _UNITS.get(unit) or _LONG_UNITS.get(unit.removeprefix(" ").lower())
         if size is None:
             raise GoError(f"time: unknown unit {quote_text(unit)} in duration {quoted}")
-        nanos, at = nanos + float(term[1]) * size, term.end()
+        nanos, at = nanos + float(number) * size, term.end()
     is_malformed = not body or at < len(body)
     is_too_long = nanos / _SECOND > maximum or math.isinf(nanos)
     if is_malformed or is_too_long:
         raise GoError(f"time: invalid duration {quoted}")
-    if not (nanos and text.startswith("-")):
+    is_negative = text.startswith("-") and nanos != 0  # `-0s` is simply zero.
+    if not is_negative:
         return nanos / _SECOND
     if not negative:
         raise GoError(f"negative duration {text}")
@@ -82,6 +88,7 @@ def format_duration(seconds: float) -> str:
 
 
 def _fraction(value: int, scale: int) -> str:
+    """Return `value / scale` exactly, such as "1.5" for 1500 and 1000. `scale` is a power of 10."""
     whole, rest = divmod(value, scale)
     if not rest:
         return str(whole)
@@ -89,7 +96,11 @@ def _fraction(value: int, scale: int) -> str:
 
 
 def format_age(seconds: float, *, prose: bool = False) -> str:
-    """Format a duration with its two largest units: `2d4h`, or with `prose`, `1 h 30 min`."""
+    """Format a duration with its two largest units: `2d4h`, or with `prose`, `1 h 30 min`.
+
+    The short form shows a second unit that is zero, as in `2d0h`. Prose skips to the next unit that
+    is not, as in `2 d 5 min`.
+    """
     parts: list[str] = []
     rest = round(seconds)
     for unit, size in (("d", 86400), ("h", 3600), ("min", 60), ("s", 1)):

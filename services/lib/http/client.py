@@ -48,15 +48,15 @@ class Client:
 
     Args:
         timeout: the limit for each socket operation, in seconds, or None for no limit.
-        connect_timeout: another limit for making the connection.
+        connect_timeout: the limit for making the connection. By default, it is `timeout`.
         login: a user and a password for basic authentication. A login in the URL replaces it.
         proxies: the proxy variables, as `proxies.environment` returns them, which is the default.
             With `{}`, no proxy is used.
         tls: returns the TLS context. It is called once, for the first HTTPS connection.
         redirects: whether redirects are followed. If not, they count as error statuses.
-        allow_downgrade: whether a redirect may lead from HTTPS to HTTP: for content that the
-            caller verifies, and for Ignition. A request's body, which may hold a credential,
-            never follows such a redirect.
+        allow_downgrade: whether a redirect may lead from HTTPS to HTTP. It is meant for content
+            that the caller verifies itself, and for Ignition's downloads. Even then, such a
+            redirect is refused for a request with a body, because the body may hold a credential.
         connect: opens the TCP connections, in place of `socket.create_connection`.
     """
 
@@ -132,12 +132,14 @@ class Client:
         secret = _authorization(login or self.login) | _checked(url, secret_headers or {})
         if "Authorization" in public:
             secret["Authorization"] = public.pop("Authorization")
-        # From here on, `login` is one that a redirect's URL has given, for that server only.
-        current_url, login = first_url, None
+        # `secret` is sent only to the first server. A redirect may bring a login of its own, as in
+        # `Location: https://user:password@mirror/`. That one is sent only to the server it names.
+        current_url = first_url
+        redirect_login: tuple[str, str] | None = None
         for _ in range(_MAX_REDIRECTS + 1):
             fields = (
                 public
-                | _authorization(login)
+                | _authorization(redirect_login)
                 | (secret if _is_same(first_url, current_url) else {})
             )
             with self._exchange(method, current_url, fields, body, progress) as response:
@@ -156,7 +158,7 @@ class Client:
             allow_downgrade = self._allow_downgrade and body is None
             previous = current_url
             current_url, given = _redirected(previous, location, allow_downgrade=allow_downgrade)
-            login = given or (login if _is_same(previous, current_url) else None)
+            redirect_login = given or (redirect_login if _is_same(previous, current_url) else None)
         raise HttpError(
             current_url.geturl(),
             f"more than {_MAX_REDIRECTS} redirects",
@@ -172,6 +174,7 @@ class Client:
         body: bytes | Body | None,
         progress: Progress | None,
     ) -> Iterator[Response]:
+        """Send one request on a new connection, and yield the response once its header is read."""
         variables = proxy_settings.environment() if self._proxies is None else self._proxies
         proxy = proxy_settings.select(url, variables)
         connect = self._connect or socket.create_connection
@@ -205,6 +208,7 @@ class Client:
         }
         if body is not None:
             fields["Content-Length"] = str(body.size if isinstance(body, Body) else len(body))
+        # A proxy that forwards plain HTTP needs the whole URL, and its own login.
         if route.proxy is not None and route.is_forwarded:
             target = f"http://{host}{target}"
             fields |= route.proxy.headers
@@ -231,7 +235,11 @@ def is_same_server(first: str, second: str) -> bool:
 
 
 def _is_same(first: SplitResult, place: SplitResult) -> bool:
-    """Return whether `place` is the server of `first`, or its HTTPS side on the standard ports."""
+    """Return whether credentials for the URL `first` may be sent to the URL `place`.
+
+    The scheme, the host and the port must be equal. The one exception is a redirect from HTTP on
+    port 80 to HTTPS on port 443 of the same host.
+    """
     before, after = ((url.scheme, url.port or PORTS[url.scheme]) for url in (first, place))
     upgraded = (before, after) == (("http", PORTS["http"]), ("https", PORTS["https"]))
     return first.hostname == place.hostname and (before == after or upgraded)
@@ -252,7 +260,10 @@ def _authorization(login: tuple[str, str] | None) -> dict[str, str]:
 
 
 def _checked(url: str, headers: Mapping[str, str]) -> dict[str, str]:
-    """Return headers with their names in title case, so that equal names replace each other."""
+    """Validate headers, and return them with their names in title case. Raises HttpError.
+
+    In that form, `authorization` and `Authorization` are the same key of a dictionary.
+    """
     for name, value in headers.items():
         if not (_HEADER_NAME.fullmatch(name) and _HEADER_VALUE.fullmatch(value)):
             raise HttpError(url, "an HTTP header is malformed", "check the headers and the token")
@@ -281,6 +292,7 @@ def _parse(url: str) -> tuple[SplitResult, tuple[str, str] | None]:
 def _redirected(
     place: SplitResult, location: str, *, allow_downgrade: bool
 ) -> tuple[SplitResult, tuple[str, str] | None]:
+    """Return the URL to which `place` redirects, and any login in that URL. Raises HttpError."""
     with translated(place.geturl(), None):
         # http.client has decoded the header's bytes as Latin-1.
         url = urljoin(place.geturl(), quote(location.strip(), _URL_SAFE, "latin-1"))

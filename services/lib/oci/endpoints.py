@@ -1,6 +1,11 @@
 """Where a repository is read from, and with which certificates.
 
 This follows containers-registries.conf(5), version 2, and containers-certs.d(5).
+
+For example, registries.conf has a `[[registry]]` table with the prefix `registry.example.com/os`
+and a mirror at `mirror.lan/cache`. The repository `registry.example.com/os/updates` is then read
+from `mirror.lan/cache/updates` first, and from its own registry second. If several prefixes match,
+the longest one applies.
 """
 
 from __future__ import annotations
@@ -44,7 +49,7 @@ class Endpoint:
 
 
 def endpoints(wanted: Reference, places: Places, *, push: bool = False) -> list[Endpoint]:
-    """Return the mirrors of a repository, followed by its own place. A push has no mirrors.
+    """Return the mirrors of a repository, and then the repository itself. A push has no mirrors.
 
     Raises:
         OciError: registries.conf is malformed, or blocks the registry.
@@ -62,6 +67,7 @@ def endpoints(wanted: Reference, places: Places, *, push: bool = False) -> list[
     if push:
         return [Endpoint(wanted, table.get("insecure") is True)]
     rest = wanted.repository.removeprefix(_matched(prefix, wanted))
+    # The repository is read by its tag, so mirrors that serve only digests are left out.
     mirrors = [] if table.get("mirror-by-digest-only") else table.get("mirror", [])
     try:
         return [
@@ -101,7 +107,10 @@ def tls_context(endpoint: Endpoint, places: Places) -> ssl.SSLContext:
 
 
 def settings(places: Places) -> Iterator[tuple[Path, dict[str, Any]]]:
-    """Yield registries.conf and its drop-ins, in order of increasing precedence."""
+    """Yield registries.conf and its drop-ins, in order of increasing precedence.
+
+    If the user has a registries.conf, the system's file and drop-ins are not read at all.
+    """
     system, own = places.etc / "containers", places.user_config
     folders = [own] if os.path.exists(own / "registries.conf") else [system, own]
     drop_ins = (
@@ -118,7 +127,10 @@ def settings(places: Places) -> Iterator[tuple[Path, dict[str, Any]]]:
 
 
 def _tables(places: Places) -> dict[str, tuple[Path, dict[str, Any]]]:
-    """Return each `[[registry]]` table with its file, by prefix. A later file replaces one."""
+    """Return each `[[registry]]` table with its file, by prefix.
+
+    If two files have a table for the same prefix, that of the later file is used.
+    """
     tables = {}
     for path, document in settings(places):
         try:
@@ -130,14 +142,22 @@ def _tables(places: Places) -> dict[str, tuple[Path, dict[str, Any]]]:
 
 
 def _matched(prefix: str, wanted: Reference) -> str:
-    """Return the start of the repository's name that a prefix covers, or ""."""
+    """Return the start of the repository's name that a prefix covers, or "".
+
+    `example.com/os` covers `example.com/os/updates`, but not `example.com/os2`. A wildcard such as
+    `*.example.com` covers the host of `eu.example.com/os`.
+    """
     if prefix.startswith("*."):
         return wanted.host if wanted.host.partition(":")[0].endswith(prefix[1:]) else ""
     return prefix if f"{wanted.repository}/".startswith(f"{prefix}/") else ""
 
 
 def _moved(wanted: Reference, location: str | None, rest: str) -> Reference:
-    """Return a reference with `location` in place of its prefix. `rest` is what follows that."""
+    """Return `wanted` with `location` in place of the prefix that matched.
+
+    `rest` is the part of the name after that prefix, such as `/updates`. `plain`, the choice of
+    HTTP without TLS, is kept only if the host stays the same.
+    """
     if not location:
         return wanted
     moved = references.parse(f"oci://{location.rstrip('/')}{rest}")

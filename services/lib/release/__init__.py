@@ -14,8 +14,8 @@ The parts, from top to bottom:
     extension_names   the system extensions that a release publishes, and the files that name them
     flavors           the flavors of a release: builds of one version for different hardware
     notices           the archives of copyright notices that the image and its extensions carry
-    rebuilders        the owner's demand for rebuilders: the number in update.conf, and the public
-                      keys
+    rebuilders        how many independent parties must have reproduced a release before a machine
+                      installs it, as set in update.conf, and their public keys
     running_version   the version of the release that a machine is running
     version           release versions, BUILD.BRANCH.PATCH, and the file `release/version.toml` that
                       stores one

@@ -1,7 +1,9 @@
-"""The two marks that `./strake push` leaves on a machine, which then runs no release.
+"""Detect whether `./strake push` has modified a machine, so that it no longer runs a release.
 
-A *development image* says so on its kernel command line. *Pushed files* are a system extension in
-/run. Neither mark is stored apart from what it marks, so neither can outlast it.
+There are two kinds of modification. A *development image* is recognized by an argument on its own
+kernel command line. *Pushed files* are a system extension in /run, which is recognized by its own
+release file. No separate flag is stored, so a machine cannot look modified after the image or the
+files are gone.
 """
 
 from __future__ import annotations
@@ -10,7 +12,11 @@ from pathlib import Path
 
 ARGUMENT = "strake.development=1"
 EXTENSION = "PUSHED"
-"""systemd stacks extensions by name. This one sorts first, so the others still cover it."""
+"""The name of the extension with the pushed files.
+
+systemd stacks extensions in the order of their names. This name sorts first, so the files of other
+extensions take precedence over pushed files, as they do over those of the image.
+"""
 RELEASE_FILE = f"usr/lib/extension-release.d/extension-release.{EXTENSION}"
 
 IMAGE, FILES = "image", "files"
@@ -27,7 +33,7 @@ def modification(root: Path = Path("/")) -> str:
         if is_image((root / "proc/cmdline").read_text(errors="replace")):
             return IMAGE
     except OSError:
-        pass  # A system without /proc has booted no image.
+        pass  # A root without /proc is not a running system, so it runs no development image.
     return FILES if (root / RELEASE_FILE).exists() else ""
 
 

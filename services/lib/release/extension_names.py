@@ -3,8 +3,10 @@
 STANDARD = ("cockpit", "docker", "kubernetes")
 """A release publishes these, unless its brand removes them."""
 PUBLISHED = "/usr/lib/strake/published-extensions"
-"""Names the extensions that the brand publishes besides the standard ones, and as `-NAME` the
-standard ones that it removes."""
+"""The file in which a brand changes the standard list. `NAME` adds one, and `-NAME` removes one.
+
+For example, `nvidia -kubernetes` gives cockpit, docker and nvidia.
+"""
 OWNER_LIST = "/etc/strake/extensions.conf"
 LISTS = ("/etc/flatcar/enabled-sysext.conf", OWNER_LIST)
 """The files in which the owner enables published extensions. The later one takes precedence."""

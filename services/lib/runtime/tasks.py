@@ -18,9 +18,16 @@ from typing import Any, TypeVar
 T = TypeVar("T")
 
 _PIPE_CONNECTOR = "BaseSubprocessTransport._connect_pipes"
-"""asyncio's own task for a child that is starting. Cancelling this one causes the hang."""
+"""The task that asyncio itself creates while a child process starts.
+
+Cancelling that task causes the hang that is described above, so `run` leaves it alone.
+"""
 _KILL_TIMEOUT_S = 10.0
-"""A process that is stuck in the kernel, such as on a dead disk, survives SIGKILL."""
+"""How long to wait for a killed process.
+
+The wait needs a limit, because a process that is stuck in the kernel, such as on a dead disk,
+survives SIGKILL.
+"""
 
 
 def run(main: Coroutine[Any, Any, T]) -> T:
@@ -112,13 +119,20 @@ async def relay(chunks: AsyncIterator[bytes], send: Callable[[bytes], Awaitable[
 
 
 class Owner:
-    """The tasks that an object starts from callbacks. Unlike in a `TaskGroup`, each fails alone."""
+    """The tasks that an object starts from callbacks, so that it can cancel them at its end.
+
+    Unlike in a `TaskGroup`, the failure of one task does not cancel the others.
+    """
 
     def __init__(self) -> None:
         self._tasks: set[asyncio.Task[Any]] = set()
 
     def start(self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
-        """Start a task. A caller that cancels it early need not wait for it."""
+        """Start a task.
+
+        The caller may cancel the task without awaiting it, because `Owner.cancel` waits for all
+        tasks.
+        """
         task = asyncio.create_task(coroutine)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
@@ -172,7 +186,11 @@ async def run_process(
 
 
 class _Child(asyncio.SubprocessProtocol):
-    """Tells a program's exit from the end of its output, which its own children may hold open."""
+    """Collects a program's output, by file descriptor, and signals two events.
+
+    `exited` is set when the program has ended. `closed` is set when its pipes have closed too. That
+    can be much later, if the program's own children have inherited the pipes.
+    """
 
     def __init__(self) -> None:
         self.transport: Any = None

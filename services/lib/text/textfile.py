@@ -1,8 +1,8 @@
 """Read hand-edited UTF-8 text files.
 
-A byte-order mark and CRLF or CR line endings are accepted. Any other encoding raises a one-line
-error with the position and, if it can be guessed, the intended character. So does a file of more
-than `MAX_BYTES`, which is not read to its end.
+A byte-order mark and CRLF or CR line endings are accepted. A file that is not UTF-8 raises a
+one-line error with the position and, if it can be guessed, the intended character. A file of more
+than `MAX_BYTES` raises an error too, and is not read to its end.
 """
 
 from __future__ import annotations
@@ -44,6 +44,7 @@ def read(
         with path.open("rb") as file:
             data = file.read(MAX_BYTES + 1)
     except OSError as cause:
+        # A dangling link is reported as unreadable, not as missing.
         if missing and isinstance(cause, FileNotFoundError) and not path.is_symlink():
             raise missing from cause
         reason = (cause.strerror or "input error").lower()

@@ -193,6 +193,10 @@ class Table:
         raise self._error(f"{self._where}: {problem}", hint)
 
     def _get(self, key: str, kind: type[_T], description: str, default: _T | None) -> _T:
+        """Return a key's value, which must have the type `kind`, and mark the key as known.
+
+        A `default` of None means that the key is required.
+        """
         self._known_keys.add(key)
         if key not in self._data:
             if default is None:
@@ -248,14 +252,16 @@ def _explain(text: str, message: str) -> str:
     found = line[column - 1 : column]
     quotes = [at for at, char in enumerate(line, 1) if _is_quote(char)]
     if not found and '"' in line and quotes:
-        # An unterminated string may have been closed with a typographic quote.
+        # The error is at the end of the line, so a string is unterminated. The author may have
+        # closed it with a typographic quote, so the message points at the last of those.
         column = quotes[-1]
         found = line[column - 1]
     problem, advice = _PARSER_MESSAGES.get(reason, (reason, ""))
     for mark, explanation in _STRAY_MARKERS.items():
         if line.lstrip().startswith(mark):
             problem, advice = explanation
-    if found and not " " <= found <= "~":
+    is_printable_ascii = " " <= found <= "~"
+    if found and not is_printable_ascii:
         name = unicodedata.name(found, "a control character")
         problem, advice = f"U+{ord(found):04X}, {name}", _suggest_replacement(found)
     return f"{problem} (at line {row}, column {column}){': ' if advice else ''}{advice}"
@@ -276,6 +282,6 @@ def _suggest_replacement(char: str) -> str:
     plain = unicodedata.normalize("NFKC", char)
     if _is_quote(char):
         return 'type a straight quote " instead'
-    if unicodedata.category(char)[0] in "ZC":
+    if unicodedata.category(char)[0] in "ZC":  # A space, or a control or invisible character.
         return "remove it, or type an ordinary space"
     return f"type {plain} instead" if plain.isascii() else "put the word in quotes"

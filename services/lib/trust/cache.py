@@ -54,6 +54,11 @@ class Cache:
             return None
 
     def _files(self) -> Iterator[tuple[str, int]]:
+        """Yield the path and the inode number of each metadata file.
+
+        python-tuf replaces a file by renaming a new one over it, so a file that was written again
+        has another inode number.
+        """
         for folder in (self.directory, self.directory / _HISTORY):
             if folder.is_dir():
                 for entry in os.scandir(folder):
@@ -74,6 +79,7 @@ class Cache:
                 if entry.name in (_LOCK, _HISTORY):
                     continue
                 plain = entry.is_file(follow_symlinks=False) and entry.name.endswith(".json")
+                # python-tuf makes root.json a symlink into the history, so that link is kept.
                 if plain or (entry.name == _ROOT and entry.is_file()):
                     continue
                 if entry.is_dir(follow_symlinks=False):

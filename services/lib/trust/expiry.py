@@ -13,7 +13,12 @@ _BEFORE_ANY_EXPIRY = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
 
 @dataclass(frozen=True, slots=True)
 class Freshness:
-    """When trusted metadata was signed, and when it expired, if it has."""
+    """The age of trusted metadata.
+
+    Attributes:
+        signed: when the timestamp role was signed, or None if it does not say.
+        expired: the earliest expiry date of a role, if that date has passed.
+    """
 
     signed: datetime.datetime | None
     expired: datetime.datetime | None
@@ -24,11 +29,12 @@ class Expiry:
     """The rule for old metadata. By default, each role expires when its signer said.
 
     Attributes:
-        max_age: replaces the signer's dates. The timestamp must have been signed, and no other role
-            may have expired, longer ago than this.
+        max_age: the owner's own limit, in place of the signer's dates. With 30 days, for example,
+            the timestamp role must have been signed within the last 30 days, and each role is
+            accepted until 30 days after its expiry date.
         ignore: accept metadata of any age.
-        report: is told the state of the metadata that a session has accepted.
-        hint: replaces the publisher's hint in an `ExpiredError`.
+        report: a callback that gets the `Freshness` of the metadata that a session has accepted.
+        hint: the hint of an `ExpiredError`, in place of the default, which is for publishers.
     """
 
     max_age: datetime.timedelta | None = None
@@ -37,7 +43,11 @@ class Expiry:
     hint: str = ""
 
     def reference_time(self, now: datetime.datetime) -> datetime.datetime:
-        """Return the time with which the roles' expiry dates are compared."""
+        """Return the time with which the roles' expiry dates are compared.
+
+        It is `max_age` before `now`, but never before 1970, so that a huge `max_age` cannot
+        overflow.
+        """
         if self.ignore:
             return _BEFORE_ANY_EXPIRY
         return now - min(self.max_age or datetime.timedelta(), now - _BEFORE_ANY_EXPIRY)

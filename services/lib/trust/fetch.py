@@ -27,7 +27,11 @@ from services.lib.trust.errors import RangeNotSupportedError
 _CHUNK = 1 << 16
 _CONNECTIONS = 8
 _CHANGING_FILES = ("/timestamp.json", ".root.json")
-"""A cache must not answer for these: the one file that changes, and the probe for a new root."""
+"""The endings of the URLs that an HTTP cache must not answer.
+
+timestamp.json is the only file that changes under the same name. The client also asks for the next
+root, such as 5.root.json, and a cached "not found" would hide a new one.
+"""
 _LOGIN = "DOWNLOAD_USER and DOWNLOAD_PASSWORD in the machine's /etc/coreos/update.conf"
 _LATER = "a machine tries again by itself"
 
@@ -59,6 +63,7 @@ class HttpFetcher(FetcherInterface):
 
     Args:
         timeout: the limit for each socket operation, in seconds.
+        pace: the rate below which a download is given up.
         login: a user name and password for HTTP basic authentication.
         proxies: defaults for the proxy variables. The environment overrides them.
         rate_limit: the highest rate in bytes per second, or 0 for no limit.
@@ -97,7 +102,11 @@ class HttpFetcher(FetcherInterface):
     def download(
         self, server: Server, url: str, shown: str, span: tuple[int, int] | None = None
     ) -> Iterator[bytes]:
-        """Like `Downloader.download`, but raises DownloadError or RangeNotSupportedError."""
+        """Yield a file in chunks, or only its `span`, which is an offset and a length.
+
+        `server` sends the requests, and `shown` is the name of the file in error messages. Raises
+        DownloadError or RangeNotSupportedError.
+        """
         fresh = url.endswith(_CHANGING_FILES)
         try:
             yield from self._downloader.download(server, url, shown, span, bypass_caches=fresh)

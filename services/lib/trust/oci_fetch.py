@@ -5,6 +5,9 @@ catalog is read only for the few files whose digest TUF does not give, such as a
 
 The *catalog* is a blob that maps paths to digests. The *head* is what the tag's annotations say:
 the TUF timestamp, the newest root's version, and the catalog's digest.
+
+For example, python-tuf asks for `targets/alpha/400.0.0/DIGEST.manifest.json`, and gets the blob
+`sha256:DIGEST`. The name `metadata/2.root.json` has no digest, so it is looked up in the catalog.
 """
 
 from __future__ import annotations
@@ -28,12 +31,16 @@ from services.lib.trust.fetch import FetchError
 from services.lib.trust.oci_stores import Store, bounded
 
 _TARGET = re.compile(r"(targets/(?:.*/)?)([0-9a-f]{64})\.([^/]*)")
+"""The path of a target. The groups are its directory, its SHA-256 and its file name."""
 _ROOT = re.compile(r"metadata/(\d+)\.root\.json")
 _GONE = (HTTPStatus.NOT_FOUND, HTTPStatus.GONE)
 
 
 class OciFetcher(FetcherInterface):
-    """A fetcher for one state of an export. Its URLs start with `BASE`."""
+    """A fetcher for an export. Its URLs start with `BASE`.
+
+    It reads the tag once, so a session sees consistent files even if the tag moves meanwhile.
+    """
 
     BASE = "oci:"
 
@@ -54,7 +61,11 @@ class OciFetcher(FetcherInterface):
         return self._head
 
     def forget(self, cache: Path | None = None) -> None:
-        """Read the tag again at the next request. Each session begins with this, and its cache."""
+        """Drop the head and the catalog, so that the next request reads the tag again.
+
+        Each session begins with this call. `cache` is the session's directory, in which the store
+        may keep a copy of the tagged index.
+        """
         self._head, self._cache = None, cache
         self.__dict__.pop("_catalog", None)
 
@@ -63,7 +74,7 @@ class OciFetcher(FetcherInterface):
         return self._file(url.removeprefix(self.BASE), (start, length))
 
     def known(self, url: str, sha256: str) -> Iterator[bytes]:
-        """Yield a metadata file whose SHA-256 trusted metadata has given."""
+        """Yield a metadata file by its `sha256`, which the timestamp or the snapshot has given."""
         return self._blob(artifact.checked_sha256(sha256), url.removeprefix(self.BASE))
 
     def _fetch(self, url: str) -> Iterator[bytes]:
@@ -74,8 +85,11 @@ class OciFetcher(FetcherInterface):
         if path == "metadata/timestamp.json":
             yield head.timestamp
         elif target := _TARGET.fullmatch(path):
-            yield from self._blob(target[2], target[1] + target[3], span)
+            directory, sha256, name = target.groups()
+            yield from self._blob(sha256, directory + name, span)
         elif (root and int(root[1]) > head.root) or path not in self._catalog.files:
+            # Each session asks for the root after the newest. The head shows that there is none,
+            # which saves the download of the catalog.
             raise DownloadHTTPError(f"{self._store} has no {path}", HTTPStatus.NOT_FOUND)
         else:
             yield from self._blob(self._catalog.files[path], path, span)
@@ -86,12 +100,18 @@ class OciFetcher(FetcherInterface):
         data = bounded(self._blob(self.head.catalog, name), name)
         try:
             intact = hashlib.sha256(data).hexdigest() == self.head.catalog
+            # Parsing b"" raises the error for a damaged catalog.
             return artifact.parse_catalog(data if intact else b"", str(self._store))
         except OciError as error:
             raise MetadataError(error.message, error.hint) from error
 
     def _blob(self, sha256: str, path: str, span: tuple[int, int] | None = None) -> Iterator[bytes]:
-        """Yield a blob. Its loss is never reported as 403 or 404, which TUF takes as an answer."""
+        """Yield a blob. `path` is its name in error messages.
+
+        A missing or forbidden blob raises FetchError, and never an error with the status 403 or
+        404. python-tuf takes those to mean that a file does not exist, so an incomplete export
+        could hide a new root.
+        """
         try:
             yield from self._store.blob(sha256, path, span)
         except DownloadHTTPError as error:
@@ -105,6 +125,7 @@ class OciFetcher(FetcherInterface):
             raise UnreachableError(error.message, error.hint) from error
 
     def _why_missing(self, path: str) -> str:
+        """Return the hint for a missing blob. `filters` are export options that omit files."""
         with suppress(DownloadError, MetadataError):
             if path.startswith("targets/") and self._catalog.filters:
                 filters = excerpt(self._catalog.filters)

@@ -52,7 +52,11 @@ class RegistryStore:
         return str(self._registry.reference if self._registry else self._reference)
 
     def top(self, cache: Path | None) -> bytes:
-        """See `Store`."""
+        """Return the tagged index from the first mirror that has it, or else from the registry.
+
+        Blobs are then read from the same place. The login from the URL or update.conf is meant for
+        the registry itself, so mirrors do not get it.
+        """
         *mirrors, own = endpoints.endpoints(self._reference, self._places)
         for mirror in mirrors:
             try:
@@ -140,7 +144,7 @@ def read_tag(registry: Registry, http: HttpFetcher) -> bytes:
 
 
 def bounded(chunks: Iterable[bytes], name: str) -> bytes:
-    """Join the chunks of a manifest or a catalog. Raises FetchError if there are too many."""
+    """Join the chunks of a manifest or a catalog. Raises FetchError if it is too large."""
     data = bytearray()
     for chunk in chunks:
         data += chunk

@@ -9,6 +9,10 @@ python-tuf's `Updater` implements the client workflow (TUF specification, sectio
 adds what OS updates need: bootstrapping from the caller's pinned root in every session, an explicit
 and sanity-checked time, a cache that survives power loss, downloads with a minimum rate, and
 actionable errors.
+
+The top-level `targets` role delegates to one role for each channel, such as `alpha`. A channel's
+role lists its newest releases, as *offers*, and delegates the files of each to a role such as
+`alpha-324.0.0`. Older releases are moved to the channel's *archive*, the role `alpha-archive`.
 """
 
 from __future__ import annotations
@@ -158,7 +162,8 @@ def session(
         opened = Session(store, root, source, now, limits)
         yield opened
         store.sync()
-        opened.report_freshness()  # a delegated role may have expired before the timestamp
+        # Report again: the caller may have loaded a delegated role that has an earlier expiry date.
+        opened.report_freshness()
 
 
 @contextmanager
@@ -264,7 +269,7 @@ class Session:
         return self._source
 
     def timestamp_bytes(self) -> bytes:
-        """Return the file of the trusted timestamp. The source's may have changed since."""
+        """Return the timestamp.json that this session verified. The source may have a newer one."""
         return (self._cache.directory / "timestamp.json").read_bytes()
 
     def test_keys_sign(self, channel: str) -> bool:
@@ -289,8 +294,8 @@ class Session:
 
         Args:
             running: the version that the machine runs, for an update check. If it is given, the
-                archive is loaded only if a required minimum version or `wanted` is not among the
-                newest releases.
+                result has only the newest releases, unless the update needs an older one from the
+                archive: `wanted`, or a release that has to be installed on the way to a newer one.
             wanted: the version that the machine was asked to install, if any.
 
         Raises:
@@ -306,7 +311,10 @@ class Session:
         return parse_channel(name, [role, archive], role.expires) if archive else newest
 
     def supplement(self, channel: str, kind: str) -> dict[str, Target]:
-        """Return the files of one of a channel's `SUPPLEMENTS` by name. Raises like `channel`."""
+        """Return a channel's supplementary files of one `kind`, by name. Raises like `channel`.
+
+        These are signed files that can change without a new release, such as the kind "advisories".
+        """
         role = self._delegated(supplement_role(channel, kind), channel, self._channel_role(channel))
         files = sorted(role.targets.items()) if role else ()
         prefix = target_path(channel, kind, "")
@@ -351,7 +359,7 @@ class Session:
             for target in self._release_targets(channel, version)
             if (origin := parse_delta(target.path, target.custom))
         ]
-        return tuple(sorted(found, key=lambda each: each.version, reverse=True))
+        return tuple(sorted(found, key=lambda delta: delta.version, reverse=True))
 
     def _release_targets(self, channel: str, version: Version | str) -> tuple[Target, ...]:
         role = self.role(release_role(channel, version))
@@ -369,6 +377,8 @@ class Session:
         Raises:
             TrustError: the role's metadata failed verification.
         """
+        # `alpha` is delegated by `targets`, and `alpha-archive` by `alpha`. A release such as
+        # `alpha-324.0.0` is delegated by `alpha` or, if it is older, by `alpha-archive`.
         channel, _, rest = name.partition("-")
         if not rest:
             return self._delegated(name, "targets", self.targets)
@@ -432,6 +442,8 @@ class Session:
             raise RangeNotSupportedError(
                 f"{target.path}: the source does not support range requests"
             )
+        # A range may reach past the end of the file, and the response is then that much shorter.
+        # `length` counts down the bytes that have not arrived.
         beyond_end = max(start + length - target.size, 0)
         with self._explained():
             for chunk in part(self._source.targets + target.location, start, length):
@@ -506,6 +518,10 @@ class Session:
             return self._updater._load_targets(name, delegator)
 
     def _published(self, role: str) -> bool:
+        """Return whether the snapshot lists a role, and the source has the channel of that role.
+
+        An OCI export can leave out channels that its snapshot still lists.
+        """
         listed = f"{role}.json" in self._trusted.snapshot.meta
         return listed and self._source.has_channel(role.partition("-")[0])
 
@@ -514,12 +530,15 @@ class Session:
         name = file.partition(".")[2]
         if name == "snapshot.json":
             meta: MetaFile | None = self.timestamp.snapshot_meta
+        elif name in ("json", "root.json"):
+            meta = None  # No role lists a root, or timestamp.json, whose name has no version.
         else:
-            meta = None if name in ("json", "root.json") else self.snapshot.meta.get(name)
+            meta = self.snapshot.meta.get(name)
         return meta.hashes.get("sha256") if meta and meta.hashes else None
 
     def _target(self, file: TargetFile) -> Target:
         location = file.path
+        # With consistent snapshots, TUF stores `a/b.json` as `a/HASH.b.json`.
         if self.root.consistent_snapshot:
             folder, slash, name = file.path.rpartition("/")
             location = f"{folder}{slash}{next(iter(file.hashes.values()))}.{name}"
@@ -562,8 +581,12 @@ class _TrackingFetcher(FetcherInterface):
 def _can_skip_archive(newest: Channel, running: Version, wanted: Version | None) -> bool:
     """Return whether an update can be chosen from the newest offers, without the archive.
 
-    The archive is needed if `wanted` is neither running nor among the offers, or if a newer offer
-    has a barrier that is above `running` and not among the offers.
+    If the owner wants a version that is not among those offers, the archive is needed, unless that
+    version is already running.
+
+    Otherwise it depends on the *barriers*. An offer's barrier is a release that a machine must
+    install first. For example, 410.0.0 has the barrier 400.0.0, which has moved to the archive. A
+    machine on 390.0.0 needs the archive, and one on 405.0.0 does not.
     """
     known = {offer.version for offer in newest.offers}
     if wanted is not None and wanted not in known:
