@@ -20,6 +20,7 @@ BLOCKS = 300
 """Size of the root file system, in blocks."""
 _MIB = 1 << 20
 _PE_AT = 0x80
+"""The offset of the PE header. The DOS header states it at offset 0x3C."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +42,10 @@ class SmallRelease:
 def small_release(
     directory: Path, version: str, changed: int = 3, arguments: str = ""
 ) -> SmallRelease:
-    """Build a release in which `changed` blocks differ from those of every other release."""
+    """Build a release in which `changed` blocks differ from those of every other release.
+
+    `arguments` is appended to the kernel command line, and so has to begin with a space.
+    """
     common, own = random.Random(0), random.Random(version + arguments)
     path = directory / f"{version}.slot"
     blocks = [common.randbytes(verity.BLOCK) for _ in range(BLOCKS)]
@@ -61,6 +65,8 @@ def small_release(
 def minimal_uki(command_line: str) -> bytes:
     """Return a minimal UKI: a PE file that has only a `.cmdline` section."""
     text = command_line.encode()
+    # The text follows the PE signature with the COFF header (24 bytes), and one section header
+    # (40).
     at = _PE_AT + 24 + 40
     coff = struct.pack("<4sHHIIIHH", b"PE\0\0", 0x8664, 1, 0, 0, 0, 0, 0)
     section = struct.pack("<8sIIIIIIHHI", b".cmdline", len(text), 0, len(text), at, 0, 0, 0, 0, 0)
@@ -124,6 +130,7 @@ class SmallMachine:
             leaves = found.leaves(slot.read(sum(found.level_sizes) * verity.BLOCK))
             slot.seek(0)
             assert b"".join(found.digests(slot.read(found.blocks * verity.BLOCK))) == leaves
+        # Count the try in the file name, as the boot loader does: `+3` becomes `+2-1`.
         if first.tries_left:
             left = first.tries_left - 1
             new = f"{first.stem}+{left}-{3 - left}.efi"

@@ -1,4 +1,4 @@
-"""What the engine needs of an installer."""
+"""What the update agent's engine, which decides when to update, needs of an installer."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class Installer(Protocol):
     def running(self) -> Version: ...
     @property
     def is_development(self) -> bool:
-        """Whether a development image runs, and not the release with that version."""
+        """Whether the machine runs a development image, and not the published `running`."""
 
     @property
     def boot_unconfirmed(self) -> bool:
@@ -34,7 +34,11 @@ class Installer(Protocol):
         """Return what became of a version that was staged in an earlier boot."""
 
     def first_channel(self, request: UpdateRequest) -> FirstChannel:
-        """Return the channel of a new machine, whose image names that of the request."""
+        """Choose the channel that a new machine follows.
+
+        `request.channel` is the channel that the machine's image names. If the running release has
+        been promoted since, for example from alpha to stable, the result is stable.
+        """
 
     def attempt(self, request: UpdateRequest) -> Outcome: ...
     def preview(self, request: UpdateRequest) -> Preview: ...

@@ -1,8 +1,15 @@
 """update-reboot.service: take the reboot lock, warn logged-in users, drain the machine and reboot.
 
-`reboot_schedule` starts the service. Each condition is checked again after each wait. While the
-lock or the quorum is in the way, `main` exits and systemd runs it again. While the update server
-holds the reboot, the agent asks it at each check, and schedules the reboot when it is allowed.
+`reboot_schedule` starts the service. Several steps take minutes, and the settings or the staged
+update can change meanwhile, so `_check_again` runs after each of them.
+
+If the reboot cannot happen now, `main` exits. What starts the next try depends on the cause:
+
+- The reboot lock is taken, etcd would lose its quorum, or `_check_again` objects. These are all a
+  `LockError`. The exit status is `RETRY`, and systemd runs the service again soon.
+- The update server does not allow the reboot (`HeldError`). The update agent asks the server at
+  each update check, and schedules the reboot once it is allowed.
+- Anything else fails, such as a drain hook. A timer starts the service again after `INTERVAL`.
 """
 
 from __future__ import annotations
@@ -63,7 +70,9 @@ def perform_reboot(
             would run the hooks over and over.
     """
     has_hooks = any(hooks.hooks(hooks.DRAIN))
-    if not has_hooks:  # A hook may be what ends an inhibitor.
+    # A program that inhibits the shutdown postpones the reboot before the lock is taken. With drain
+    # hooks it is too early to tell, because a hook may stop that program.
+    if not has_hooks:
         preparation.check_inhibitors(RebootPostponedError)
     _check_notice_fits(config, reboot_notice.logged_in())
     _check_again(config, version)
@@ -75,6 +84,7 @@ def perform_reboot(
         reboot_approval.obtain(config, status.load())
         warned = _give_notice(config, version, sleep)
         _check_again(config, version)
+        # fleet's units get at most half of the time that is left before the hooks must begin.
         prepared.drain(min(DRAIN_TIMEOUT_S, _spare_time(config).total_seconds() / 2))
         _check_again(config, version)
         hooks.drain(hooks.DRAIN)
@@ -105,9 +115,8 @@ def _give_notice(config: Settings, version: str, sleep: Callable[[float], None])
         if new := [name for name in terminals if name not in warned]:
             print(f"warning users on {', '.join(new)}", flush=True)
             message = reboot_notice.text(version, datetime.timedelta(seconds=left))
-            reboot_notice.broadcast(
-                message, new if left < NOTICE.total_seconds() else [*new, "console"]
-            )
+            is_first_warning = left >= NOTICE.total_seconds()
+            reboot_notice.broadcast(message, [*new, "console"] if is_first_warning else new)
         sleep(min(_RECHECK_S, left))
         _check_again(config, version)
         warned = terminals
@@ -137,7 +146,11 @@ def main() -> int:
 
 
 def _postpone(error: StrakeError) -> None:
-    """Record why the reboot waits. The update server is told of the first wait for a lock."""
+    """Record why the reboot waits, for `strakectl status`.
+
+    If this is the first postponement and its cause is a `LockError`, the update server is told too.
+    Otherwise the server could take the waiting machine for one that has stopped reporting.
+    """
     is_first = notices.load(notices.POSTPONED) is None
     notices.post(notices.POSTPONED, error)
     if is_first and isinstance(error, LockError):
@@ -160,14 +173,19 @@ def _attempt() -> int:
     if at == now:
         perform_reboot(config, pending.version)
     elif at is not None and at - now <= GRACE:
-        return RETRY  # A timer that fires while this service still runs would have no effect.
+        # The reboot is due within seconds. A timer could fire while this service is still running,
+        # and would then have no effect, so systemd is asked to run the service again.
+        return RETRY
     else:
         reboot_schedule.schedule()
     return 0
 
 
 def _check_again(before: Settings, version: str) -> None:
-    """Raise RebootPostponedError unless the reboot is still wanted, as it was planned."""
+    """Raise RebootPostponedError unless the reboot into `version` may still go ahead.
+
+    `before` has the settings with which the reboot was planned, and its lock was chosen.
+    """
     config, now, pending = settings.load(), utc_now(), need(status.load())
     if config.strategy is Strategy.OFF:
         raise RebootPostponedError(off_reason(config))
@@ -185,6 +203,7 @@ def _check_again(before: Settings, version: str) -> None:
 
 
 def _check_notice_fits(config: Settings, terminals: list[str]) -> None:
+    """Postpone the reboot if users are logged in, and the window is too short to warn them."""
     if terminals and _spare_time(config) < NOTICE:
         raise RebootPostponedError(
             f"users are logged in on {', '.join(terminals)}, and the rest of the reboot window is"
@@ -194,7 +213,7 @@ def _check_notice_fits(config: Settings, terminals: list[str]) -> None:
 
 
 def _spare_time(config: Settings) -> datetime.timedelta:
-    """Return the time until the drain hooks have to begin."""
+    """Return how long the drain hooks can wait, if they are to end within the reboot window."""
     if config.window is None:
         return datetime.timedelta.max
     now = utc_now()
@@ -202,12 +221,16 @@ def _spare_time(config: Settings) -> datetime.timedelta:
 
 
 def _lock_settings(config: Settings) -> object:
+    """Return the settings that select the reboot lock, in a form that can be compared."""
     keys = ("LOCKSMITHD_ENDPOINT", "LOCKSMITHD_GROUP")
     return config.strategy, config.fleet_lock_url, [config.values.get(key) for key in keys]
 
 
 def _stopped(number: int, _frame: object) -> None:
-    """Record that the service was stopped, and die. The unit then has the lock released."""
+    """Handle SIGTERM: record that the service was stopped, and then die of the signal.
+
+    This process does not release the reboot lock. The systemd unit sees to that afterwards.
+    """
     try:
         hint = "it is retried after the next update check, or with"
         command = f"sudo systemctl start {SERVICE}"

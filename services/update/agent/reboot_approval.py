@@ -26,16 +26,19 @@ _TIMEOUT_S = 300
 
 
 class HeldError(UpdateError):
-    """The update server has not allowed the reboot. The agent schedules it when it does."""
+    """The update server has not allowed the reboot.
+
+    The update agent keeps asking the server, and schedules the reboot once it is allowed.
+    """
 
 
 def hold(config: Settings, state: State) -> omaha.Reason | None:
-    """Return why the reboot waits for the update server, as of the last check."""
+    """Return the update server's objection to the reboot as of the last check, or None."""
     return server_state.load().hold(state) if _is_needed(config, state) else None
 
 
 def obtain(config: Settings, state: State) -> None:
-    """Have the agent ask the update server now, if the staged update came from it.
+    """Have the agent ask the update server for permission now, if the reboot needs permission.
 
     Raises:
         HeldError: the server objects, or cannot be reached.
@@ -47,9 +50,11 @@ def obtain(config: Settings, state: State) -> None:
     try:
         (objection,) = json.loads(proc.run(argv).text)["data"]
     except StrakeError as error:
+        # The agent did not answer. If the server objected at the last check, that still stands.
         if (reason := hold(config, state)) is not None:
             raise HeldError(reason.text) from error
         raise RebootPostponedError(f"the update server was not asked: {error.message}") from error
+    # The agent answers with the server's reason, or with "" if the reboot may go ahead.
     if objection:
         raise HeldError(objection)
 
@@ -61,5 +66,6 @@ def announce_wait(config: Settings, state: State) -> None:
 
 
 def _is_needed(config: Settings, state: State) -> bool:
+    """Return whether the machine has an update server, and that server granted the update."""
     has_server = config.update_server_url(config.effective_channel(state))
     return bool(has_server) and server_state.load().governs(state)

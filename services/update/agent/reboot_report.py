@@ -15,11 +15,13 @@ class Report(NamedTuple):
     Attributes:
         pending: whether an update is staged, or a reboot was requested.
         at: when the reboot may begin, or None if there will be no automatic reboot.
-        window: how `at` relates to the reboot window, if it is in the future.
+        window: if the machine waits for its reboot window, a phrase that explains `at`, such as
+            "when the reboot window opens: ...". Otherwise it is empty.
         postponed: why the last attempt to reboot did not succeed.
-        holding: why the machine has not released the lock of its last reboot.
+        holding: why the machine still holds the reboot lock that it took for its last reboot.
         notes: drain hooks and health checks that cannot be run.
-        held: whether the reboot waits for the update server.
+        held: whether the reboot waits for the update server's permission. This has nothing to do
+            with the reboot lock.
     """
 
     pending: bool = False
@@ -47,7 +49,12 @@ class Report(NamedTuple):
             yield "hint", self.holding.hint
 
     def as_json(self) -> dict[str, object]:
-        """Return the keys for `strakectl status --json`. Empty values are null."""
+        """Return the keys for `strakectl status --json`. Empty values are null.
+
+        The keys have older names than the attributes: `restart` is `at`, `restart_held` is
+        `postponed`, and `reboot_lock.held` is `holding`. `waiting_for` lists the other machines
+        whose hold on the lock has postponed the reboot.
+        """
         postponed, holding = self.postponed or Notice(""), self.holding or Notice("")
         return {
             "restart": self.at.isoformat() if self.at else None,

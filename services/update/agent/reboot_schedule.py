@@ -35,7 +35,10 @@ REQUESTED = Path("/run/strake/reboot-requested")
 
 
 class RebootReason(NamedTuple):
-    """A reason to reboot: the staged `version`, which is empty for a requested reboot."""
+    """A reason to reboot, and the time at which it arose.
+
+    `version` is the staged version. It is empty if `request` asked for a reboot without an update.
+    """
 
     version: str
     since: datetime.datetime
@@ -66,7 +69,8 @@ def report(config: Settings, state: State, now: datetime.datetime) -> Report:
     pending = need(state)
     at = None
     held = reboot_approval.hold(config, state) is not None
-    # Two reboots that have booted something else than the staged version end the attempts.
+    # If two reboots in a row have not started the staged version, for example because the firmware
+    # prefers another disk, the machine stops rebooting for that version.
     is_given_up = pending is not None and pending.version and state.reboot_is_futile
     if pending is not None and not held and not is_given_up:
         at = next_reboot(config, now, pending.since)
@@ -92,7 +96,11 @@ def report(config: Settings, state: State, now: datetime.datetime) -> Report:
 
 
 def own_wait() -> str:
-    """Return why the machine itself delays a pending reboot, for the update server, or ""."""
+    """Return the sentence that tells the update server why the machine has not rebooted yet.
+
+    Only the machine's own reasons count, such as its reboot window or the reboot lock. The result
+    is "" if no reboot is pending, if it is due now, or if it waits for the server itself.
+    """
     try:
         config = settings.load()
         found = report(config, status.load(), utc_now())
@@ -127,11 +135,14 @@ def schedule(delay: datetime.timedelta = GRACE) -> None:
         return
     print(f"reboot scheduled for {at:%Y-%m-%d %H:%M} UTC", flush=True)
     when = f"--on-calendar={at:%Y-%m-%d %H:%M:%S} UTC"
+    # A reboot that is due soon gets a relative time. A calendar time could be in the past before a
+    # slow machine has created the timer, which would then never fire.
     if at - now <= max(delay, datetime.timedelta(minutes=1)):
-        # A calendar time could be in the past before a slow machine has created the timer.
         when = f"--on-active={(at - now).total_seconds():.0f}s"
     # With PartOf=, stopping the service also postpones a reboot that has not begun yet.
-    properties = (f"--timer-property={each}" for each in ("AccuracySec=1s", f"PartOf={SERVICE}"))
+    properties = (
+        f"--timer-property={setting}" for setting in ("AccuracySec=1s", f"PartOf={SERVICE}")
+    )
     proc.run(["systemd-run", "--quiet", f"--unit={SERVICE}", *properties, when])
 
 
@@ -148,8 +159,10 @@ def request() -> bool:
 def _timing(config: Settings, since: datetime.datetime | None) -> reboot_timing.Timing:
     """Return the inputs that decide when, within the reboot window, this machine reboots.
 
-    Machines without a reboot lock each get a position of their own, so that they do not all reboot
-    when the window opens.
+    Machines that use a reboot lock all try when the window opens, and the lock makes them take
+    turns. Machines without a lock would all reboot at once, so each gets a fixed position in the
+    window, from a hash of its identity. `since` is when the reboot became necessary. If that is
+    unknown (None), the machine gets no position either.
     """
     if config.window is None:
         return reboot_timing.Timing()

@@ -18,7 +18,12 @@ NOW = datetime.datetime(2026, 12, 21, 8, 0, tzinfo=datetime.UTC)
 
 @dataclass(slots=True)
 class FakeMachine:
-    """A fake `Installer`. `offered` is the channel's version. The next call raises `error` once."""
+    """A fake `Installer`.
+
+    `offered` is the channel's newest version, and also serves as the version in the inactive slot.
+    If `error` is set, the next `attempt` or `preview` raises it and clears it. `requests` records
+    the version and the channel that each `attempt` was asked for.
+    """
 
     running: Version = ONE
     offered: Version = ONE
@@ -29,11 +34,11 @@ class FakeMachine:
     is_development: bool = False
 
     def boot_result(self, version: Version) -> Result:
-        """A version that still boots next was not tried. Any other has failed."""
+        """Return DROPPED for the version that still boots next, and FAILED for any other."""
         return Result.DROPPED if version == self.next_boot_version else Result.FAILED
 
     def first_channel(self, request: UpdateRequest) -> FirstChannel:
-        """No other channel has carried the running version."""
+        """Keep the request's channel, as if the running release had never been promoted."""
         return FirstChannel(request.channel)
 
     def attempt(self, request: UpdateRequest) -> Outcome:
@@ -46,6 +51,7 @@ class FakeMachine:
             self.next_boot_version = None
         if version == self.running:
             return Outcome(None, f"{version} is running")
+        # The first two round to the same percentage.
         for done in (0.25, 0.255, 1.0):
             report(Operation.DOWNLOADING, done, str(version), 5)
         self.next_boot_version = version

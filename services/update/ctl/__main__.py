@@ -36,8 +36,10 @@ def parser() -> argparse.ArgumentParser:
     )
     update_from.add_arguments(update)
     update.add_argument("--json", action="store_true", help="print the result as JSON")
-    back = command("rollback", "roll back to the release in the inactive slot at the next reboot")
-    back.add_argument(
+    rollback = command(
+        "rollback", "roll back to the release in the inactive slot at the next reboot"
+    )
+    rollback.add_argument(
         "--etc", action="store_true", help="take /etc back to when that release was left, at once"
     )
     log = command("log", "list the channel's releases, which ran here, and which are kept")
@@ -46,18 +48,20 @@ def parser() -> argparse.ArgumentParser:
     )
     diff.add_argument("old", nargs="?", metavar="V1", help="compared with the running release")
     diff.add_argument("new", nargs="?", metavar="V2", help="compared with V1")
-    known = command("vulnerabilities", "list the known vulnerabilities of the running release")
-    known.add_argument("id", nargs="?", metavar="CVE", help="show the status of this one")
-    known.add_argument(
+    vulnerabilities = command(
+        "vulnerabilities", "list the known vulnerabilities of the running release"
+    )
+    vulnerabilities.add_argument("id", nargs="?", metavar="CVE", help="show the status of this one")
+    vulnerabilities.add_argument(
         "--all", action="store_true", help="include the toolbox, and extensions that are not loaded"
     )
-    for each in (back, log, diff, known):
-        each.add_argument("--json", action="store_true", help="print the result as JSON")
+    for subparser in (rollback, log, diff, vulnerabilities):
+        subparser.add_argument("--json", action="store_true", help="print the result as JSON")
     pin = command("pin", "pin the machine to a version, so that no other is installed")
     pin.add_argument("version", help="the version to stay on or update to")
     command("unpin", "remove the pin and follow the channel again")
-    past = command("history", "list past updates and their results")
-    past.add_argument("--json", action="store_true", help="print the list as JSON")
+    history = command("history", "list past updates and their results")
+    history.add_argument("--json", action="store_true", help="print the list as JSON")
     extension.add_arguments(command("extension", "list, enable and disable system extensions"))
     return result
 
@@ -88,11 +92,14 @@ def run(args: argparse.Namespace) -> None:
 
 
 def _update(args: argparse.Namespace, origin: Origin) -> None:
+    """Run `strakectl update`. `origin` has the options `--from` and `--accept-expired`."""
+    # The D-Bus signature "ss(ssb)" stands for the version, the channel and the fields of `origin`.
     body = args.to, args.channel.lower(), tuple(origin)
     if args.dry_run:
         (text,) = call_agent("PreviewFrom", "ss(ssb)", *body)
         print(text if args.json else preview.as_text(json.loads(text)))
         return
+    # `staged` is the version that boots next, or "" if nothing is staged.
     staged, why, size = call_agent("UpdateFrom", "ss(ssb)", *body)
     if args.json:
         print(json.dumps({"staged": staged or None, "why": why, "fetched": size}, indent=1))
@@ -105,6 +112,7 @@ def _update(args: argparse.Namespace, origin: Origin) -> None:
 
 
 def _history_command(args: argparse.Namespace) -> None:
+    """Run `log`, `vulnerabilities`, `diff` or `rollback`."""
     # These modules load TUF or the merge of /etc, which the other commands do not need.
     if args.command == "log":
         from services.update.ctl import log

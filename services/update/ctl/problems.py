@@ -1,4 +1,7 @@
-"""What updates add to the machine's list of problems. A pin, or updates that are off, is none."""
+"""The update agent's entries in the machine's list of problems.
+
+A pinned version is not a problem, and neither are updates that the owner has turned off.
+"""
 
 from __future__ import annotations
 
@@ -17,6 +20,7 @@ _STATUS = "see: strakectl status"
 def problems(snapshot: Snapshot) -> Iterator[Problem]:
     """Yield the reasons why the machine does not get to the release that it should run."""
     state, reboot = snapshot.state, snapshot.reboot
+    # `./strake push` has put a development image or files on the machine.
     if snapshot.modified:
         yield Problem("modified", *development.describe(snapshot.modified))
     for error in filter(None, (*snapshot.errors, snapshot.settings.demand.error)):
@@ -24,9 +28,12 @@ def problems(snapshot: Snapshot) -> Iterator[Problem]:
     if failure := snapshot.failure:
         message = f"the last update attempt failed: {failure.message}"
         yield Problem("update-failed", message, failure.hint or "try again: sudo strakectl update")
+    # The owner requires that independent rebuilders have reproduced a release, and too few have.
+    # The release is `disputed` if a rebuilder got a different digest.
     if awaited := snapshot.awaited:
         kind = "update-not-reproducible" if awaited.disputed else "update-awaits-rebuilders"
         yield Problem(kind, awaited.message, awaited.hint, subject=awaited.version)
+    # The last update is reported only while the machine runs the release that it rolled back to.
     for last in state.history[-1:]:
         if last.result is Result.FAILED and str(last.previous) == snapshot.version:
             message = f"{last.version} failed to boot, and was rolled back to {last.previous}"
@@ -49,6 +56,7 @@ def problems(snapshot: Snapshot) -> Iterator[Problem]:
             message = f"the extension {entry.name} is not loaded: {entry.problem}"
             hint = entry.hint or "see: strakectl extension list"
             yield Problem("extension-not-loaded", message, hint, "critical", entry.name)
+    # Each of these notes names a drain hook or a health check that cannot be run.
     for note in reboot.notes:
         yield Problem("hook-skipped", note, "repair the file, or delete it")
     if message := support.warning(snapshot.support_end, utc_now().date()):

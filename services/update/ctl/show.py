@@ -1,7 +1,10 @@
 """The output of `strakectl status` and `strakectl history`, read from the agent's files.
 
-The owner can *demand* that independent rebuilders have reproduced a release. One that still lacks
-their signatures is *awaited*. `server_state` is what the update server has last told the machine.
+The owner can *demand* that independent rebuilders have reproduced a release. A release that still
+lacks their signatures is *awaited*.
+
+A machine downloads from a repository, which the output calls `server`. It may also have an *update
+server*, which decides when it updates. `server_state` is what the update server last told it.
 """
 
 from __future__ import annotations
@@ -73,6 +76,7 @@ class Snapshot:
     machine_notes: tuple[str, ...] = ()
     """Warnings about the disks and about /etc."""
     expired: origin.Acceptance | None = None
+    """Set if the metadata that the machine accepted last had expired."""
     server_state: ServerState = field(default_factory=ServerState)
     flavor: str = flavors.DEFAULT
     support_end: datetime.date | None = None
@@ -103,7 +107,12 @@ class Snapshot:
 
     @property
     def awaited(self) -> Awaited | None:
-        """The release that waits for rebuilders. An older agent leaves the record as it was."""
+        """The release that waits for rebuilders, or None.
+
+        The stored record can be out of date, because the agent of an older release never clears it.
+        It is ignored if no rebuilders are demanded any more, or if its release is running or
+        staged.
+        """
         found = self.state.awaited
         installed = (self.version, str(self.state.staged))
         is_current = found and self.settings.demand.required and found.version not in installed
@@ -118,7 +127,8 @@ class Snapshot:
 def read_snapshot(active_units: frozenset[str] = frozenset()) -> Snapshot:
     """Read the agent's files. An unreadable file is reported, and the others are still read.
 
-    A caller who knows which units are active saves a request to systemd.
+    The settings depend on whether some units are active. The caller may name those that it knows to
+    be active in `active_units`, and systemd is not asked about them.
     """
     errors = []
     config, state = Settings(), State()
@@ -133,6 +143,8 @@ def read_snapshot(active_units: frozenset[str] = frozenset()) -> Snapshot:
     except StrakeError as error:
         errors.append(error)
     current = status.load_status()
+    # If no operation is recorded, an update that was staged in this boot may still await its
+    # reboot.
     if current == Status():
         current = status.resting_status(state, boot_id())
     pending = reboot_schedule.report(config, state, utc_now())
@@ -162,7 +174,11 @@ def _etc_notes() -> Iterator[str]:
 
 
 def with_boot_result(state: State) -> State:
-    """Add this boot's result for the staged update, which the engine only records later."""
+    """Return the state with the result of an update that was staged before this boot.
+
+    The agent records that result only some time after the boot. Until then, the stored state would
+    show a release as staged although it has been marked good, or was rolled back.
+    """
     if state.staged is None or state.staged_during == boot_id():
         return state
     boot_unconfirmed = not systemctl.is_active("boot-complete.target")
@@ -177,6 +193,7 @@ def with_boot_result(state: State) -> State:
 
 def _boot_result(version: Version) -> Result:
     """Return what became of a staged version that is not running. Raises StrakeError."""
+    # Without a system disk, there are no boot entries that could show another result.
     if system_disk.find() is None:
         return Result.FAILED
     if os.geteuid() == 0:
@@ -239,8 +256,13 @@ def _lines(snapshot: Snapshot, now: datetime.datetime) -> Iterator[tuple[str, st
     yield "flavor", "" if snapshot.flavor == flavors.DEFAULT else snapshot.flavor
     yield "channel", _channel(snapshot)
     yield "server", "".join(_server(snapshot))
-    link = _update_server(snapshot) or {}
-    yield "group", f"{link['group']}, on the update server {link['url']}" if link else ""
+    update_server = _update_server(snapshot) or {}
+    yield (
+        "group",
+        f"{update_server['group']}, on the update server {update_server['url']}"
+        if update_server
+        else "",
+    )
     yield (
         "rate limit",
         f"{rate:,} bytes per second" if (rate := snapshot.settings.rate_limit) else "",
@@ -252,13 +274,15 @@ def _lines(snapshot: Snapshot, now: datetime.datetime) -> Iterator[tuple[str, st
         ),
     )
     awaited, server_reason = snapshot.awaited, snapshot.server_state.waiting
-    if link and server_reason and not (awaited and server_reason.text.startswith(awaited.message)):
+    # The update server's reason may only repeat that the release waits for rebuilders.
+    is_repeated = awaited and server_reason and server_reason.text.startswith(awaited.message)
+    if update_server and server_reason and not is_repeated:
         yield "waiting", server_reason.text
     if awaited:
         yield "waiting", awaited.message
         yield "hint", awaited.hint
     if (demand := snapshot.settings.demand).required:
-        names = ", ".join(each.name for each in demand.rebuilders)
+        names = ", ".join(rebuilder.name for rebuilder in demand.rebuilders)
         yield "rebuilders", f"{demand.required} required, of: {names}"
     yield from snapshot.reboot.lines()
     if snapshot.settings.window is not None and not snapshot.reboot.window:
@@ -270,9 +294,9 @@ def _lines(snapshot: Snapshot, now: datetime.datetime) -> Iterator[tuple[str, st
     yield "last check", _when(state.last_check) if state.last_check else "never"
     if retry_after := _retry_after(state, now):
         yield "next check", f"not before {_when(retry_after)}, as the server asked"
-    elif seconds := link.get("poll_interval"):
+    elif seconds := update_server.get("poll_interval"):
         yield "next check", f"every {seconds} s, as the update server asked"
-    if count := link.get("unsent_events"):
+    if count := update_server.get("unsent_events"):
         yield "reports", f"{count} not yet delivered to the update server"
     if snapshot.failure is not None:
         yield "error", f"{snapshot.failure.message} ({_when(snapshot.failure.time)})"
@@ -293,13 +317,17 @@ def _rebuilders(snapshot: Snapshot) -> dict[str, object] | None:
         return None
     return {
         "required": demand.required or None,
-        "trusted": [each.name for each in demand.rebuilders],
+        "trusted": [rebuilder.name for rebuilder in demand.rebuilders],
         "waiting": asdict(awaited) if awaited else None,
         "error": demand.error.message if demand.error else None,
     }
 
 
 def _retry_after(state: State, now: datetime.datetime) -> datetime.datetime | None:
+    """Return the time until which the server asked to be left alone, if that still applies.
+
+    It applies if the last attempt failed, and the time is in the future.
+    """
     return state.retry_after if state.last_error and (state.retry_after or now) > now else None
 
 
@@ -322,19 +350,22 @@ def _update_server(snapshot: Snapshot) -> dict[str, object] | None:
     if not (url := snapshot.settings.update_server_url(channel)):
         return None
     interval = max(found.poll_interval_s, server_link.MIN_INTERVAL_S)
+    # The server can only make checks more frequent than the timer. 0 means that it has not asked.
+    is_interval_used = 0 < found.poll_interval_s < server_link.TIMER_INTERVAL_S
     return {
         "url": without_secrets(url),
         "group": snapshot.settings.group or channel,
         "waiting": found.waiting and {"code": found.waiting.code, "message": found.waiting.text},
-        "poll_interval": interval
-        if 0 < found.poll_interval_s < server_link.TIMER_INTERVAL_S
-        else None,
+        "poll_interval": interval if is_interval_used else None,
         "unsent_events": len(found.outbox),
     }
 
 
 def _server(snapshot: Snapshot) -> tuple[str, str]:
-    """Return the repository URL and "", or "" and the reason why there is no URL."""
+    """Return the pair (repository URL, reason why there is none). At most one of them is set.
+
+    Both are empty if the settings could not be read, because that error is shown by itself.
+    """
     if any(isinstance(error, SettingsError) for error in snapshot.errors):
         return "", ""
     try:

@@ -29,14 +29,20 @@ _REPORT_BLOCKS = 16
 _MAX_MERGE_GAP = 32
 """Missing ranges this many blocks apart or less are merged, to save a request."""
 _MISSING = -1
+"""In `Plan.sources`: the block has to be downloaded."""
 _IN_PLACE = -2
+"""In `Plan.sources`: the inactive slot has the block at the right position already."""
 _FETCHED = 1 << 30
 """Block indexes from this value up refer to the download cache."""
 
 
 @dataclass(frozen=True, slots=True)
 class BlockSources:
-    """The local sources of blocks: the active slot and the download cache file."""
+    """The local sources of blocks: the active slot and the download cache file.
+
+    One index covers both. Index 7 is block 7 of the active slot, `running`, which has `blocks` data
+    blocks. Index `_FETCHED + 7` is block 7 of the cache, `fetched`.
+    """
 
     running: BinaryIO
     blocks: int
@@ -86,6 +92,7 @@ class Plan:
         for at, source in enumerate(self.sources):
             if source != _MISSING:
                 continue
+            # The sum of a range's first block and its count is the end of that range.
             if runs and at - sum(runs[-1]) <= _MAX_MERGE_GAP:
                 runs[-1] = (runs[-1][0], at + 1 - runs[-1][0])
             else:
@@ -106,6 +113,8 @@ def plan(
     progress: Progress = lambda _done, _total: None,
 ) -> Plan:
     """Download the hash tree, and look up each block of the new slot in the local sources.
+
+    `target` is the inactive slot, which is only read here.
 
     Raises:
         IntegrityError: the hash tree does not match the signed root hash.
@@ -131,7 +140,8 @@ def plan(
         for at in needed.pop(digest, ()):
             sources[at] = source
     if max(sources) < _FETCHED:
-        local.fetched.truncate(0)  # the cache is left over from another release
+        # No block comes from the cache, so whatever it holds is left over from another release.
+        local.fetched.truncate(0)
     return Plan(verity, tail, leaves, sources)
 
 
@@ -152,6 +162,7 @@ def download_missing(
                     f"block {at} of the root slot does not match the signed hash tree",
                     "a mirror or a cache holds a damaged copy, or a proxy changes the file",
                 )
+            # A merged range also brings the blocks of its gaps, which the machine has already.
             if plan.sources[at] == _MISSING:
                 plan.sources[at] = local.add(block)
             if done % _REPORT_BLOCKS == 0 or done * BLOCK == total:

@@ -27,6 +27,7 @@ _HEAD = gpt.FIRST_USABLE * gpt.SECTOR
 _TAIL = _HEAD - gpt.SECTOR
 """The sizes of the primary and the backup partition table."""
 _SUPERBLOCK = struct.Struct("<8s64xQH6x256s")
+"""The fields of the dm-verity superblock that are used: magic, data blocks, salt size and salt."""
 _BATCH_BLOCKS = 256
 _MAX_MERGE_GAP = 4
 """Missing ranges this many blocks apart or less are merged, to save a request."""
@@ -53,7 +54,10 @@ class Layout:
 
     @classmethod
     def read(cls, fetch: Fetch, size: int) -> Layout:
-        """Read the layout of an image of `size` bytes. Raises IntegrityError if it has another."""
+        """Read the layout of an image of `size` bytes.
+
+        Raises IntegrityError unless the image has just a data and a hash tree partition.
+        """
         if size < _HEAD + _TAIL:
             raise IntegrityError("the image has no partition table")
         head = b"".join(fetch(0, _HEAD))
@@ -71,6 +75,7 @@ class Layout:
             raise IntegrityError("the image has no dm-verity hash tree")
         tail = b"".join(fetch(size - _TAIL, _TAIL))
         fixed = {0: head, tree.offset: superblock, size - _TAIL: tail}
+        # By the standard, the UUIDs of the two partitions are the two halves of the root hash.
         root_hash = data.uuid.bytes + tree.uuid.bytes
         return cls(fixed, data.offset, tree.offset + BLOCK, blocks, salt[:salt_size], root_hash)
 
@@ -101,6 +106,8 @@ def plan(fetch: Fetch, size: int, sources: Sequence[BinaryIO]) -> Plan:
     for source in sources:
         local.update(_index(source, layout.salt))
     tree, digests = io.BytesIO(), layout.root_hash
+    # Go from the top level to the lowest. `digests` are those of the `count` blocks of the next
+    # level: first the root hash, and after that the content of the level above.
     for count in reversed(verity.level_sizes(layout.blocks)):
         level = io.BytesIO()
         span = _Span(layout.tree_offset + tree.tell(), digests[: count * DIGEST], layout.salt)
@@ -152,10 +159,12 @@ class _Span:
                 self.on_write(_BATCH_BLOCKS * BLOCK)
 
     def _blocks(self, fetch: Fetch, local: _Index) -> Iterator[tuple[int, bytes]]:
+        """Yield each block with its number: first the local blocks, then the downloaded ones."""
         for number in range(len(self.digests) // DIGEST):
             if found := local.get(_digest(self.digests, number)):
-                found[0].seek(found[1])
-                yield number, found[0].read(BLOCK)
+                file, offset = found
+                file.seek(offset)
+                yield number, file.read(BLOCK)
         spans = _missing(self.digests, local)
 
         def shifted(start: int, length: int) -> Iterable[bytes]:
@@ -178,6 +187,7 @@ def _missing(digests: bytes, local: _Index) -> list[tuple[int, int]]:
     for number in range(len(digests) // DIGEST):
         if _digest(digests, number) in local:
             continue
+        # The sum of a range's first block and its count is the end of that range.
         if runs and number - sum(runs[-1]) <= _MAX_MERGE_GAP:
             runs[-1] = (runs[-1][0], number + 1 - runs[-1][0])
         else:
@@ -188,7 +198,8 @@ def _missing(digests: bytes, local: _Index) -> list[tuple[int, int]]:
 def _index(source: BinaryIO, salt: bytes) -> Iterator[tuple[bytes, tuple[BinaryIO, int]]]:
     """Yield the digest and the location of each block, except blocks of zeros.
 
-    In an interrupted download, those are the blocks that are about to be overwritten.
+    `source` may be an interrupted download, which is also the file that `write` fills. The blocks
+    that it still lacks are zeros now, but will be overwritten, so they cannot serve as a source.
     """
     zeros = next(verity.digests(bytes(BLOCK), salt))
     offset = source.seek(0)

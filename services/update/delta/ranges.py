@@ -32,7 +32,8 @@ def download(
 ) -> Generator[Piece, None, None]:
     """Yield the blocks of the spans, each once, in any order. Close the generator to stop early.
 
-    If a request fails, the rest is requested over one connection: a server may allow no more.
+    If one of the parallel requests fails, the cause may be that the server allows only one
+    connection. Whatever is still missing is therefore requested again, one range after another.
 
     Raises:
         IntegrityError: the server sent less than was requested.
@@ -46,6 +47,7 @@ def download(
 
 
 def _pieces(fetch: Fetch, first: int, count: int) -> Iterator[Piece]:
+    """Download `count` blocks from block `first`, and regroup the chunks into whole blocks."""
     at, rest = first, b""
     for chunk in fetch(first * BLOCK, count * BLOCK):
         rest += chunk
@@ -57,7 +59,11 @@ def _pieces(fetch: Fetch, first: int, count: int) -> Iterator[Piece]:
 
 
 class _Workers:
-    """Threads that take spans from `pending`. What they cannot download goes back there."""
+    """Threads that take spans from `pending`, and put what they download into a queue.
+
+    After a failure, the rest of that span goes back to `pending`, and no thread takes another span.
+    Each thread puts None into the queue when it ends.
+    """
 
     def __init__(self, fetch: Fetch, pending: deque[Span]) -> None:
         self._fetch = fetch
@@ -90,7 +96,8 @@ class _Workers:
     def _download(self, first: int, count: int) -> None:
         at, end = first, first + count
         try:
-            with suppress(StrakeError, OSError):  # The caller's own attempt reports it.
+            # `download` requests the rest again, and raises the error if it happens again.
+            with suppress(StrakeError, OSError):
                 for number, data in _pieces(self._fetch, first, count):
                     if not self._put((number, data)):
                         return

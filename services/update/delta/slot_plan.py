@@ -1,8 +1,15 @@
 """A delta's plan for the new root slot: the blocks to copy and the blocks to rebuild.
 
-A *run* is a piece of a changed file, which the machine patches and compresses again. Its `before`
-is the number of other rebuilt bytes since the previous run. Those bytes, such as inodes, are the
-*rest*. They come from one patch against some blocks of the old slot, the *patch base*.
+Each block of the new slot is either copied from the old slot or rebuilt. The rebuilt blocks, taken
+together in their order, hold two kinds of bytes:
+
+- A *run* is a piece of a changed file, which the machine patches and compresses again.
+- The *rest* is everything between the runs, such as inodes. All of it comes from one patch against
+  some blocks of the old slot, the *patch base*.
+
+A run's `before` is the number of bytes of the rest between the previous run and this one. For
+example, if two blocks (8192 bytes) are rebuilt, and the only run has `before` 100 and `length`
+5000, then the rest has 3192 bytes, of which 3092 follow the run.
 """
 
 from __future__ import annotations
@@ -80,7 +87,10 @@ class SlotPlan:
 
 
 def _kept(raw: object) -> Iterator[range]:
-    """Decode a flat list of (blocks to skip, blocks to use) pairs into ranges."""
+    """Decode a flat list of (blocks to skip, blocks to use) pairs into ranges.
+
+    For example, [10, 2, 5, 1] selects the blocks 10, 11 and 17.
+    """
     if not isinstance(raw, list) or len(raw) % 2:
         raise corrupt_delta("invalid list of kept blocks")
     numbers, at = [checked_int(value, "a number of blocks") for value in raw], 0
@@ -90,7 +100,11 @@ def _kept(raw: object) -> Iterator[range]:
 
 
 def _extents(raw: object, blocks: int) -> Iterator[Extent]:
-    """Decode a flat list of (old blocks to skip, blocks to copy, blocks to rebuild) triples."""
+    """Decode a flat list of (old blocks to skip, blocks to copy, blocks to rebuild) triples.
+
+    For example, [3, 10, 2] copies the old blocks 3 to 12 to the new blocks 0 to 9, and rebuilds the
+    new blocks 10 and 11. A negative number of blocks to skip goes back in the old slot.
+    """
     if not isinstance(raw, list) or len(raw) % 3 or {type(value) for value in raw} - {int}:
         raise corrupt_delta("invalid list of slot steps")
     counts = raw[1::3] + raw[2::3]

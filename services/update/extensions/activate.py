@@ -42,7 +42,9 @@ _SETUP = (("sysusers.d", ("systemd-sysusers",)), ("tmpfiles.d", ("systemd-tmpfil
 
 
 def activate(host: ExtensionHost, *, replaced: bool = False) -> None:
-    """Merge the downloaded extensions and unmerge the disabled ones. `replaced` forces a merge.
+    """Merge the downloaded extensions and unmerge the disabled ones.
+
+    Pass `replaced` if the image of a loaded extension has changed, which forces a new merge.
 
     Raises:
         StrakeError: systemd failed, or did not load a downloaded extension.
@@ -57,7 +59,9 @@ def activate(host: ExtensionHost, *, replaced: bool = False) -> None:
     )
     had_console = host.is_loaded(COCKPIT)
     with ExitStack() as stack:
+        # The callback and the second halves of the switches run after the merge, in reverse order.
         stack.callback(host.run, _CHECK, check=False)
+        # If dockerd exists already, another image provides Docker Engine, and no switch is needed.
         if DOCKER in to_load and not host.path("/usr/sbin/dockerd").exists():
             stack.enter_context(_switching_to_engine(host))
         elif not keeps_engine and (host.is_loaded(DOCKER) or _is_flagged(host)):
@@ -81,7 +85,8 @@ def activate(host: ExtensionHost, *, replaced: bool = False) -> None:
         host.is_loaded(name) or store.has(inventory.running, name, "absent")
         for name in inventory.managed
     )
-    # A missing extension makes the health checks fail. The target runs them again.
+    # The health checks fail while an enabled extension is missing. If none is missing any more,
+    # starting boot-complete.target runs the checks again.
     if is_complete and _has_failed(host, "strake-health.service"):
         _start(host, ["boot-complete.target"])
     if COCKPIT in to_load:
@@ -103,6 +108,10 @@ def _open_console(host: ExtensionHost) -> None:
 
 
 def _merge(host: ExtensionHost) -> None:
+    """Have systemd-sysext merge the images, and set up what the new ones bring, as a boot would.
+
+    Only the sysusers.d and tmpfiles.d files that have appeared with this merge are applied.
+    """
     before = [set(host.path(f"/usr/lib/{name}").glob("*.conf")) for name, _ in _SETUP]
     # A failure shows as an extension that is not loaded, which the caller reports.
     host.systemctl("reload-or-restart", "systemd-sysext.service", check=False)
@@ -130,11 +139,12 @@ def _switching_to_engine(host: ExtensionHost) -> Iterator[None]:
 
 @contextmanager
 def _switching_to_podman(host: ExtensionHost) -> Iterator[None]:
-    """Stop Docker Engine, and afterwards give its socket and its users back to podman."""
+    """Stop Docker Engine, and afterwards link its socket to podman's and restart the units."""
     waiting = _blocked_by_failure(host)
     stopped = _stop(host, _SERVICE, "containerd.service")
     yield
-    # The extension upholds the socket, and a client may have started the service again.
+    # Until it was unmerged, the extension kept docker.socket active with Upholds=. A client may
+    # have used the socket meanwhile, and so have started docker.service again.
     _stop(host, _SERVICE, _SOCKET, "containerd.service")
     socket = host.path("/run/docker.sock")
     socket.unlink(missing_ok=True)
@@ -143,15 +153,21 @@ def _switching_to_podman(host: ExtensionHost) -> Iterator[None]:
 
 
 def _stop(host: ExtensionHost, *units: str) -> list[str]:
-    """Stop the units that are active. Return docker.service and its users, if it was among them.
+    """Stop those of `units` that are active, and return the units to start again afterwards.
 
-    Stopping an inactive unit would cancel the start job that waits for this program at boot.
+    If docker.service was stopped, the result is that service and the active units that depend on
+    it, which systemd has stopped too. Otherwise the result is empty.
+
+    Inactive units are left alone. At boot, such a unit may have a start job that waits for this
+    program, and `systemctl stop` would cancel the job.
     """
     active = [unit for unit in units if _property(host, unit, "ActiveState") == "active"]
-    users = [unit for unit in _dependents(host) if _property(host, unit, "ActiveState") == "active"]
+    dependents = [
+        unit for unit in _dependents(host) if _property(host, unit, "ActiveState") == "active"
+    ]
     if active:
         host.systemctl("stop", *active)
-    return [_SERVICE, *users] if _SERVICE in active else []
+    return [_SERVICE, *dependents] if _SERVICE in active else []
 
 
 def _start(host: ExtensionHost, units: list[str]) -> None:
@@ -168,7 +184,11 @@ def _dependents(host: ExtensionHost) -> list[str]:
 
 
 def _blocked_by_failure(host: ExtensionHost) -> list[str]:
-    """If docker.service failed, return it and the units that the boot left out for that reason."""
+    """If docker.service has failed, return it and the units that could not start without it.
+
+    Those are its dependents that are enabled (WantedBy), but have never started in this boot (their
+    InactiveExitTimestampMonotonic is 0).
+    """
     if not _has_failed(host, _SERVICE):
         return []
     return [_SERVICE] + [

@@ -59,6 +59,8 @@ class Fetcher:
         target, before = self.published(version)[name], self.fetched
         if self._identical(name, target) is not None:
             return 0
+        # Planning downloads the image's hash tree, which counts too. If no plan can be made, the
+        # whole file would be downloaded.
         with suppress(trust.RangeNotSupportedError, IntegrityError):
             with self._sources(version, name) as sources:
                 plan = image_blocks.plan(self._ranges(target), target.size, sources)
@@ -68,30 +70,37 @@ class Fetcher:
     def fetch(
         self, version: Version, name: str, progress: Callable[[float], None] = lambda _: None
     ) -> bool:
-        """Make the store hold the published build of an extension. Return whether it changed.
+        """Put the published build of an extension into the store. Return whether the store changed.
+
+        If the store has the same bytes for another release, they are reused without a download.
 
         Raises:
-            NoSpaceError: /var has no room for it.
-            NotReproducedError: it waits for rebuilders.
+            NoSpaceError: /var has too little free space.
+            NotReproducedError: the owner requires independent rebuilders, and too few of them have
+                reproduced the build.
             StrakeError: the download or its verification failed. The next call resumes it.
         """
         store, target = self._store, self.published(version)[name]
-        same = self._identical(name, target, version)
-        changed = same != store.file(version, name)
+        identical = self._identical(name, target, version)
+        changed = identical != store.file(version, name)
         if changed and self._session.source.demand.applies:
             rebuilds.require(self._session, self._channel_with(version), version, [target])
-        if same is None:
+        if identical is None:
             store.create(version)
             part = store.file(version, name, "raw.part")
             self._download(version, name, part, progress)
             store.commit(part, version, name)
         elif changed:
-            store.put(same, version, name)
+            store.put(identical, version, name)
         store.note(version, name, "sha256", f"{target.sha256}\n")
         return changed
 
     def _channel_with(self, version: Version) -> str:
-        """Return a channel that has a release. After a change of channel, it is another one."""
+        """Return a channel that offers a release, preferably the machine's own channel.
+
+        The own channel may lack it. For example, a machine that has just switched from alpha to
+        stable still runs an alpha release, and needs that release's extensions.
+        """
         for channel in dict.fromkeys((self._channel, *self._session.channel_names())):
             with suppress(trust.NotFoundError, trust.TestKeyError):
                 if self._session.channel(channel).offer(version) is not None:
@@ -106,13 +115,18 @@ class Fetcher:
         self, name: str, target: trust.Target, first: Version | None = None
     ) -> Path | None:
         """Return a local build that has the signed digest, preferably that of release `first`."""
-        versions = sorted(self._store.versions(name), key=lambda each: each != first)
-        paths = (self._store.file(each, name) for each in versions)
+        versions = sorted(self._store.versions(name), key=lambda version: version != first)
+        paths = (self._store.file(version, name) for version in versions)
         return next((path for path in paths if trust.matches_target(path, target)), None)
 
     def _download(
         self, version: Version, name: str, part: Path, progress: Callable[[float], None]
     ) -> None:
+        """Download an extension into the file `part`, reusing local blocks if possible.
+
+        If the server does not support ranges, or the result does not have the signed digest, the
+        whole file is downloaded. Only the download by blocks can be resumed later.
+        """
         target = self.published(version)[name]
         allocated = part.stat().st_blocks * 512 if part.exists() else 0
         require_space(
@@ -150,7 +164,7 @@ class Fetcher:
     def _sources(self, version: Version, name: str) -> Iterator[list[BinaryIO]]:
         """Open the newest local builds of an extension, and any interrupted download."""
         store = self._store
-        paths = [store.file(each, name) for each in store.versions(name)[-_MAX_SOURCES:]]
+        paths = [store.file(release, name) for release in store.versions(name)[-_MAX_SOURCES:]]
         paths.append(store.file(version, name, "raw.part"))
         with ExitStack() as stack:
             yield [stack.enter_context(path.open("rb")) for path in paths if path.exists()]
@@ -171,16 +185,19 @@ def published_extensions(
 def _extensions(
     session: trust.Session, channel: str, version: Version
 ) -> Iterator[tuple[str, trust.Target]]:
-    targets = {each.path: each for each in session.files(channel, version)}
+    """Yield the name and the file of each extension for this machine's architecture."""
+    targets = {target.path: target for target in session.files(channel, version)}
     path = target_path(channel, version, MANIFEST)
     manifest = session.find(path)
     if manifest is None:
         raise IntegrityError(f"the repository metadata does not list {path}")
+    # All flavors of an architecture share their extensions, which its `base` variant has.
     variant = variants.running().base
     ending = variant.suffixed("") + ".raw"
     try:
         for artifact in json.loads(session.read(manifest))["artifacts"]:
             if artifact["kind"] == variant.kind(_KIND):
+                # The name stands between the version and the ending, as in `os_400.0.0-docker.raw`.
                 name = artifact["name"].rpartition(f"{version}-")[2].removesuffix(ending)
                 yield name, targets[target_path(channel, version, artifact["name"])]
     except (ValueError, KeyError, TypeError, AttributeError) as error:

@@ -26,7 +26,11 @@ class ExtensionError(UpdateError):
 
 
 class Kind(NamedTuple):
-    """A class of extension, with systemd's search path in order of precedence."""
+    """A class of extension: system extensions (sysext) or configuration extensions (confext).
+
+    `hierarchy` is the directory that they extend, and `release_directory` is where an image has its
+    extension-release file. `directories` is systemd's search path, in order of precedence.
+    """
 
     name: str
     hierarchy: str
@@ -91,12 +95,17 @@ class ExtensionHost:
 
     def merged(self, kind: Kind = SYSEXT) -> frozenset[str]:
         """Return the names of the images that systemd has merged."""
+        # systemd lists them in each merged directory, as in /usr/.systemd-sysext/extensions.
         marker = f".systemd-{kind.name}/{'extensions' if kind is SYSEXT else 'confexts'}"
         tops = (kind.hierarchy, "/opt") if kind is SYSEXT else (kind.hierarchy,)
         return frozenset(name for top in tops for name in self.text(f"{top}/{marker}").splitlines())
 
     def is_loaded(self, name: str) -> bool:
-        """Return whether a system extension is merged, under its own or another file name."""
+        """Return whether a system extension is merged, under its own or another file name.
+
+        systemd lists an image by its file name. If the owner has saved the docker extension as
+        engine.raw, only its file extension-release.docker in /usr shows that it is merged.
+        """
         release_file = self.path(f"{SYSEXT.release_directory}/extension-release.{name}")
         return name in self.merged() or release_file.exists()
 
@@ -122,9 +131,12 @@ def assignments(text: str) -> dict[str, str]:
 
 
 def _unquoted(value: str) -> str:
-    # Nearly all values are this simple, and `strakectl status` would wait for shlex.
+    """Remove the shell quoting from a value."""
+    # Nearly all values are a bare word or a text in double quotes, without escapes. shlex is slow
+    # enough to delay `strakectl status`, so these two forms are handled here.
     if simple := re.fullmatch(r""""([^"\\]*)"|([^\s"'\\]*)""", value):
-        return simple[1] or simple[2] or ""
+        quoted, bare = simple.groups()
+        return quoted or bare or ""
     try:
         return " ".join(shlex.split(value))
     except ValueError:

@@ -19,7 +19,10 @@ from services.update.extensions.matching import Fields, deciding_key, mismatch
 
 
 class IncompatibleExtension(NamedTuple):
-    """One of the owner's extensions that a release does not load, and the field that it needs."""
+    """One of the owner's extensions that a release would not load.
+
+    `needs` is the line that its extension-release file would need, such as `VERSION_ID=401.0.0`.
+    """
 
     image: Image
     why: str
@@ -45,20 +48,34 @@ class ExtensionInventory(NamedTuple):
 
     @classmethod
     def take(cls, host: ExtensionHost, *, scan: bool = True) -> ExtensionInventory:
-        """Read the machine's files. See `images.find` for `scan`. Raises StrakeError."""
+        """Read the machine's files. Raises StrakeError.
+
+        What is inside a disk image is known from an index. With `scan`, the images that the index
+        lacks are read first. Without it, their `release` is None.
+        """
         listed, system = lists.load(host), host.os_release()
         adoptable = (lists.published(host) | listed.enabled.keys()) - listed.disabled
         found = images.find(host, scan=scan)
-        copies = tuple(each for each in found if copied_extension(host, each) in adoptable)
-        own = tuple(each for each in found if each not in copies and not each.shadowed)
+        copies = tuple(image for image in found if copied_extension(host, image) in adoptable)
+        # An image is `shadowed` if a directory of higher precedence has one of the same name.
+        own = tuple(image for image in found if image not in copies and not image.shadowed)
         return cls(host, host.running(), system, listed, copies, own)
 
     @property
     def managed(self) -> frozenset[str]:
-        """The names of the published extensions to provide. An own image overrides its namesake."""
-        names = self.lists.enabled.keys() | {copied_extension(self.host, c) for c in self.copies}
+        """The names of the published extensions that the machine downloads and keeps up to date.
+
+        These are the enabled and the copied ones, with two exceptions. An own image takes the place
+        of the published extension of the same name. And a name such as `podman` needs no extension,
+        because the program is built into the OS, unless the release publishes one of that name.
+        """
+        names = self.lists.enabled.keys() | {
+            copied_extension(self.host, copy) for copy in self.copies
+        }
         built_in = lists.BUILT_IN - lists.published(self.host)
-        return frozenset(names - built_in - {each.name for each in self.own if each.kind is SYSEXT})
+        return frozenset(
+            names - built_in - {image.name for image in self.own if image.kind is SYSEXT}
+        )
 
     def why_not_merged(self) -> str:
         """Return why systemd has not merged an image that fits, as far as that is known."""
@@ -68,9 +85,13 @@ class ExtensionInventory(NamedTuple):
         return "systemd has not merged it"
 
     def losses(self, old: Fields, new: Fields) -> Iterator[IncompatibleExtension]:
-        """Yield the own extensions that `old` loads and `new` does not, and that have no successor.
+        """Yield the own extensions that would stop loading with an update.
 
-        A successor is an image that only `new` loads, and whose name differs in its version alone.
+        `old` and `new` are the os-release fields of the running and the new release. An extension
+        is left out if the owner has provided a *successor*: an image that only the new release
+        loads, and whose name differs only in its version. For example, tool_1.raw is for 400.0.0
+        alone. It is yielded for an update to 401.0.0, unless there is also a tool_2.raw for
+        401.0.0.
         """
         in_use = [
             (image, image.release.fields)
@@ -93,8 +114,10 @@ class ExtensionInventory(NamedTuple):
 def copied_extension(host: ExtensionHost, image: Image) -> str:
     """Return the name of the published extension that an image is a build of, or "".
 
-    Published builds are disk images for one level of this OS that allow any file name. An image
-    that the owner made, or got elsewhere, is not mistaken for one because of its name.
+    The file name proves nothing, because the owner may have a docker.raw from elsewhere. A
+    published build is recognized by what all of them have in common: it is a .raw file, its
+    extension-release file has this OS's ID and a numeric SYSEXT_LEVEL, and it is marked as valid
+    under any file name (`any_name`). An image in /run is temporary, and is never adopted.
     """
     release = image.release
     if (

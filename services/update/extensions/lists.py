@@ -50,7 +50,12 @@ class EnabledLists(NamedTuple):
 
 
 def canonical(name: str) -> str:
-    """Return the name of an extension, given that name or Flatcar's. Raises ExtensionError."""
+    """Return our name of an extension, which may be given by Flatcar's name.
+
+    For example, `docker-flatcar` is `docker`, and `flatcar-podman` is `podman`.
+
+    Raises ExtensionError if `name` is not a valid name.
+    """
     if not _NAME.fullmatch(name) or name.endswith(".raw"):
         raise ExtensionError(
             f"{name!r} is not the name of an extension",
@@ -74,7 +79,9 @@ def merge(texts: Mapping[str, str]) -> EnabledLists:
             if not word.startswith("-"):
                 enabled[name] = path
                 disabled.discard(name)
-            elif word != f"-{_CONTAINERD}":  # On Flatcar, that leaves Docker in place.
+            # `containerd-flatcar` is an alias of docker. But `-containerd-flatcar` leaves Docker in
+            # place on Flatcar, so it is ignored here.
+            elif word != f"-{_CONTAINERD}":
                 enabled.pop(name, None)
                 disabled.add(name)
     return EnabledLists(enabled, frozenset(disabled), tuple(notes))
@@ -96,7 +103,11 @@ def add(host: ExtensionHost, name: str, path: str = OWN) -> None:
 
 
 def remove(host: ExtensionHost, name: str) -> None:
-    """Disable an extension, with `-NAME` if a file of somebody else enables it. Raises OSError."""
+    """Disable an extension. Raises OSError.
+
+    Its name is removed from the two files that this module writes, `OWN` and `ADOPTED`. If another
+    file still enables it, such as the image's list in /usr, `-NAME` is added to `OWN`.
+    """
     texts = {path: _read(host, path) for path in FILES}
     texts |= {path: _without(texts[path], name) for path in (ADOPTED, OWN)}
     if name in merge(texts).enabled:
@@ -107,6 +118,7 @@ def remove(host: ExtensionHost, name: str) -> None:
 
 
 def _words(text: str) -> Iterator[tuple[int, str]]:
+    """Yield each word outside comments, with the number of its line."""
     for number, line in enumerate(text.split("\n"), 1):
         yield from ((number, word) for word in line.partition("#")[0].split())
 
@@ -125,6 +137,7 @@ def _without(text: str, name: str) -> str:
 
 
 def _mentions(word: str, name: str) -> bool:
+    """Return whether a word enables or disables the extension `name`, perhaps by an alias."""
     found = merge({"": word})
     return name in found.enabled or name in found.disabled
 

@@ -4,12 +4,13 @@
     VERSION/NAME.sha256    its digest, once it has been compared with the signed metadata
     VERSION/NAME.absent    a note that the release does not publish this extension
     VERSION/NAME.*.part    an interrupted download
-    VERSION/selects        a note that the release selects its own extensions at boot
+    VERSION/selects        a note that the release loads its extensions from this store at boot
     VERSION/selection      the cache of /usr/lib/strake/select-extensions
 
-Releases up to 359 do not know this directory. While such a release may be in the other slot, a
-*fallback link* in /var/lib/extensions leads to its build. Newer releases hide that link behind one
-of the same name in /run/extensions.
+Releases up to 359 do not know this store, and load what systemd finds in /var/lib/extensions. If
+the other slot may hold such a release, a rollback must still find its extensions. So a *fallback
+link*, such as /var/lib/extensions/docker.raw, leads to that release's build in the store. A newer
+release creates /run/extensions/docker.raw for its own build, which takes precedence.
 """
 
 from __future__ import annotations
@@ -57,12 +58,15 @@ class ExtensionStore(NamedTuple):
         return self.file(version, name, suffix).exists()
 
     def versions(self, name: str | None = None) -> list[Version]:
-        """Return the releases that have a directory, or a build of one extension, oldest first."""
+        """Return the releases that have a directory, oldest first.
+
+        With `name`, return only those that have a build of that extension.
+        """
         found = []
         for path in self.top.glob("*.*.*"):
             with suppress(VersionError):
                 found.append(parse_version(path.name))
-        return sorted(each for each in found if name is None or self.has(each, name))
+        return sorted(version for version in found if name is None or self.has(version, name))
 
     def create(self, version: Version) -> None:
         """Create a release's directory, durably and readable for everyone."""
@@ -83,7 +87,7 @@ class ExtensionStore(NamedTuple):
         (self.top / str(running) / _SELECTS).touch()
 
     def selects(self, version: Version) -> bool:
-        """Return whether a release is known to select its own extensions."""
+        """Return whether a release is known to load its extensions from this store."""
         return (self.top / str(version) / _SELECTS).exists()
 
     def put(self, source: Path, version: Version, name: str, *, copy: bool = False) -> None:
@@ -125,7 +129,12 @@ class ExtensionStore(NamedTuple):
         files.sync_directory(link.parent)
 
     def link_fallbacks(self, names: Collection[str], running: Version, other: Version) -> None:
-        """Make the fallback links lead to the builds of `other`, if that release may need them."""
+        """Create or remove the fallback links of the extensions `names`.
+
+        `other` is the release in the other slot. It needs the links if it is older than the running
+        release, and is not known to use this store. A file or link that the owner has put in the
+        place of a fallback link is left alone.
+        """
         needed = other < running and not self.selects(other)
         for name in names:
             link = self.fallback_link(name)
@@ -137,17 +146,18 @@ class ExtensionStore(NamedTuple):
                 self.link_fallback(name, other)
 
     def retain_names(self, names: Collection[str]) -> None:
-        """Delete the files and links of all other extensions."""
+        """Delete the files and fallback links of every extension that is not in `names`."""
         for link in self.host.path(_FALLBACK).glob("*.raw"):
             if self.owns(link) and link.stem not in names:
                 link.unlink()
         for version in self.versions():
             for path in (self.top / str(version)).glob("*.*"):
+                # The files of docker are named like docker.raw, docker.sha256 and docker.raw.part.
                 if path.name.removesuffix(".part").rpartition(".")[0] not in names:
                     path.unlink()
 
     def retain_versions(self, versions: Collection[Version | None]) -> None:
-        """Delete the files of all other releases, and the links that led to them."""
+        """Delete the files of every release that is not in `versions`, and the links to them."""
         for version in set(self.versions()) - set(versions):
             shutil.rmtree(self.top / str(version))
         for link in self.host.path(_FALLBACK).glob("*.raw"):

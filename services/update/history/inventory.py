@@ -97,11 +97,13 @@ def of_this_machine() -> list[LocalRelease]:
 
 
 def _kept(store: HistoryStore, in_slots: Sequence[LocalRelease]) -> Iterator[LocalRelease]:
+    """Yield the releases that are kept on STATE, except those that are in a slot too."""
     for version in store.versions():
         if any(release.version == version for release in in_slots):
             continue
         try:
             chain = store.chain(version, [release.root_hash for release in in_slots])
+            # The chain begins with the record of `version` itself.
             root_hash, problem = chain[0].root_hash, store.damage(version)
         except UnusableReleaseError as error:
             root_hash, problem = "", error.message
@@ -110,7 +112,9 @@ def _kept(store: HistoryStore, in_slots: Sequence[LocalRelease]) -> Iterator[Loc
 
 def to_json(releases: Sequence[LocalRelease]) -> str:
     """Serialize a list for D-Bus."""
-    return json.dumps([{**asdict(each), "version": str(each.version)} for each in releases])
+    return json.dumps(
+        [{**asdict(release), "version": str(release.version)} for release in releases]
+    )
 
 
 def from_json(text: str) -> list[LocalRelease]:

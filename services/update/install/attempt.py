@@ -70,11 +70,15 @@ def attempt(
     """
     with _check_channel(machine, request, repository, extensions, adopt=True) as check:
         if history is not None:
+            # Record the channel's releases and withdrawals.
             history.saw(check.offered)
         if check.cancel_staged:
             cancel_staged(machine)
         if check.held is not None:
             raise check.held
+        # Missing rebuilders are an error only if the user asked for this version. Otherwise they
+        # are reported in the outcome, and an older release that has them may be installed
+        # meanwhile.
         if check.awaited is not None and request.version is not None:
             raise check.awaited
         offer = check.choice.offer
@@ -94,6 +98,7 @@ def attempt(
         if history is None:
             return outcome
         if offer is not None:
+            # Download the package lists of the running and the new release, for use offline.
             history.remember(check.session, request.channel, offer.version)
         staged = offer.version if offer else check.next_boot_version
         flavor = request.settings.flavor or machine.flavor
@@ -133,11 +138,13 @@ class _CheckResult:
     """The result of checking a channel for this machine.
 
     Attributes:
+        offered: the channel's verified list of releases.
         next_boot_version: the staged release, unless it is to be cancelled.
         cancel_staged: whether the staged release must be cancelled, because it was withdrawn,
-            it is held back, or the running version was requested.
+            it is held back, it lacks rebuilders, or the running version was requested.
         held: the reason why the chosen release cannot be installed, if an extension holds it back.
-        awaited: what the release that would have been chosen lacks, if it waits for rebuilders.
+        awaited: set if the release that the machine would normally choose lacks rebuilders.
+            `choice` is then an older release that has them, or no release.
     """
 
     session: trust.Session
@@ -182,13 +189,18 @@ def _check_channel(
             return extensions.obstacle(version) if extensions else None
 
         missing_rebuilds = partial(rebuilt.missing, machine, request, session)
+        # `request.grant` is the update server's decision, if the machine has an update server.
         wanted = requested or state.pin or (request.grant.version if request.grant else None)
         offered = session.channel(request.channel, machine.version, wanted)
 
         def must_cancel(staged: Version) -> bool:
+            """Return whether the release that is staged must not boot after all."""
+            # A request for the running version means to stay on it. On a development image, the
+            # same request means to install the published release of that version.
             if requested == machine.version and not machine.is_development:
                 return True
             is_withdrawn = any(withdrawal.version == staged for withdrawal in offered.withdrawn)
+            # These two reasons cancel only an update. A staged rollback stays.
             if staged > machine.version and (is_withdrawn or obstacle(staged) is not None):
                 return True
             if not source.demand.applies:
@@ -285,7 +297,7 @@ class _Job:
         return size + (self._extensions.size(self._offer.version) if self._extensions else 0), exact
 
     def install(self, choice: ReleaseChoice, history: Keeper | None) -> Outcome:
-        """Install the release. If /var is full, kept releases give way to it."""
+        """Install the release. If /var is full, delete earlier releases from it and try again."""
         while True:
             try:
                 return self._install(choice, history)
@@ -307,13 +319,16 @@ class _Job:
             self._offer.slot.size,
         )
         extensions = self._extensions
+        # The extensions are downloaded first, unless no step is left because the release is staged.
         if extensions and slots.next_step(self._machine.read_disk_state(), release):
             extensions.download(version, partial(self._report_progress, Operation.DOWNLOADING))
         while (step := slots.next_step(self._machine.read_disk_state(), release)) is not None:
             if isinstance(step, slots.DestructiveStep):
+                # Finish all downloads before the inactive slot's release is destroyed.
                 downloader.fetch_slot(verity)
             elif extensions:
-                extensions.hand_over(version)  # It must find them before it becomes bootable.
+                # The other steps make the release bootable, so its extensions must be in place.
+                extensions.hand_over(version)
             if history is not None:
                 history.prepare(step)  # Save what the step would destroy.
             if isinstance(step, slots.InstallUki):

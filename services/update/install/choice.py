@@ -1,8 +1,15 @@
 """Update policy: choose the release to install from a channel. This module does no I/O.
 
-A channel's *offers* are its releases, newest first. Each is rolled out to a percentage of machines,
-in an order that its *cohort* decides: its own version, or that of the release which it fixes. Its
-*barrier* is a release that older machines must install first.
+A channel's *offers* are its releases, newest first. A version that the user requested wins, then a
+pinned version, then an update server's decision. Otherwise the machine takes the newest offer that
+has not failed on it, and whose rollout includes it.
+
+Each offer is rolled out to a percentage of machines. Which machines come first depends on a hash of
+the machine ID and the offer's *cohort*. The cohort is normally the offer's own version, but a
+hotfix has that of the release which it fixes, and so reaches the same machines first.
+
+An offer's *barrier* is a release that older machines must install first. If 403.0.0 has the barrier
+402.0.0, a machine on 401.0.0 installs 402.0.0 now, and 403.0.0 at a later check.
 """
 
 from __future__ import annotations
@@ -26,7 +33,8 @@ class Grant:
     Attributes:
         version: the version to install, or None if the machine has to wait.
         why: the decision as a sentence.
-        ordered: an operator ordered the update, so the signed percentage does not apply.
+        ordered: an operator ordered the update for this machine. The machine then installs it even
+            if the offer's rollout percentage does not include the machine yet.
         retry: the version is to be installed even if it has failed on this machine.
     """
 
@@ -49,8 +57,9 @@ class ReleaseCriteria:
         wariness: Zincati's `rollout_wariness`, from 0 (first) to 1 (last). It replaces the
             machine's own place in a phased rollout.
         grant: the update server's decision. It replaces the search for the newest release.
-        is_development: whether a development image runs. It only has the number of `running`, so
-            every release is an update for it, even an older one.
+        is_development: whether a development image runs. Such an image carries the version
+            `running` without being that release, so every release counts as an update for it,
+            even an older one.
     """
 
     running: Version
@@ -112,15 +121,17 @@ def choose(channel: Channel, criteria: ReleaseCriteria) -> ReleaseChoice:
 
 
 def _choose_granted(channel: Channel, grant: Grant, criteria: ReleaseCriteria) -> ReleaseChoice:
+    """Follow the update server's decision, as far as the signed channel allows it."""
     if grant.version is None:
         return ReleaseChoice(None, grant.why)
-    if any(each.version == grant.version for each in channel.withdrawn):
+    if any(withdrawal.version == grant.version for withdrawal in channel.withdrawn):
         return ReleaseChoice(None, f"{grant.version} was withdrawn from {channel.name}")
     offer = _require_offer(channel, grant.version)
     if offer.version == criteria.next_boot_version:
         return ReleaseChoice(None, f"{offer.version} is staged, reboot required")
     if offer.version in criteria.failed and not grant.retry:
         return ReleaseChoice(None, f"{offer.version} was rolled back on this machine")
+    # Rollout percentages and barriers apply only to updates, and not to a downgrade.
     if offer.version < criteria.running:
         return ReleaseChoice(offer, grant.why)
     if not (grant.ordered or in_rollout(criteria.machine_id, offer, criteria.wariness)):
@@ -140,13 +151,17 @@ def in_rollout(machine_id: str, offer: Offer, wariness: float | None = None) -> 
     if wariness is not None:
         return offer.rollout > 0 and offer.rollout / 100 >= wariness
     digest = hashlib.sha256(f"{machine_id} {offer.cohort or offer.version}".encode()).digest()
+    # This is `hash / 2**32 < rollout / 100` in integers, for the first 32 bits of the hash.
     return int.from_bytes(digest[:4], "big") * 100 < offer.rollout << 32
 
 
 def _respect_barriers(
     channel: Channel, offer: Offer, criteria: ReleaseCriteria, why: str
 ) -> ReleaseChoice:
-    """Choose `offer`, or the intermediate release that its minimum version requires first."""
+    """Choose `offer`, or the barrier that the machine must install first.
+
+    A barrier can have a barrier of its own, so the loop goes back to the earliest that is needed.
+    """
     while offer.barrier is not None and criteria.running < offer.barrier:
         first = channel.offer(offer.barrier)
         if first is None or first == offer:
@@ -166,7 +181,7 @@ def _require_offer(channel: Channel, version: Version) -> Offer:
     offer = channel.offer(version)
     if offer is not None:
         return offer
-    withdrawal = next((each for each in channel.withdrawn if each.version == version), None)
+    withdrawal = next((entry for entry in channel.withdrawn if entry.version == version), None)
     if withdrawal is not None:
         raise NotOfferedError(f"{version} was withdrawn from {channel.name}: {withdrawal.why}")
     newest = channel.current.version if channel.current else "none"
@@ -176,7 +191,7 @@ def _require_offer(channel: Channel, version: Version) -> Offer:
 
 
 def _no_update_reason(channel: Channel, running: Version) -> str:
-    withdrawal = next((each for each in channel.withdrawn if each.version == running), None)
+    withdrawal = next((entry for entry in channel.withdrawn if entry.version == running), None)
     if withdrawal is not None:
         return f"{running} was withdrawn, and {channel.name} has nothing newer: {withdrawal.why}"
     if channel.current is None:

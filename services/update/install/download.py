@@ -35,12 +35,17 @@ _Stage = tuple[float, float]
 _FIRST_FILE: _Stage = (0.0, 0.3)
 """The download of the delta, or of the UKI."""
 _SEARCH: _Stage = (0.3, 0.4)
+"""Without a delta: the search for blocks that the machine has already."""
 _MISSING_BLOCKS: _Stage = (0.4, 1.0)
+"""Without a delta: the download of the other blocks."""
 _REBUILD: _Stage = (0.3, 1.0)
+"""With a delta: the rebuilding of the slot."""
 
 
 class Downloader:
     """The downloader for one release. It also writes the downloaded data to the slot.
+
+    Call `fetch_uki`, `fetch_slot` and `write` in that order. Only `write` changes the slot.
 
     Attributes:
         kernel: the path of the release's UKI, valid once `fetch_uki` has returned.
@@ -105,6 +110,7 @@ class Downloader:
         """Write the inactive slot, and verify it by reading it back."""
         if self._rebuild_slot_from_delta(verity, device):
             return
+        # There is no plan yet if a delta was to be used, and has just failed.
         plan = self._plan or self._download_blocks(verity, device)
         with self._block_sources() as local:
             blocks.write(plan, local, device)
@@ -131,7 +137,7 @@ class Downloader:
             return None
         found = self._session.differences(self._channel, self._offer.version)
         wanted = self._machine.running.root_hash, self._variant
-        return next((each for each in found if (each.root_hash, each.variant) == wanted), None)
+        return next((entry for entry in found if (entry.root_hash, entry.variant) == wanted), None)
 
     def _rebuild_uki_from_delta(self) -> bool:
         """Download the delta and rebuild the UKI from it. Return whether that succeeded."""
@@ -176,6 +182,11 @@ class Downloader:
     # Block downloads
 
     def _download_blocks(self, verity: VerityParams, device: BinaryIO) -> blocks.Plan:
+        """Download the blocks that the machine lacks into the cache, and return the plan.
+
+        If the server does not support range requests, the whole slot image is downloaded into the
+        cache. The plan is then made again, with that file in the place of the server.
+        """
         target = self._target(self._offer.slot)
 
         def part(start: int, length: int) -> Iterator[bytes]:
@@ -228,6 +239,7 @@ class Downloader:
     # Shared helpers
 
     def _target(self, blob: trust.Blob) -> trust.Target:
+        """Return the TUF target of one of the offer's files. Both must state the same digest."""
         path = target_path(self._channel, str(self._offer.version), blob.name)
         target = self._session.find(path)
         if target is None or target.sha256 != blob.sha256:
@@ -235,6 +247,7 @@ class Downloader:
         return target
 
     def _fetch(self, target: trust.Target, path: Path) -> None:
+        """Download a file to `path`, unless an earlier attempt has left it there."""
         self._advance(_FIRST_FILE, 0.0)
         if not trust.matches_target(path, target):
             self._check_free_space(target.size)
@@ -252,7 +265,10 @@ class Downloader:
             self._advance(stage, file.tell() / target.size)
 
     def _advance(self, stage: _Stage, fraction: float) -> None:
-        """Report each new percentage. A report writes a file and sends a signal."""
+        """Report that a `fraction` of a stage is done, if that changes the overall percentage.
+
+        Reports are kept rare, because each one writes a file and sends a D-Bus signal.
+        """
         first, last = stage
         percent = int(100 * (first * (1 - fraction) + last * fraction))
         if percent != self._percent:

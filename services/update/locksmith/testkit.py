@@ -43,7 +43,7 @@ NOW = datetime.datetime(2026, 12, 21, 8, tzinfo=datetime.UTC)
 
 
 def holder(name: str, version: str = "") -> Holder:
-    """Return a holder whose machine ID, host name and token are derived from `name`."""
+    """Return a holder of the reboot lock, with a machine ID and a token derived from `name`."""
     return Holder(f"id-{name}", name, NOW, "rebooting", f"token-{name}", 0, version)
 
 
@@ -58,6 +58,7 @@ class FleetLockServer:
     reply: tuple[int, bytes] | None = None
 
     def respond(self, path: str, header: str | None, body: bytes) -> tuple[int, bytes]:
+        """Return the status and the body for a request. `header` is its fleet-lock-protocol."""
         self.requests.append(path)
         parameters = json.loads(body)["client_params"]
         client = parameters["group"], parameters["id"]
@@ -107,7 +108,12 @@ def fleet_lock_server() -> Iterator[FleetLockServer]:
 
 @dataclass
 class RebootingMachine:
-    """What the reboot sequence sees of a machine. Commands are recorded instead of being run."""
+    """What the reboot sequence sees of a machine. Commands are recorded instead of being run.
+
+    `boot` numbers the boots, and `health` is the ActiveState that `systemctl show` prints for any
+    unit. `terminals` are those of logged-in users, and `inhibitors` block the shutdown. `commands`
+    also receives the messages that are broadcast to users.
+    """
 
     root: Path
     settings: Settings = field(default_factory=Settings)
@@ -142,6 +148,7 @@ class RebootingMachine:
         (hooks.DRAIN / "50-hook").chmod(0o755)
 
     def run(self, argv: list[str], **options: Any) -> Completed:
+        """Replace `proc.run`. Drain hooks really run, and all other commands are recorded."""
         if Path(argv[0]).parent == hooks.DRAIN:
             return run_program(argv, **options)
         self.commands.append(" ".join(argv))

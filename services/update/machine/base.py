@@ -1,6 +1,7 @@
-"""The date of the base: the upstream sources that a release is built from.
+"""The date of the base, which is the upstream source tree that a vendor's release is built from.
 
-Each vendor numbers its own releases, so a version does not tell which upgrade notes apply.
+Upgrade notes are written for the base. Each vendor numbers its own releases, so a release's version
+does not tell which of those notes apply to it. This date does.
 """
 
 DATE = "2027-01-04"

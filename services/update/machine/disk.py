@@ -47,7 +47,7 @@ class DiskPaths:
         partition: maps a partition number to its block device.
         esp: the mount point of the EFI system partition.
         root: a mount of the running root file system without the mounts that cover parts of `/`.
-        firmware: the variables of the firmware that boots the disk, if it is this machine's.
+        firmware: this machine's UEFI variables, or None if the machine does not boot from `disk`.
     """
 
     disk: Path
@@ -59,6 +59,9 @@ class DiskPaths:
 
 class BootDisk:
     """A machine's A/B slots and UKIs. This is the only class that modifies them.
+
+    `running` has the dm-verity parameters of the running slot, from the kernel command line. Its
+    `partition` is the slot's partition UUID, which is derived from the root hash.
 
     Raises:
         UnsupportedError: the machine was not booted from a disk with A/B slots.
@@ -72,7 +75,7 @@ class BootDisk:
         self.is_development = development.is_image(command_line)
         self.has_bios = is_bios_boot(command_line)
         self.esp, self.firmware = paths.esp, paths.firmware
-        self.read_disk_state()
+        self.read_disk_state()  # This raises if the disk has no A/B slots.
 
     @property
     def boot_unconfirmed(self) -> bool:
@@ -129,6 +132,7 @@ class BootDisk:
                     write(device)
                 with kernel.open("rb") as image:
                     verity = VerityParams.from_command_line(uki.command_line(image))
+                # The UKI finds its slot by this UUID, so it is set only once the slot is verified.
                 self._set_uuid(slot, verity.partition)
         files.sync_directory(self._uki_dir)
 
@@ -222,6 +226,7 @@ def this_machine(command_line: Path = Path("/proc/cmdline"), esp: Path = ESP) ->
             another disk.
     """
     arguments, disk = command_line.read_text(), system_disk.find()
+    # A kernel that boots from a slot gets the slot's dm-verity table in `dm-mod.create=`.
     if disk is None or "dm-mod.create=" not in arguments:
         raise _no_slots()
     disk.require_mounted(esp)

@@ -10,6 +10,11 @@ With boot counting, systemd-boot orders entries by file name: UKIs with no tries
 last, and the others are sorted by version, newest first. To boot an older release, the running
 release's tries are set to zero. The running release then remains the fallback if the older release
 fails.
+
+For example, an update from 400.0.0 to 401.0.0 takes these steps: `Remove` the inactive slot's old
+UKI, `InvalidateSlot`, `WriteSlot`, and `InstallUki` as `os_401.0.0+3.efi`. The boot loader renames
+that file to `os_401.0.0+2-1.efi` (two tries left, one done) when it tries it. Once the boot is
+marked good, the name is `os_401.0.0.efi`.
 """
 
 from __future__ import annotations
@@ -66,7 +71,11 @@ class Entry:
 
     @property
     def boot_unconfirmed(self) -> bool:
-        """Whether boot counting is in progress for the entry, including during its last try."""
+        """Whether boot counting is in progress for the entry, including during its last try.
+
+        That is so for `+3`, `+2-1` and `+0-3`. It is not so for a plain `+0`, which this module
+        gives to an entry only to move it to the end of the boot order.
+        """
         return bool(self.tries_left or self._parts["done"])
 
     @property
@@ -111,7 +120,12 @@ class Disk:
 
 @dataclass(frozen=True, slots=True)
 class SlotRelease:
-    """The release that should boot next. `partition` is derived from its root hash."""
+    """The release that should boot next.
+
+    `partition` is the UUID that its slot gets, which is derived from its root hash. `name` is the
+    file name of its UKI, without the boot counters and `.efi`. The name and the sizes in bytes are
+    needed only if the release is not on the disk yet.
+    """
 
     version: Version
     partition: UUID
@@ -199,6 +213,7 @@ def next_step(disk: Disk, release: SlotRelease) -> Step | None:
             command="systemctl status boot-complete.target",
         )
     inactive = disk.inactive
+    # From here on: write the slot, install the UKI, give it all its tries, and put it first.
     if inactive.partition != release.partition:
         return _write(disk, release)
     entry = disk.entry(release.partition)
@@ -207,10 +222,15 @@ def next_step(disk: Disk, release: SlotRelease) -> Step | None:
     if entry.tries_left != TRIES:
         return Rename(entry.file, f"{entry.stem}+{TRIES}.efi")
     first = boot_order(disk.entries)[0]
+    # A UKI that would boot before it, such as a newer running release, is moved to the end.
     return None if first == entry else Rename(first.file, f"{first.stem}+0.efi")
 
 
 def _write(disk: Disk, release: SlotRelease) -> Step:
+    """Return the next step towards having `release` in the inactive slot. Raises NoSpaceError.
+
+    All UKIs but the running slot's are removed first, so their space counts as free.
+    """
     inactive = disk.inactive
     if release.slot_size > inactive.size:
         raise NoSpaceError(
@@ -234,9 +254,15 @@ def _write(disk: Disk, release: SlotRelease) -> Step:
 
 
 def _cancel_step(disk: Disk, current: Entry | None) -> Step | None:
-    """Return the next step to cancel a staged release. The inactive slot is not modified."""
+    """Return the next step to cancel a staged release. The inactive slot is not modified.
+
+    `current` is the entry of the running release, which has to become the first in the boot order.
+    """
+    # Without an entry, the running release cannot be put first. And while it is not marked good,
+    # nothing can have been staged, and the other entry must remain its fallback.
     if current is None or current.boot_unconfirmed:
         return None
+    # A staged rollback has moved the running release to the end with `+0`. Undo that.
     if current.tries_left == 0:
         return Rename(current.file, f"{current.stem}.efi")
     first = boot_order(disk.entries)[0]

@@ -52,7 +52,10 @@ class SystemDisk(NamedTuple):
             )
 
     def lookalikes(self) -> list[Path]:
-        """Return the other disks that hold this operating system, and that could be booted."""
+        """Return the other disks that have this operating system's partitions.
+
+        Loop and network block devices are left out, because the machine cannot boot from them.
+        """
         return [
             Path("/dev", disk.name)
             for disk in sorted((self.sysfs / "block").iterdir())
@@ -84,6 +87,7 @@ def notes(sysfs: Path = SYSFS) -> list[str]:
 
 
 def _labels(disk: Path) -> set[str]:
+    """Return the labels of the partitions of a disk, which is given by its directory in sysfs."""
     try:
         lines = [line for file in disk.glob("*/uevent") for line in file.read_text().splitlines()]
     except (OSError, UnicodeError):  # the disk is being detached, or is not one of ours

@@ -17,6 +17,8 @@ _MAX_UNSYNCED = 4 << 20
 
 
 class _Device(io.FileIO):
+    """A file that starts writeback after each write."""
+
     def write(self, data: Any) -> int:
         written = super().write(data)
         _start_writeback(self.fileno())
@@ -46,10 +48,15 @@ class CacheLimiter:
 
     def __init__(self, file: BinaryIO) -> None:
         self._file = file
+        # The totals at which writeback was last started, and at which it was last waited for.
         self._started = self._synced = 0
 
     def written(self, total: int) -> None:
-        """Take note that `total` bytes have been written so far."""
+        """Take note that `total` bytes have been written so far.
+
+        After each MiB, this starts writeback. After each 4 MiB, it also waits for the disk, which
+        slows the download to the disk's speed.
+        """
         if total - self._started < _BUFFER_SIZE:
             return
         self._started = total

@@ -1,8 +1,8 @@
 """The machine's side of `./strake push`. No image has this package.
 
-`tools.push.session` sends `server` over SSH and runs it as root. That fetches the other modules
-from the work tree as they are imported, so a machine can install an unsigned image only for someone
-who is its root user already.
+`tools.push.session` sends `server` over SSH and runs it as root. `server` fetches the other modules
+from the developer's work tree as they are imported. The code that installs unsigned images is thus
+never stored on a machine, and only someone who is root there already can run it.
 
 The parts, from top to bottom:
 

@@ -1,4 +1,8 @@
-"""Describe the machine and its units to the host, and wait for the end of its boot."""
+"""Describe the machine and its units to the host, and wait for the end of its boot.
+
+The host is the developer's computer, which runs `./strake push` and calls these functions over SSH.
+The first argument of each call is a reader for the host's files, which is not needed here.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +42,11 @@ def machine(_: object, root: Path = _ROOT) -> dict[str, Any]:
 
 
 def pushed(root: Path = _ROOT) -> dict[str, str]:
-    """Return the contents of `PUSHED`."""
+    """Return the digest of each pushed path, from `PUSHED`.
+
+    Pushed files are loaded as a system extension, which contains `development.RELEASE_FILE`. If
+    that file is missing, they are not in effect, and each digest is returned as "" (unfinished).
+    """
     try:
         digests: dict[str, str] = json.loads((root / PUSHED).read_bytes())
     except FileNotFoundError:
@@ -59,8 +67,13 @@ def units(_: object) -> list[tuple[str, str, str]]:
 
 
 def _text(unit: str, present: set[str]) -> str:
+    """Return the unit file of a service together with its drop-ins, or "" for another unit.
+
+    `present` has the path of every entry in systemd's unit directories.
+    """
     if not unit.endswith(".service"):
         return ""
+    # Only the first unit file in the search path is in force.
     paths = [path for path in unit_path.unit_files(unit, _DIRECTORIES) if path in present][:1]
     for directory in present.intersection(unit_path.drop_in_directories(unit, _DIRECTORIES)):
         paths += [f"{directory}/{name}" for name in os.listdir(directory)]
@@ -78,11 +91,16 @@ def finish_boot(_: object) -> bool:
 
 
 def last_errors(_: object, before: str) -> list[str]:
-    """Return the errors of the previous boot that has a journal, unless its ID is `before`."""
+    """Return the last errors of a pushed image's failed boot, after the machine has fallen back.
+
+    They are those of the previous boot in the journal. But if the image did not get far enough to
+    write a journal, the previous boot is the one in which it was pushed. `before` is the ID of that
+    boot, and its errors are left out.
+    """
     argv = ["journalctl", "--boot=-1", "--priority=err", "--lines=10", "--output=json"]
     entries = map(json.loads, proc.run(argv, check=False).text.splitlines())
-    own = before.replace("-", "")
-    return [str(entry.get("MESSAGE")) for entry in entries if entry.get("_BOOT_ID") != own]
+    before_id = before.replace("-", "")
+    return [str(entry.get("MESSAGE")) for entry in entries if entry.get("_BOOT_ID") != before_id]
 
 
 def reboot(_: object) -> None:

@@ -1,7 +1,11 @@
 """Write a development image to the inactive slot, with the steps of an update.
 
-The image often has the version of the one that runs. The boot loaders then go by the names of the
-UKIs, so each gets a serial number, which puts it before the running one: `acme_5.0.0push000002`.
+The *host* is the developer's computer, which runs `./strake push` and calls these functions over
+SSH. `read(NAME)` yields the data that the host offers under that name.
+
+A development image often has the same version as the running one. With equal versions, the boot
+loader prefers the UKI with the higher name. So each pushed UKI gets a serial number that is higher
+than any on the disk, as in `acme_5.0.0push000002`.
 """
 
 from __future__ import annotations
@@ -31,15 +35,16 @@ from services.update.push import facts
 from services.update.push.server import Read
 
 Runs = Sequence[tuple[int | None, int]]
-"""The new slot, as runs of blocks: the first block to copy from the running slot, and the count.
+"""The new slot, as a list of (start, count). For example, [(0, 100), (None, 5)].
 
-The first is None for blocks that the host sends.
+`count` blocks are copied from the running slot, beginning at its block `start`. If `start` is None,
+the host sends them.
 """
 
 _SERIAL = re.compile(r"push(\d{6})$")
 _COPY_BLOCKS = 1024
 _REPLACED = "replaced"
-"""The suffix of an extension's build that the running image needs again if the new one fails."""
+"""The suffix under which an extension's old build is kept, in case the new image fails to boot."""
 
 
 def running_blocks(_: Read) -> tuple[str, str]:
@@ -53,7 +58,10 @@ def running_blocks(_: Read) -> tuple[str, str]:
 
 
 def install(read: Read, name: str, runs: Runs) -> None:
-    """Make the image in the host's `uki` and `blocks` boot next, once.
+    """Install an image, and make the boot loader try it once at the next boot.
+
+    The host offers the UKI as `uki`, and the blocks that the machine lacks as `blocks`. `name` is
+    the beginning of the UKI's file name.
 
     Raises:
         StrakeError: it cannot boot this machine, or does not fit. The running image boots next.
@@ -99,11 +107,15 @@ def stage(machine: BootDisk, kernel: Path, name: str, runs: Runs, sent: Iterator
 
     entries = machine.read_disk_state().entries
     if len(entries) == 1 and entries[0].boot_unconfirmed:
-        # An unhealthy first image is never marked good, and has nothing to fall back to.
+        # No slot is written while the running image is not marked good. But the only image of a
+        # machine has nothing to fall back to, and if it is unhealthy, it would block pushes
+        # forever. So it is marked good here, by removing its boot counter.
         machine.apply(slots.Rename(entries[0].file, f"{entries[0].stem}.efi"), kernel, write)
     # Selecting the running image takes back whatever is staged. Then the new one is staged.
     select(slots.SlotRelease(machine.version, machine.running.partition, ""))
-    serial = max((int(m[1]) for entry in entries if (m := _SERIAL.search(entry.stem))), default=0)
+    serial = max(
+        (int(match[1]) for entry in entries if (match := _SERIAL.search(entry.stem))), default=0
+    )
     stem, size = f"{name}push{serial + 1:06}", kernel.stat().st_size
     select(slots.SlotRelease(version, verity.partition, stem, size, verity.end))
     staged = machine.read_disk_state().entry(verity.partition)
@@ -113,6 +125,7 @@ def stage(machine: BootDisk, kernel: Path, name: str, runs: Runs, sent: Iterator
 
 
 def _blocks(runs: Runs, running: BinaryIO, sent: Iterator[bytes]) -> Iterator[bytes | memoryview]:
+    """Yield the content of the new slot, from the running slot and from the chunks `sent`."""
     pending = memoryview(b"")
     for start, count in runs:
         left = count * BLOCK
@@ -132,7 +145,12 @@ def _blocks(runs: Runs, running: BinaryIO, sent: Iterator[bytes]) -> Iterator[by
 
 
 def put_extensions(read: Read, version: str, digests: Mapping[str, str]) -> list[str]:
-    """Store the builds that a version lacks, and return their names. The host has `NAME.raw`."""
+    """Store the pushed image's extensions, and return the names of those that have changed.
+
+    `digests` has the SHA-256 of each extension by name, and the host offers each as `NAME.raw`. The
+    store has one directory for each version, so the running image may use the same one. A build
+    that is overwritten is therefore kept as `NAME.replaced`, for `settle_extensions`.
+    """
     store, release, changed = ExtensionStore(ExtensionHost()), parse_version(version), []
     with store.locked():
         store.create(release)
@@ -150,7 +168,11 @@ def put_extensions(read: Read, version: str, digests: Mapping[str, str]) -> list
 
 
 def settle_extensions(_: Read, version: str, has_booted: bool) -> None:
-    """Delete the builds that `put_extensions` has replaced, or else use them again."""
+    """After the reboot, deal with the old builds that `put_extensions` has kept.
+
+    If the pushed image has booted, they are deleted. If the machine has fallen back, they are put
+    back and loaded again.
+    """
     store = ExtensionStore(ExtensionHost())
     release: Version = parse_version(version)
     replaced = list((store.top / str(release)).glob(f"*.{_REPLACED}"))
@@ -165,7 +187,7 @@ def settle_extensions(_: Read, version: str, has_booted: bool) -> None:
 
 
 def update(read: Read) -> str:
-    """Let the machine's own agent stage its channel's release. Return what it says."""
+    """Run `strakectl update` to stage the channel's release. Return its last line of output."""
     facts.finish_boot(read)
     done = proc.run(["strakectl", "update"], check=False)
     if done.returncode != 0 or disk.this_machine().next_boot_version is None:

@@ -1,8 +1,12 @@
 """Lay files over /usr and /etc until the next reboot, and restart the units that use them.
 
+The *host* is the developer's computer, which runs `./strake push` and calls these functions over
+SSH. `read(PATH)` yields the content of a file from the host.
+
 The files of /usr become a system extension in /run, in which a whiteout stands for a deleted file.
-The files of /etc come as the extension's /usr/lib/strake/etc.tar, and are merged as after an
-update. The next boot has the slot's own archive again, and merges that.
+The files of /etc come in the extension's /usr/lib/strake/etc.tar, which hides the image's archive
+of that name. `strakectl etc merge` then merges them into /etc, as it does after an update. At the
+next boot the extension is gone, and the image's own archive is merged again.
 """
 
 from __future__ import annotations
@@ -27,7 +31,11 @@ from services.update.push import facts
 from services.update.push.server import Read
 
 Entry = Mapping[str, Any]
-"""The fields of `tools.push.plan.Entry`."""
+"""A path of the extension, with the fields of `tools.push.plan.Entry`.
+
+`kind` is file, directory or whiteout, and `label` is the SELinux label. `digest` covers the content
+and the attributes. `source` is set only for a .pyc file, and names the module to compile.
+"""
 
 _ROOT = Path("/")
 _WORK = "run/strake/push"
@@ -46,6 +54,9 @@ def apply(
     commands: Sequence[Sequence[str]],
 ) -> list[str]:
     """Stop units, replace the pushed files, and run commands. Return the output of /etc's merge.
+
+    `entries` is the whole new extension, and if it is empty, the extension is removed. `digests`
+    has a digest for each pushed path, to be recorded for the next push.
 
     Raises:
         StrakeError: a step failed. The next push repeats it.
@@ -71,9 +82,13 @@ def apply(
 
 
 def restart(_: Read, units: Sequence[str], links: Mapping[str, str]) -> dict[str, str | None]:
-    """Restart units, and start those whose link in /etc the owner has not refused.
+    """Restart `units`, and start the units that the push has enabled.
 
-    Return None for each unit that has started and stayed up, and the end of each other one's log.
+    `links` maps a link in /etc to the unit that it enables. The unit is started only if the link
+    exists, because the merge of /etc keeps a link away if the owner has disabled the unit.
+
+    The result has None for each unit that has started and stayed up. For any other unit, it has the
+    end of the unit's log.
     """
     chosen = sorted({*units, *(unit for link, unit in links.items() if os.path.lexists(link))})
     if not chosen:
@@ -83,6 +98,7 @@ def restart(_: Read, units: Sequence[str], links: Mapping[str, str]) -> dict[str
     failed: set[str] = set()
     if done.returncode != 0:
         refusals = done.stderr.decode(errors="replace")
+        # If systemctl's message names none of the units, all of them count as failed.
         failed = {unit for unit in chosen if unit in refusals} or {*chosen}
     failed |= _crashing([unit for unit in chosen if unit not in failed])
     return {unit: _log(unit) if unit in failed else None for unit in chosen}
@@ -118,7 +134,10 @@ def _log(unit: str) -> str:
 
 
 def assemble(read: Read, entries: Sequence[Entry], root: Path = _ROOT) -> Path:
-    """Create the extension beside the one in use, and return it. Parents come first in `entries`.
+    """Build the new extension in a draft directory, and return that directory.
+
+    `entries` lists each directory before its contents. Files are hard links into a store, where
+    they are named by digest, so a file that an earlier push has sent is not sent again.
 
     Raises:
         StrakeError: a module does not compile, or /run is full.
@@ -160,7 +179,11 @@ def _store(read: Read, entry: Entry, file: Path) -> None:
 
 
 def _bytecode(source: bytes, path: str) -> bytes:
-    """The image's bytecode is never compared with its source, so it must be replaced too."""
+    """Compile a module into the content of its .pyc file.
+
+    Python never compares the image's .pyc files with their sources (PEP 552's unchecked hashes), so
+    a pushed module would have no effect without a new .pyc file.
+    """
     try:
         code = compile(source, path, "exec", dont_inherit=True)
     except (SyntaxError, ValueError) as error:
@@ -177,7 +200,10 @@ def _set_attributes(path: Path, entry: Entry) -> None:
 
 
 def _load(draft: Path | None) -> None:
-    """Put `draft` in the place of the extension. The overlay uses the old one until the refresh."""
+    """Replace the extension with `draft`, or remove it if `draft` is None.
+
+    The old directory is only renamed at first, because the overlay uses it until the refresh.
+    """
     extension, old = _ROOT / _EXTENSION, _ROOT / _WORK / "old"
     _remove(old)
     extension.parent.mkdir(exist_ok=True)

@@ -1,13 +1,15 @@
 """Run the functions that the host calls. This file is sent as a whole, and imports nothing of ours.
 
-Each message is a line of JSON. The host begins with a call, and the machine ends with its outcome:
+The host is the developer's computer, which runs `./strake push`. Each message is a line of JSON.
+The host begins with a call, and the machine ends with its outcome:
 
     host      {"call": "MODULE:FUNCTION", "arguments": {...}}
     machine   {"read": NAME, "offset": N, "size": N}    any number of times
     host      {"size": N} and N bytes, or {"size": null} if it has nothing of that name
     machine   {"result": VALUE} or {"error": MESSAGE, "hint": HINT}
 
-A function gets `Host.read` as its first argument. The source of a module has the name of its file.
+A called function gets `Host.read` as its first argument, to request data from the host. Modules are
+requested in the same way, by a name such as `services/update/push/image.py`.
 """
 
 from __future__ import annotations
@@ -22,7 +24,7 @@ from types import ModuleType
 from typing import Any, BinaryIO
 
 READY = b"ready for a push\n"
-"""The first line. A login shell may have printed others."""
+"""Tells the host that messages can begin. Anything before it was printed by the login shell."""
 Read = Callable[[str], Iterator[bytes]]
 """Yields what the host has under a name, in chunks. Raises FileNotFoundError."""
 
@@ -41,6 +43,7 @@ class Host:
         self._outgoing.flush()
 
     def read(self, name: str) -> Iterator[bytes]:
+        """Yield what the host has under `name`. A chunk of less than the full size is the last."""
         offset, size = 0, _CHUNK
         while size == _CHUNK:
             self.send({"read": name, "offset": offset, "size": _CHUNK})
@@ -54,6 +57,7 @@ class Host:
             yield data
 
     def find_spec(self, name: str, *_: object) -> ModuleSpec | None:
+        """Fetch the source of a module of `services` from the host, for Python's import system."""
         if name.partition(".")[0] != "services":
             return None
         stem = name.replace(".", "/")
@@ -89,13 +93,18 @@ class Host:
 
 
 def _failure(error: Exception) -> dict[str, Any]:
+    """Return the message for an exception. A StrakeError is recognized by its attributes."""
     if hasattr(error, "message") and hasattr(error, "hint"):
         return {"error": error.message, "hint": error.hint}
     return {"error": f"{type(error).__name__}: {error}", "hint": ""}
 
 
 def main() -> None:
-    """Serve the standard input and output, which no other code or program may then use."""
+    """Serve the host on the standard input and output.
+
+    The messages move to duplicates of the two descriptors. Any other code or program then reads
+    /dev/null and prints to standard error, and so cannot disturb the messages.
+    """
     incoming, outgoing = os.fdopen(os.dup(0), "rb"), os.fdopen(os.dup(1), "wb")
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
     os.dup2(2, 1)

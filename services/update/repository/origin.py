@@ -28,7 +28,9 @@ class Origin(NamedTuple):
 
     Attributes:
         location: a URL or an absolute path that replaces SERVER, or "".
-        opener: the socket at which the caller opens the files of that directory. See `media`.
+        opener: if `location` is a directory, the path of a socket that `strakectl` serves. The
+            sandboxed agent may be unable to read the directory, so `strakectl` opens each file for
+            it, and passes the descriptor over this socket.
     """
 
     location: str = ""
@@ -41,7 +43,11 @@ CONFIGURED = Origin()
 
 
 class Acceptance(NamedTuple):
-    """Expired metadata that was accepted, and the option or key that allowed it."""
+    """The record that expired metadata was accepted.
+
+    `source` is the URL or directory that it came from, and `expired` is when it expired.
+    `allowed_by` names the option or the setting that allowed it.
+    """
 
     source: str
     allowed_by: str
@@ -67,7 +73,10 @@ def accepted(path: Path = EXPIRED) -> Acceptance | None:
 
 
 def notes(settings: Settings, last: Acceptance | None) -> list[str]:
-    """Return the lines of `strakectl status` about expiry. There are none while it is strict."""
+    """Return the lines of `strakectl status` about expired metadata.
+
+    There are none if MAX_METADATA_AGE is not set, and the last metadata was current.
+    """
     found = []
     if settings.max_metadata_age:
         age = settings.values["MAX_METADATA_AGE"]

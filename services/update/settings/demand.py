@@ -1,4 +1,9 @@
-"""Read the owner's demand for rebuilders. One that cannot be read forbids every installation."""
+"""Read the owner's *demand* that independent rebuilders have reproduced a release.
+
+`KEY` in update.conf, as in UPDATE_REBUILDERS=2, says how many must have done so. Their public keys
+are files in `DIRECTORY`. If the setting or the keys cannot be read, the `Demand` has an `error`,
+and the machine installs nothing.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +19,11 @@ from services.update.settings.model import RebootRestriction
 def read(
     host: SettingsHost, values: Mapping[str, str], restrictions: Sequence[RebootRestriction]
 ) -> Demand:
-    """Return the demand in the merged keys. `restrictions` has what was not understood in them."""
+    """Return the demand, given the merged `values` of update.conf and the other sources.
+
+    `restrictions` describe the lines that were not understood. If one of those seems to be meant
+    for this setting, such as UPDATE_REBUILDRS=2, the result is a demand with an error.
+    """
     for restriction in restrictions:
         if restriction.about_rebuilders:
             return Demand(error=DemandError(restriction.cause, restriction.remedy))
@@ -29,7 +38,7 @@ def read(
 
 
 def notes(host: SettingsHost, values: Mapping[str, str], demand: Demand) -> list[str]:
-    """Return the line of `strakectl status` about keys that nothing uses."""
+    """Return a line for `strakectl status` if there are rebuilders' keys, but `KEY` is not set."""
     try:
         unused = KEY not in values and not demand.applies and _key_files(host)
     except StrakeError:

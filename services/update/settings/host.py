@@ -21,7 +21,8 @@ _BACKUP_SUFFIXES = ("~", ".bak", ".disabled", ".off", ".old", ".orig", ".save", 
 class SettingsHost:
     """The system under `root`. Methods take and return paths as that system names them.
 
-    systemd is not asked about `active_units`, which the caller knows to be active.
+    `active_units` are units that the caller knows to be active. `stopped` does not ask systemd
+    about those, which can save a request.
     """
 
     root: Path = Path("/")
@@ -72,11 +73,17 @@ class SettingsHost:
             return False
 
     def can_read_oem(self) -> bool:
-        """Return False if access to /oem would wait for a partition that the machine lacks."""
+        """Return False if access to /oem would wait for a partition that the machine lacks.
+
+        /oem is an automount. If autofs is the topmost mount there, the partition is not mounted
+        yet, and any access blocks until its device appears.
+        """
         table = self.path("/proc/self/mounts")
         mounts = map(bytes.split, table.read_bytes().splitlines() if table.exists() else ())
+        # The fields of a line are the device, the mount point, the type, and more.
         kinds = [fields[2] for fields in mounts if fields[1] == b"/oem"]
-        return kinds[-1:] != [b"autofs"] or self.has(_OEM_DEVICE)
+        awaits_mount = kinds[-1:] == [b"autofs"]
+        return not awaits_mount or self.has(_OEM_DEVICE)
 
     def conditions_hold(self, conditions: Sequence[str]) -> bool:
         """Return whether a unit with these `Condition…=` and `Assert…=` lines would start now.
@@ -94,6 +101,7 @@ class SettingsHost:
             ProgramError: systemd does not answer.
         """
         units = [unit for unit in units if unit not in self.active_units]
+        # Only the running system can be asked, and only if systemd runs it.
         if not units or self.root != Path("/") or not self.has("/run/systemd/system"):
             return frozenset()
         states = systemctl.show(units, ("ActiveState", "Job"), _TIMEOUT_S)

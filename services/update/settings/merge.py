@@ -90,6 +90,7 @@ def load(host: SettingsHost = _THIS_HOST) -> Settings:
         *_release_overrides(owner_values),
         *_failed_provisioning(host),
     ]
+    # An error in this setting stops updates. It may come from a line that is a restriction already.
     rebuilder_demand = demand.read(host, values, restrictions)
     is_error_listed = any(restriction.about_rebuilders for restriction in restrictions)
     if rebuilder_demand.error and not is_error_listed:
@@ -98,6 +99,7 @@ def load(host: SettingsHost = _THIS_HOST) -> Settings:
     zone = host.path(str(_LOCAL_ZONE))
     settings = from_values(values, zone, restrictions, fragments, brand_channels)
     if group_is_not_a_channel(settings):
+        # GROUP names a group on the update server, so the channel is the image's default.
         settings = replace(settings, channel=defaults.get("GROUP", "").lower())
     else:
         settings = replace(settings, channel_is_explicit="GROUP" in owner_values)
@@ -146,7 +148,10 @@ def _exposed(host: SettingsHost, sources: Sequence[Source]) -> Iterator[str]:
 def group_is_not_a_channel(settings: Settings) -> bool:
     """Return whether GROUP names a group on the update server, as on CoreOS, and no channel.
 
-    The machine then stays on its channel. The server never decides which signatures it accepts.
+    That is the case if the machine has an update server, and no channel has that name. With
+    GROUP=canaries, for example, the machine joins the server's group `canaries` and stays on its
+    channel. The channel decides which signatures the machine accepts, so it is never taken from the
+    server.
     """
     name = settings.values.get("GROUP", "").lower()
     return bool(
@@ -174,7 +179,8 @@ def _files(host: SettingsHost, brand_channels: frozenset[str]) -> Iterator[Sourc
             yield Source(_OEM_HOOK, {}, (RebootRestriction(cause, remedy),))
     except SettingsError as error:
         yield Source(_OEM_FILE, {}, (RebootRestriction.of(error, stops_updates=True),))
-    # If both names lead to one file, it is read once.
+    # /etc/flatcar is normally a link to /etc/coreos. The one file is then read once, under its name
+    # in /etc/coreos. If there are two files, Flatcar's is yielded last, and so takes precedence.
     names = {os.path.realpath(host.path(name)): name for name in (_FLATCAR_FILE, model.UPDATE_CONF)}
     for name in reversed(names.values()):
         if (text := host.read(name)) is not None:
@@ -194,9 +200,13 @@ def _zincati_keys(fragments: Zincati) -> Iterator[Source]:
 def _merged(
     ranked: Sequence[Source], unranked: Sequence[Source]
 ) -> tuple[dict[str, str], list[RebootRestriction]]:
-    """Return the owner's keys, and a restriction for each that both kinds set differently.
+    """Return the owner's keys, and a restriction for each key on which the sources contradict.
 
-    The ranked value wins, unless it is empty. A proxy is taken from the unranked source.
+    If a ranked and an unranked source both set a key:
+
+    - An empty value gives way to the other one.
+    - For a proxy variable, the unranked value wins, and that is no contradiction.
+    - Otherwise the ranked value wins, and a different unranked value is a contradiction.
     """
     from_ranked, from_unranked = _last_assignments(ranked), _last_assignments(unranked)
     values = {key: value for key, (value, _) in (from_unranked | from_ranked).items()}
@@ -313,7 +323,11 @@ def _split_login(server: str) -> tuple[str, str, str]:
 
 
 def _server_restrictions(settings: Settings) -> Iterator[RebootRestriction]:
-    """Flatcar's manual disables updates with any invalid SERVER, so that also stops a reboot."""
+    """Yield a restriction if SERVER turns updates off, or if SERVER or the channel is invalid.
+
+    Flatcar's manual tells users to turn updates off by setting SERVER to any invalid value. Such an
+    owner does not expect a reboot either, not even for an update that is staged already.
+    """
     try:
         if settings.disabled:
             yield RebootRestriction(f"SERVER={settings.server}", stops_updates=True)
@@ -326,7 +340,11 @@ def _server_restrictions(settings: Settings) -> Iterator[RebootRestriction]:
 
 
 def _update_server_restrictions(settings: Settings) -> Iterator[RebootRestriction]:
-    """A machine that is meant to obey an update server must not update without it."""
+    """Return a restriction for each fault in the settings of the update server.
+
+    Each one stops updates, because a machine that is meant to obey an update server must not update
+    without it.
+    """
     values, problems = settings.values, []
     if settings.update_server and not model.is_http_url(settings.update_server):
         problems.append(("UPDATE_SERVER is not a valid URL", "use https://HOST/v1/update/"))
@@ -385,6 +403,7 @@ def _window(
         values.get(key, "") or values.get(key.removeprefix("LOCKSMITHD_"), "")
         for key in WINDOW_KEYS
     )
+    # Zincati's windows count only with its strategy "periodic".
     periodic = fragments.strategy == "periodic" and fragments.windows
     if periodic and (start or length):
         raise reboot_windows.WindowError(
@@ -399,9 +418,12 @@ def _window(
     try:
         if periodic:
             name = fragments.values.get("time_zone", "UTC")
-            shared = _zone("" if name == "localtime" else name, local)
+            zincati_zone = _zone("" if name == "localtime" else name, local)
             return reboot_windows.Windows(
-                tuple(reboot_windows.parse_window(*each, shared) for each in fragments.windows)
+                tuple(
+                    reboot_windows.parse_window(*window, zincati_zone)
+                    for window in fragments.windows
+                )
             )
         return reboot_windows.parse_window(start, length, _zone(zone, local)) if start else None
     except reboot_windows.WindowError as error:
@@ -419,7 +441,7 @@ def _zone(name: str, local: Path) -> datetime.tzinfo:
         with local.open("rb") as file:
             key = str(local.resolve()).partition("zoneinfo/")[2] or "local time"
             return zoneinfo.ZoneInfo.from_file(file, key=key)
-    except (OSError, ValueError) as error:  # ZoneInfoNotFoundError is a KeyError
+    except (OSError, ValueError) as error:
         raise reboot_windows.WindowError(f"zone {name or local}: {error}", _ZONE_HINT) from error
-    except KeyError as error:
+    except KeyError as error:  # ZoneInfoNotFoundError is a KeyError.
         raise reboot_windows.WindowError(f"zone {name} is unknown", _ZONE_HINT) from error

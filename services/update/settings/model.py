@@ -8,9 +8,13 @@ names alpha or beta, and whose owner has chosen neither a channel nor a group, c
 at its first check: the most stable one that has carried its release. For example, a machine that is
 installed from the alpha image of 400.0.0 follows stable if 400.0.0 has been promoted there.
 
-In the agent's `State`, `channel` was given with `--channel`, and `followed` is the channel of the
-first check. `chosen_for` is set if that check chose by the installed release. `history` lists the
-updates so far.
+The methods read these fields of the agent's stored `State`:
+
+- `channel`: the channel that was given with `--channel`, or "".
+- `followed`: the channel that the machine has followed since its first check, or "".
+- `chosen_for`: the release by which the first check chose that channel, such as 400.0.0 above. It
+  is not set if the check simply kept the image's channel.
+- `history`: the updates so far.
 """
 
 from __future__ import annotations
@@ -37,6 +41,7 @@ DEFAULT_KEEP_RELEASES = 3
 
 _CHANNEL = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
 _FOREIGN_HOSTS = ("public.update.core-os.net", "public.update.flatcar-linux.net")
+"""The public update servers of CoreOS and Flatcar, which a migrated config may still name."""
 _OFF = frozenset({"disabled", "off", "none", "false"})
 
 
@@ -48,11 +53,15 @@ class ChannelSource(StrEnum):
     """Where a machine's channel comes from."""
 
     COMMAND = "command"
+    """It was given with `--channel`."""
     SETTINGS = "settings"
+    """The owner has set GROUP."""
     RELEASE = "release"
     """It is the most stable channel that had carried the installed release."""
     FIRST_CHECK = "first-check"
+    """It was the image's default at the first update check, and the machine has kept it."""
     IMAGE = "image"
+    """It is the running image's default."""
     UNDECIDED = "undecided"
     """The machine is new, and has not read verified metadata yet."""
 
@@ -102,7 +111,7 @@ class Settings:
         update_server: the value of UPDATE_SERVER. See `update_server_url`.
         group: the machine's group on the update server, or "" if it is named after the channel.
         strategy: the strategy in force. It is OFF if anything forbids automatic reboots.
-        requested_strategy: the strategy as it was written, which tells where a lock may be held.
+        requested_strategy: the strategy that the settings ask for, before any restriction.
         off_reason: why `strategy` is OFF.
         updates_off_reason: why the periodic check does not run, or "" if it does.
         fleet_lock_url: the base URL of the FleetLock server, if that strategy was requested.
@@ -163,6 +172,8 @@ class Settings:
         if state.followed:
             return ChannelSource.RELEASE if state.chosen_for else ChannelSource.FIRST_CHECK
         is_in_service = bool(state.last_check or state.history)
+        # Only a new machine without a group chooses, and only if its image names alpha or beta.
+        # `BRANCHES[:-1]` are those two: all built-in channels but stable.
         if is_in_service or self.group or self.channel not in BRANCHES[:-1]:
             return ChannelSource.IMAGE
         return ChannelSource.UNDECIDED
@@ -170,8 +181,9 @@ class Settings:
     def is_channel_open(self, state: State) -> bool:
         """Return whether the next update check may still choose the machine's channel.
 
-        The first check's choice of alpha or beta is provisional, because a mirror may not show a
-        promotion yet. It becomes final when the machine installs an update, or is given a group.
+        That is so before the first check, and also after a check has chosen alpha or beta: the
+        release may have been promoted to stable already, on a mirror that does not show it yet. The
+        choice becomes final when the machine installs an update, or is given a group.
         """
         source = self.channel_source(state)
         if source is ChannelSource.RELEASE:
@@ -226,7 +238,11 @@ def check_channel(channel: str) -> None:
 
 
 def checked_server(server: str) -> str:
-    """Validate a repository URL and strip its trailing slash. Raises SettingsError."""
+    """Validate a value of SERVER, and return the repository's URL. Raises SettingsError.
+
+    The value may name an OCI registry, a directory as file://, or an HTTP server. For an update
+    server's Omaha endpoint, the result is the repository that this server serves.
+    """
     if not is_http_url(server) and reference.is_registry(server):
         try:
             return str(reference.parse(server))

@@ -21,6 +21,7 @@ _MANAGER_DROP_INS = ("/etc/systemd/system.conf.d", "/run/systemd/system.conf.d")
 _INHERITED = re.compile(r"^(?:LOCKSMITHD|REBOOT)_|_PROXY$")
 _LISTS = ("Environment", "EnvironmentFile", "ExecStart")
 _MENTIONS_KEY = re.compile(r"\b(?:LOCKSMITHD_|REBOOT_)\w+ *=|^(?:SERVER|GROUP) *=")
+"""Finds a key of update.conf in a line, such as a bare `REBOOT_STRATEGY=off` in a drop-in."""
 
 
 @dataclass(slots=True)
@@ -48,13 +49,15 @@ def mask(host: SettingsHost, unit: str) -> str | None:
 def disabling_preset(host: SettingsHost, unit: str) -> str | None:
     """Return the owner's preset file that disables a unit, if there is one.
 
-    The customary last rule `disable *` does not count, because the image's preset precedes it.
+    As in systemd, the first rule that matches the unit decides. The rule `disable *` is skipped. It
+    customarily comes last, where systemd would find the image's rule for the unit before it.
     """
     for path in _by_name(host, _PRESETS):
         for line in (host.read(path) or "").splitlines() if path.endswith(".preset") else ():
+            # The padding lets lines of fewer than two words be unpacked.
             action, pattern, *_ = (*line.split(), "", "")
             names = (unit, unit.removesuffix(".service"))
-            matches = pattern != "*" and any(fnmatch.fnmatchcase(n, pattern) for n in names)
+            matches = pattern != "*" and any(fnmatch.fnmatchcase(name, pattern) for name in names)
             if matches and action in ("enable", "disable", "ignore"):
                 return path if action == "disable" else None
     return None
@@ -95,7 +98,12 @@ def default_environment(host: SettingsHost) -> Iterator[update_conf.Source]:
 
 
 def environment(path: str, assignment: str) -> update_conf.Source:
-    """Parse the value of an `Environment=` line."""
+    """Parse the value of an `Environment=` line in the file `path`.
+
+    The line may also set variables that have nothing to do with updates, which are ignored. A
+    setting that systemd would not pass on as it was meant becomes a restriction. For example,
+    `Environment=REBOOT_WINDOW_START=Thu 04:00` lacks quotes, so systemd would drop `04:00`.
+    """
     try:
         words = shlex.split(assignment)
     except ValueError:
@@ -122,6 +130,11 @@ def environment(path: str, assignment: str) -> update_conf.Source:
 
 
 def _add(found: UnitOverrides, path: str, text: str) -> None:
+    """Add the settings of one unit file or drop-in to `found`.
+
+    As in systemd, an empty assignment such as `Environment=` resets the list. An empty condition
+    resets the conditions.
+    """
     for entry in unit_file.entries(text):
         if entry.key in _LISTS:
             values = found.lists[entry.key]
@@ -135,6 +148,9 @@ def _add(found: UnitOverrides, path: str, text: str) -> None:
 
 
 def _by_name(host: SettingsHost, directories: tuple[str, ...]) -> list[str]:
-    """Return the files of all directories by name. Of equal names, the first directory's wins."""
+    """Return the paths of the files in all directories, sorted by file name.
+
+    If several directories have a file of the same name, only the first directory's is returned.
+    """
     found = {name: f"{top}/{name}" for top in reversed(directories) for name in host.names(top)}
     return [found[name] for name in sorted(found)]

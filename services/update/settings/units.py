@@ -1,8 +1,8 @@
 """The settings that users express through update-engine, locksmithd and zincati as systemd units.
 
-The image ships locksmithd.service and zincati.service as switches without a process. Masking,
-disabling or stopping one of them, or giving it a condition, has the effect that it has on the
-system that the unit comes from.
+The image ships locksmithd.service and zincati.service as *switches*: units that run no process.
+Masking, disabling or stopping a switch, or giving it a condition, has the same effect here as on
+CoreOS for locksmithd, and as on Fedora CoreOS for Zincati.
 
 For example, `systemctl mask locksmithd.service` turns automatic reboots off, and masking
 zincati.service also stops the periodic update check. Each such finding is a `RebootRestriction`.
@@ -35,7 +35,7 @@ class _Unit(NamedTuple):
     """A unit that the owner may turn off.
 
     Attributes:
-        stops_updates: whether that stops the periodic check, and not only reboots.
+        stops_updates: whether turning it off stops the periodic check, and not only reboots.
         link: the link below /etc/systemd/system that `systemctl enable` makes for the unit.
         is_switch: whether the unit stands in for a program that the image does not have.
         misspelling: a wrong name that is common enough to be accepted.
@@ -119,7 +119,11 @@ def read(host: SettingsHost) -> UnitSettings:
 
 
 def _read_unit(host: SettingsHost, unit: _Unit, found: UnitSettings) -> bool:
-    """Add a unit's settings to `found`. Return whether its files say that it should be active."""
+    """Add a unit's settings to `found`. Return whether its files say that it should be active.
+
+    If the result is True, the caller asks systemd whether the owner has stopped the unit. That can
+    be told only for the timer and the switches, which stay active by themselves.
+    """
     turned_off: list[RebootRestriction] = []
     replaced = False
     for name in filter(None, (unit.name, unit.misspelling)):
@@ -140,23 +144,30 @@ def _read_unit(host: SettingsHost, unit: _Unit, found: UnitSettings) -> bool:
     enabled_by_image = bool(unit.link) and host.has(f"{_IMAGE}/{unit.name}")
     if enabled_by_image and not turned_off and not _is_enabled(host, unit):
         turned_off.append(unit.restriction(f"{unit.name} is disabled", _enable_hint(unit)))
-    # The timer is disabled along with update-engine.service, and needs no note of its own.
+    # update-engine.service and the timer are enabled by the same link. If the service has been
+    # reported as disabled, the timer needs no second note.
     has_same_remedy = any(earlier.remedy == _enable_hint(unit) for earlier in found.restrictions)
     if not (unit.name == TIMER and has_same_remedy):
         found.restrictions += turned_off
-    # The owner's copy of the original unit file expects a daemon, so it does not stay active.
+    # An owner who has replaced a switch's unit file has probably copied CoreOS's. That file runs a
+    # daemon which this image lacks, so the unit is inactive although nobody has stopped it.
     stays_active = unit.name == TIMER or (unit.is_switch and not replaced)
     return enabled_by_image and stays_active and not turned_off
 
 
 def _is_enabled(host: SettingsHost, unit: _Unit, tops: tuple[str, ...] = ("/etc", "/run")) -> bool:
+    """Return whether the link that enables the unit exists below one of the directories `tops`."""
     links = (f"{top}/systemd/system/{unit.link}" for top in tops)
-    # A deleted link is an empty device node in the upper layer of /etc, like a mask.
+    # /etc is an overlay. In its upper layer, a deleted link appears as a whiteout, which is a
+    # device node of size 0. `is_mask` is true for that too.
     return any(host.has(link) and not host.is_mask(link) for link in links)
 
 
 def _owner_enabled(host: SettingsHost, unit: _Unit) -> bool:
-    """Return whether the unit's link is the owner's and not the image's. It overrides a preset."""
+    """Return whether the owner has enabled the unit, which overrides a preset that disables it.
+
+    The link is the owner's, and not the image's, if it is in /run or in the upper layer of /etc.
+    """
     return bool(unit.link) and _is_enabled(host, unit, ("/state/etc/upper", "/run"))
 
 
@@ -180,14 +191,18 @@ def _read_environment(
     """Add the Environment= and EnvironmentFile= lines of a unit's drop-ins to `found`."""
 
     def applicable(source: Source) -> Source:
-        """A unit that only reboots has its proxy for the lock, and not for downloads."""
+        """Drop the proxy variables of a unit that only reboots, such as locksmithd.service.
+
+        The owner has set those to reach the lock server, so they must not apply to downloads.
+        """
         return source if unit.stops_updates else source.without_proxies()
 
     found.variables += (
-        applicable(unit_files.environment(*each)) for each in changes.lists["Environment"]
+        applicable(unit_files.environment(*line)) for line in changes.lists["Environment"]
     )
     for path, value in changes.lists["EnvironmentFile"]:
         name = value.removeprefix("-")
+        # update.conf is read in any case, with its own precedence.
         if _UPDATE_CONF.fullmatch(name):
             continue
         if "%" in name or not name.startswith("/"):
@@ -197,12 +212,12 @@ def _read_environment(
             )
             continue
         matches = sorted(host.root.glob(name.lstrip("/"))) if re.search(r"[*?[]", name) else []
-        for each in [f"/{match.relative_to(host.root)}" for match in matches] or [name]:
-            if (text := host.read(each)) is not None:
-                found.overrides.append(applicable(update_conf.read(each, text, shared=True)))
+        for file in [f"/{match.relative_to(host.root)}" for match in matches] or [name]:
+            if (text := host.read(file)) is not None:
+                found.overrides.append(applicable(update_conf.read(file, text, shared=True)))
             elif name == value:  # A leading "-" would make the file optional.
                 found.restrictions.append(
-                    RebootRestriction(f"{each} is missing", f"{path} requires it")
+                    RebootRestriction(f"{file} is missing", f"{path} requires it")
                 )
 
 
@@ -218,7 +233,11 @@ def _read_commands(unit: _Unit, changes: unit_files.UnitOverrides, found: UnitSe
 
 
 def _locksmithd_flags(command: str) -> Mapping[str, str] | None:
-    """Return locksmithd's flags as its variables, or None if the command is not understood."""
+    """Return locksmithd's flags as its variables, or None if the command is not understood.
+
+    For example, `--group=db` and `-group db` both become LOCKSMITHD_GROUP=db. `--debug` takes no
+    separate value. Several `--endpoint` flags are joined with commas.
+    """
     try:
         program, *words = shlex.split(command)
     except ValueError:

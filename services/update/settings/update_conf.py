@@ -4,8 +4,9 @@ An unknown key or a malformed line becomes a `RebootRestriction`, which turns au
 `REBOOT_STRATGY=off` must not lead to a reboot. If the key resembles one that decides what is
 downloaded, as `GRUOP` does, the periodic update check stops too.
 
-`rebuilders.KEY` requires that independent rebuilders have reproduced a release. A faulty line that
-seems to be meant for it (`is_meant`) forbids every installation.
+With UPDATE_REBUILDERS (`rebuilders.KEY`), the owner requires that independent rebuilders have
+reproduced a release. A typo must not lift that requirement. So if a faulty line resembles that key
+(`rebuilders.is_meant`), the machine installs nothing, not even on request.
 """
 
 from __future__ import annotations
@@ -53,7 +54,7 @@ _DOWNLOAD_KEYS = (
     FLAVOR,
     *RELEASE_KEYS,
 )
-"""Keys that decide what is downloaded. If one is misspelled, nothing is downloaded unasked."""
+"""Keys that decide what is downloaded. If one is misspelled, the periodic update check stops."""
 _LOCK_OPTIONS = (
     "ENDPOINT GROUP DEBUG ETCD_CAFILE ETCD_CERTFILE ETCD_KEYFILE ETCD_USERNAME ETCD_PASSWORD"
 ).split()
@@ -131,18 +132,23 @@ def checked(
     shared: bool = False,
     brand_channels: Collection[str] = (),
 ) -> Source:
-    """Keep the known keys, under their current names, and make the others restrictions.
+    """Keep the known keys, under their current names, and make each unknown key a restriction.
 
     A `shared` source, such as a unit's environment, may also hold variables for other purposes.
-    `brand_channels` are the image's channels besides the built-in ones.
+    There, an unknown key is ignored unless it seems to be about updates.
+
+    A key such as SERVER_LTS2027 is known if that channel is among `brand_channels`, the image's
+    channels besides the built-in ones, or if the source's own GROUP names it.
     """
     known = {_OLD_NAMES[key]: value for key, value in values.items() if key in _OLD_NAMES}
     servers = {
-        f"{CHANNEL_SERVER}{each.upper()}" for each in (values.get("GROUP", ""), *brand_channels)
+        f"{CHANNEL_SERVER}{channel.upper()}"
+        for channel in (values.get("GROUP", ""), *brand_channels)
     }
     restrictions = []
     for key, value in values.items():
         if key in KEYS or key in servers:
+            # A key's current name wins over its old name, unless its value is empty.
             known[key] = value or known.get(key, "")
         elif key not in _OLD_NAMES and (not shared or is_about_updates(key)):
             restrictions.append(_unknown_key(name, key))
@@ -152,9 +158,12 @@ def checked(
 def is_about_updates(text: str) -> bool:
     """Return whether a variable's name, or a line, seems to be meant for updates or reboots."""
     text = text.upper()
+    # A variable such as FTP_PROXY would otherwise pass for a misspelling of HTTP_PROXY.
     if text.partition("=")[0].endswith("_PROXY"):
         return False
-    return bool(_ABOUT_UPDATES.search(text) or difflib.get_close_matches(text, KEYS, 1, 0.85))
+    return bool(
+        _ABOUT_UPDATES.search(text) or difflib.get_close_matches(text, KEYS, n=1, cutoff=0.85)
+    )
 
 
 def parse_rate(text: str) -> int:
@@ -169,6 +178,7 @@ def parse_rate(text: str) -> int:
             f"{RATE_LIMIT}={text} is not a valid rate", "use bytes per second, such as 500K or 2M"
         )
     rate = parse_size(match[0].removesuffix("/s"))
+    # The first group is the number without its unit. Only a written 0 means no limit.
     if float(match[1]) > 0 and rate < _MIN_RATE:
         raise SettingsError(
             f"{RATE_LIMIT}={text} is less than 1K", "the unit is bytes per second: add K or M"
@@ -208,11 +218,12 @@ def parse_keep_releases(text: str) -> int:
 
 
 def _unknown_key(name: str, key: str) -> RebootRestriction:
+    """Return the restriction for an unknown key in the file `name`, with the likely right key."""
     if rebuilders.is_meant(key):
         cause, remedy = f"{name}: the key {key} is unknown", f"did you mean {rebuilders.KEY}?"
         return RebootRestriction(cause, remedy, stops_updates=True, about_rebuilders=True)
     nearest = next(
-        iter(difflib.get_close_matches(key, sorted(KEYS - {rebuilders.KEY}), 1, 0.6)), ""
+        iter(difflib.get_close_matches(key, sorted(KEYS - {rebuilders.KEY}), n=1, cutoff=0.6)), ""
     )
     return RebootRestriction(
         f"{name}: the key {key} is unknown",
@@ -235,6 +246,10 @@ def _value(text: str) -> str:
 
 
 def _excerpt(line: str) -> str:
-    """Quote a malformed line, unless it may be part of a password."""
+    """Quote a malformed line for a message, or return "" if the line may hold a secret.
+
+    A line that has nothing to do with updates is not quoted either: it could be the second half of
+    a password.
+    """
     secret = re.search("PASS|TOKEN", line.upper())
     return f" ({line[:60]})" if is_about_updates(line) and not secret else ""

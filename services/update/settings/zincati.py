@@ -29,9 +29,11 @@ class Zincati:
     """The merged fragments.
 
     Attributes:
-        values: the scalar values by their key, without the table, except for the two URLs, which
-            are under `cincinnati` and `fleet_lock`.
-        files: the fragment that each of the values comes from.
+        values: the scalar values by the last part of their key, such as `strategy` for
+            `updates.strategy`. Two keys end in `base_url`, so those values are under the names of
+            their tables, `cincinnati` and `fleet_lock`.
+        files: the fragment that each of the values comes from. Under `window`, it has the last
+            fragment with a window.
         windows: a start such as `Sat 23:30` and a length such as `60m` for each weekly window.
     """
 
@@ -66,7 +68,11 @@ def read(host: SettingsHost) -> Zincati:
 
 
 def _fragments(host: SettingsHost) -> list[str]:
-    """Return the fragments in order. Raises SettingsError for one that Zincati would overlook."""
+    """Return the paths of the fragments, in the order in which they are read.
+
+    Raises SettingsError for a file that Zincati would overlook, because it is directly in
+    /etc/zincati or does not end in .toml. The owner may believe that it limits updates.
+    """
     paths = {name: f"{top}/{name}" for top in _DIRECTORIES for name in host.names(top)}
     beside = (f"/etc/zincati/{name}" for name in host.names("/etc/zincati") if name != "config.d")
     misnamed = (path for path in paths.values() if not path.endswith(".toml"))
@@ -82,10 +88,12 @@ def _parse(text: str, path: str) -> tuple[dict[str, Any], list[tuple[str, str]]]
         identity, updates = (top.table(name, required=False) for name in ("identity", "updates"))
         periodic = updates.table("periodic", required=False)
         timing = top.table("agent", required=False).table("timing", required=False)
+        # "" stands for a key that the fragment does not set. Those keys are dropped at the end.
         values: dict[str, Any] = {}
         for name, parent in (("cincinnati", top), ("fleet_lock", updates)):
             values[name] = parent.table(name, required=False).string("base_url", toml.ANY, "")
         for key in ("enabled", "allow_downgrade"):
+            # `ignore` marks a key as known, for the parser's check for unknown keys.
             updates.ignore(key)
             values[key] = updates.boolean(key) if key in updates else ""
         values["strategy"] = updates.string("strategy", _STRATEGY, "")
@@ -93,6 +101,7 @@ def _parse(text: str, path: str) -> tuple[dict[str, Any], list[tuple[str, str]]]
         values["group"] = identity.string("group", toml.ANY, "")
         values["node_uuid"] = identity.string("node_uuid", toml.ANY, "")
         values["rollout_wariness"] = _wariness(identity, tomllib.loads(text))
+        # The arguments of `integer` are the key, the minimum and the default.
         values["steady_interval_secs"] = timing.integer("steady_interval_secs", 1, 0) or ""
         windows = [
             (f"{day} {window.string('start_time')}", f"{window.integer('length_minutes', 1)}m")
@@ -103,6 +112,10 @@ def _parse(text: str, path: str) -> tuple[dict[str, Any], list[tuple[str, str]]]
 
 
 def _wariness(identity: toml.Table, document: Mapping[str, Any]) -> float | str:
+    """Return `rollout_wariness`, a number from 0 to 1, or "" if the fragment does not set it.
+
+    `document` is the whole fragment as plain TOML, from which the number is read.
+    """
     key = "rollout_wariness"
     identity.ignore(key)
     if key not in identity:
@@ -114,6 +127,7 @@ def _wariness(identity: toml.Table, document: Mapping[str, Any]) -> float | str:
 
 
 def _restrictions(found: Zincati) -> Iterator[RebootRestriction]:
+    """Yield a restriction for each setting that turns updates off, or that cannot be obeyed."""
     values, files = found.values, found.files
     if values.get("enabled") is False:
         yield RebootRestriction(f"{files['enabled']} sets enabled = false", stops_updates=True)
