@@ -69,6 +69,7 @@ class App:
 
         public = options.api.public_url
         servers = [{"url": public}] if public else None
+        # This handles every request but Omaha's, which bypass FastAPI's routing.
         self._others = FastAPI(docs_url=None, redoc_url=None, servers=servers)
         self._others.add_route("/healthz", self._health.respond, include_in_schema=False)
         brand = web.Brand.load(
@@ -135,17 +136,23 @@ class App:
         try:
             await self._ticker.tick()
         except Exception as error:
-            # The health check looks at the database by itself.
+            # The health check reports an unreachable database by itself. Any other error means that
+            # rollouts have stalled on this replica.
             self._health.stalled = not isinstance(error, UnavailableError)
             raise
         self._health.stalled = False
         async with self._server.db.read() as conn:
             self._admission.machines = await machines.total(conn)
-            # A move refuses while it sees a server, but a connection pooler can hide one.
+            # `update-server move` refuses to copy a database while a server is connected to it. But
+            # a connection pooler can hide this server, so it looks for the mark that a move leaves.
             self._database_moved = bool((await restore_history.load(conn)).moved_to)
 
     def _outdated(self, path: str) -> str:
-        """Return why a request must not be answered from a former database or repository, or ""."""
+        """Return the reason to refuse a request with status 503, or "" if it can be answered.
+
+        Once the database has been moved elsewhere, every request is refused. Once the repository
+        has, only the requests for its files are.
+        """
         if self._database_moved:
             return "the database has moved, and the update server still uses the old one"
         if self._server.files.moved and path.startswith(f"{omaha.REPOSITORY_PATH}/"):
@@ -153,7 +160,12 @@ class App:
         return ""
 
     async def _may_lock(self, request: Request, client: str) -> bool:
-        """Return whether a request may take or release the reboot lock in a client's name."""
+        """Return whether a request may take or release the reboot lock in a client's name.
+
+        If the server requires credentials for locks, the request needs a valid machine credential.
+        If `client` is a machine in a group that requires credentials, it must be one for that
+        group.
+        """
         if not self._options.require_lock_credential:
             return True
         caller = await self._credentials.identify(request.headers.get("authorization"))
@@ -164,7 +176,12 @@ class App:
         return not protected or any(caller.has(Role.MACHINE, *group) for group in protected)
 
     def _with_public_redirects(self, scope: Scope, send: Send) -> Send:
-        """Make the router's redirects, which add or remove a slash, lead through the proxy."""
+        """Wrap `send`, so that the router's redirects begin with the server's public URL.
+
+        The router redirects in order to add or remove a final slash. Behind a reverse proxy, it
+        would name the server's internal address. Redirects for the repository's files are left
+        alone, because they can lead to another server.
+        """
         public = self._options.api.public_url
         if not public or scope["path"].startswith(f"{omaha.REPOSITORY_PATH}/"):
             return send
@@ -180,7 +197,10 @@ class App:
 
 
 async def _repeat(task: str, interval: float, step: Callable[[], Awaitable[None]]) -> None:
-    """Run a step at intervals, whatever it raises. Log an error once, and then its end."""
+    """Run `step` at intervals, whatever it raises.
+
+    An error that repeats is logged only once. Another line is logged when the step works again.
+    """
     problem = ""
     while True:
         await asyncio.sleep(interval)

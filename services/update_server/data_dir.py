@@ -21,7 +21,10 @@ from services.update_server.store.copy import is_used
 from services.update_server.store.database import FILE_NAME, Database
 
 TRUST = "trust"
-"""The subdirectory for TUF metadata. It shows that a server ran here before there was a marker."""
+"""The subdirectory for TUF metadata.
+
+Older servers did not write `_MARKER`. In their directories, only this shows that a server has run.
+"""
 _MARKER = "last-database"
 """Names the database that the directory was last used with. It is empty during a first start."""
 _LOADED_AT = "last-load"
@@ -30,7 +33,10 @@ _LOADED_AT = "last-load"
 
 @contextlib.contextmanager
 def locked(directory: Path, *, shared: bool) -> Iterator[None]:
-    """Create and lock a directory. Servers share the lock. Raises ConflictError."""
+    """Create and lock a directory. Raises ConflictError if the lock is not available.
+
+    Servers take a `shared` lock. A restore or a move takes an exclusive one.
+    """
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
@@ -44,7 +50,11 @@ def locked(directory: Path, *, shared: bool) -> Iterator[None]:
 
 
 def remember(directory: Path, database: str) -> None:
-    """Note the database that has the directory's data: a name for messages, or `FILE_NAME`."""
+    """Record which database has the directory's data.
+
+    `database` is `FILE_NAME` for the directory's own SQLite file, or else a name to show in
+    messages. It is "" while a first start has not finished.
+    """
     if _remembered(directory) != database:
         files.write(directory / _MARKER, f"{database}\n".encode())
 
@@ -71,12 +81,14 @@ async def require_own_database(directory: Path, db: Database, *, start_empty: bo
         loaded_at = (await restore_history.require_current(conn, db.name)).loaded_at
         has_data = await is_used(conn)
     on_sqlite, last = db.engine.dialect.name == "sqlite", _remembered(directory)
+    # The SQLite file was left behind when the data moved to another database.
     if has_data and on_sqlite and (other := moved_to(directory)):
         raise ConflictError(
             f"{db.name} is out of date, because {directory} was later used with {other}",
             f"pass --database again, or bring the data back with `update-server move --from URL"
             f" --to {directory} --replace`; to use the old data, delete {directory / _MARKER}",
         )
+    # This is an older copy: the directory has seen a later restore or move than this database has.
     if has_data and last and loaded_at < _last_load(directory):
         raise ConflictError(
             f"{db.name} is out of date, because {directory} was used with {last} after a later"
@@ -87,18 +99,26 @@ async def require_own_database(directory: Path, db: Database, *, start_empty: bo
     if has_data:
         remember_load(directory, loaded_at)
         return
+    # The database is empty. Look for signs that the directory's data is somewhere else.
     if not start_empty:
+        # The server was given PostgreSQL, but the data may never have been moved out of SQLite.
         if not on_sqlite and not moved_to(directory) and (directory / FILE_NAME).exists():
             if await _has_data(directory / FILE_NAME):
                 raise _empty(db, f"{directory / FILE_NAME} has a server's data", directory)
+        # The marker names a database, or an older server without markers has run here.
         elif last or (last is None and (directory / TRUST).exists()):
             raise _empty(db, f"{directory} was used with {last or 'another database'}", None)
-    # The first start may yet fail, and what it leaves behind is no sign of a database.
+    # This first start may create `TRUST` and then fail. The empty marker keeps the next start from
+    # taking that directory for the sign of an earlier database.
     remember(directory, "")
     remember_load(directory, loaded_at)
 
 
 def _empty(db: Database, sign: str, source: Path | None) -> ConflictError:
+    """Return the error for an empty database. `sign` says what shows that there was data.
+
+    `source` is the directory from which the data can be moved, or None if a backup is needed.
+    """
     command = f"move --from {source} --to URL" if source else "restore FILE"
     return ConflictError(
         f"the database {db.name} is empty, but {sign}; without the groups' rules and stops, every"
@@ -125,6 +145,7 @@ def _last_load(directory: Path) -> float:
 
 
 def _remembered(directory: Path) -> str | None:
+    """Return what `remember` has recorded, which may be "", or None if there is no marker."""
     try:
         return (directory / _MARKER).read_text(errors="replace").strip()
     except FileNotFoundError:

@@ -1,8 +1,12 @@
 """Groups, with their policies and their current figures.
 
-A group is a set of machines that follow one channel under one policy. When a newer version replaces
-a group's rollout, the earlier rollout goes on for the machines that cannot have the new version
-yet. An earlier version is *proven* once its rollout has reached 100 %.
+A group is a set of machines that follow one channel under one policy. When the rollout of 402.0.0
+replaces that of 401.0.0, some machines cannot have 402.0.0 yet, for example because its first stage
+does not include them. The *earlier* rollout of 401.0.0 goes on for those machines. An earlier
+version is *proven* once its rollout has reached 100 %.
+
+A *variant* is a flavor on x86-64, such as metal, or another architecture, such as arm64. A stage's
+*soak* is the time for which its machines must run the version before the rollout widens.
 """
 
 from __future__ import annotations
@@ -58,6 +62,8 @@ class NewGroup(GroupChanges):
     paused: bool = Field(default=False, description="Give no updates until it is unpaused.")
 
 
+# `barriers` are the tests of the releases that older machines had to install on the way to this
+# version. `pilots` remains only so that the field does not disappear from the API.
 class Proof(BaseModel):
     """What an earlier rollout has shown about its version."""
 
@@ -138,8 +144,8 @@ async def update_group(
     application, and everything else an admin of the group.
     """
     given = new.model_dump(mode="json", exclude_unset=True)
-    steering = set(given) <= {"policy"} and set(given.get("policy", ())) <= _FOR_OPERATORS
-    access.caller.require(Role.OPERATOR if steering else Role.ADMIN, app_id, group_id)
+    is_for_operators = set(given) <= {"policy"} and set(given.get("policy", ())) <= _FOR_OPERATORS
+    access.caller.require(Role.OPERATOR if is_for_operators else Role.ADMIN, app_id, group_id)
     async with access.db.write() as conn:
         if "channel" in given:
             access.caller.require(Role.ADMIN, app_id)
@@ -158,6 +164,9 @@ async def delete_group(access: Authenticated, app_id: AppId, group_id: str) -> N
     access.caller.require(Role.ADMIN, app_id)
     async with access.db.write() as conn:
         await lock(conn, app_id, group_id)
+        # Keep the last versions of the group's machines, so that reports on vulnerabilities can say
+        # that these machines are no longer counted. The arguments select the machines in any state,
+        # whenever they were last seen, up to the number that can be kept.
         found = await machines.lock_unseen(
             conn, (app_id, group_id), model.State, math.inf, strays.MAX_KEPT
         )
@@ -179,11 +188,13 @@ async def unpause_group(access: Authenticated, app_id: AppId, group_id: str) -> 
 
 
 async def _set_paused(access: Access, app_id: str, group_id: str, since: float | None) -> Group:
+    """Pause a group as of the time `since`, or unpause it if `since` is None."""
     access.caller.require(Role.OPERATOR, app_id, group_id)
     async with access.db.write() as conn:
         group = await lock(conn, app_id, group_id)
-        # An operator's order to update one machine overrides an earlier pause. A repeated pause
-        # gets a new time, so that it also holds the machines that were ordered in between.
+        # A pause holds back an update that an operator ordered for one machine only if the order is
+        # older than the pause. So pausing a paused group stores the new time: with a pause at 10:00
+        # and an order at 10:05, a second pause at 10:10 holds that machine too.
         update = groups.update().filter_by(app_id=app_id, id=group_id)
         await conn.execute(update.values(paused_at=since))
         if (group.paused_at is None) != (since is None):
@@ -235,6 +246,7 @@ async def describe(
     found = [rows.load(model.Group, row) for row in await conn.execute(query)]
     versions = defaultdict[tuple[str, str], Counter[str]](Counter)
     states = defaultdict[tuple[str, str], Counter[str]](Counter)
+    # The table `tallies` has each group's number of machines by state and version.
     counted = tallies.select().where(access.visible(tallies, app_id, group_id), PRESENT)
     for row in await conn.execute(counted):
         versions[row.app_id, row.group_id][row.version] += row.machines

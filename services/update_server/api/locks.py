@@ -1,7 +1,8 @@
 """The reboot locks as operators see them.
 
-Lock groups are independent of update groups, so they belong to the whole server. A group's token
-sees and releases only the slots of that group's machines.
+A *lock group* has a number of slots, and a machine takes one of them before it reboots. Lock groups
+are independent of the update groups that rollouts use, so they belong to the whole server. A token
+that is limited to one update group sees and releases only the slots of the machines in that group.
 """
 
 from __future__ import annotations
@@ -64,7 +65,10 @@ async def release_lock(access: Authenticated, name: str, holder: str) -> None:
     """Take a slot from its holder, which is named by its lock ID or by its machine ID."""
     async with access.db.write() as conn:
         held = (
-            c for group in await visible(access, conn) if group.name == name for c in group.holders
+            client
+            for group in await visible(access, conn)
+            if group.name == name
+            for client in group.holders
         )
         client = next((client for client in held if holder in (client.id, client.machine_id)), None)
         if client is None:
@@ -78,15 +82,24 @@ async def release_lock(access: Authenticated, name: str, holder: str) -> None:
 
 
 async def visible(access: Access, conn: AsyncConnection) -> list[LockGroup]:
-    """Return the lock groups with the clients that the caller can see."""
+    """Return the lock groups with the clients that the caller can see.
+
+    A viewer of the whole server sees everything. Any other caller sees only the machines of its own
+    update groups, and only the lock groups in which one of those holds a slot or waits.
+    """
     groups = await semaphore.groups(conn, access.now)
     if access.caller.has(Role.VIEWER):
         return groups
 
     def own(clients: tuple[Client, ...]) -> tuple[Client, ...]:
-        return tuple(c for c in clients if access.caller.has(Role.VIEWER, c.app_id, c.group_id))
+        return tuple(
+            client
+            for client in clients
+            if access.caller.has(Role.VIEWER, client.app_id, client.group_id)
+        )
 
     groups = [
-        dataclasses.replace(g, holders=own(g.holders), waiting=own(g.waiting)) for g in groups
+        dataclasses.replace(group, holders=own(group.holders), waiting=own(group.waiting))
+        for group in groups
     ]
     return [group for group in groups if group.holders or group.waiting]

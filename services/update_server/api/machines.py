@@ -1,6 +1,10 @@
 """Machines, their timelines, and the updates that operators order for them.
 
 A machine chooses its own ID, which may contain slashes. The ID is therefore always last in a path.
+
+The table `tallies` has each group's number of machines by state, version and reason to wait. A
+machine is `gone` if it has not been seen for longer than `--gone-after`. Its `variant` is its
+flavor on x86-64 ("" if it reports none), and otherwise its architecture.
 """
 
 from __future__ import annotations
@@ -30,6 +34,7 @@ router = routing.router("machines")
 _MACHINE = "/apps/{app_id}/machines/{machine_id:path}"
 _ORDER = "/apps/{app_id}/orders/{machine_id:path}"
 _TALLIED = ("state", "version", "reason")
+"""The filters that the table `tallies` has a column for."""
 
 _Sort = Literal["id", "alias", "version", "state", "last_seen", "changed_at"]
 _Descending = Literal["-id", "-alias", "-version", "-state", "-last_seen", "-changed_at"]
@@ -180,11 +185,13 @@ async def list_machines(
     access: Authenticated, query: Annotated[MachineQuery, Query()]
 ) -> Items[Machine]:
     """Search for machines. `start` and `end` limit the time of their last request."""
+    # The primary key breaks ties. If the sort is by ID, the primary key alone is the order.
     key = [machines.c[query.sort.removeprefix("-")], machines.c.app_id, machines.c.id]
     key = key[1:] if key[0] is machines.c.id else key
     order = [column.desc() if query.sort.startswith("-") else column for column in key]
     async with access.db.read() as conn:
         total, narrowing = None, _narrowing(query)
+        # If the tallies can answer the filter, their sum saves counting the machines.
         if not narrowing:
             counted = await _tallied(access, conn, tallies, query)
             total = await conn.scalar(sa.select(sa.func.sum(tallies.c.machines)).where(counted))
@@ -215,19 +222,22 @@ async def _tallied(
 
 
 def _narrowing(query: MachineFilter) -> list[sa.ColumnElement[bool]]:
+    """Return the conditions of a filter that only the machines have columns for."""
     conditions = [*routing.matching(machines, query, "error_code", "zone"), *seen_within(query)]
     if query.architecture:
         wanted = architectures.named(query.architecture)
+        # On x86-64, the default architecture, the column `variant` holds a flavor or "".
         names = ("", *flavors.ALL) if wanted == architectures.DEFAULT else (wanted.name,)
         conditions.append(machines.c.variant.in_(names))
     if query.flavor:
         conditions.append(machines.c.board.endswith(f"-{query.flavor}", autoescape=True))
     if query.label:
+        # The column reads like `role=canary,rack=3`. The added commas match only a whole label.
         listed = "," + machines.c.labels + ","
         conditions.append(listed.icontains(f",{query.label},", autoescape=True))
     if text := normalize_id(query.search or ""):
         columns = machines.c.id, machines.c.alias, machines.c.address
-        conditions.append(sa.or_(*(c.icontains(text, autoescape=True) for c in columns)))
+        conditions.append(sa.or_(*(column.icontains(text, autoescape=True) for column in columns)))
     return conditions
 
 
@@ -304,13 +314,14 @@ async def cancel_order(access: Authenticated, app_id: AppId, machine_id: str) ->
 
 
 async def _find(access: Access, conn: AsyncConnection, app_id: str, machine_id: str) -> Machine:
-    """Return a machine. To the caller, those of other groups do not exist."""
+    """Return a machine. One in a group that the caller cannot read is reported as not found."""
     named = machines.c.id.in_((machine_id, normalize_id(machine_id)))
     query = machines.select().where(access.visible(machines, app_id), named)
     return Machine(**(await one(conn, query, f"machine {machine_id}"))._asdict())
 
 
 async def _operate(access: Access, conn: AsyncConnection, app_id: str, machine_id: str) -> Machine:
+    """Return a machine, and require that the caller is an operator of its group."""
     machine = await _find(access, conn, app_id, machine_id)
     access.caller.require(Role.OPERATOR, app_id, machine.group_id)
     return machine
@@ -319,6 +330,7 @@ async def _operate(access: Access, conn: AsyncConnection, app_id: str, machine_i
 async def _record(
     access: Access, conn: AsyncConnection, verb: str, machine: Machine, **details: Any
 ) -> Machine:
+    """Write an audit entry about a machine, and return the machine as it is stored now."""
     scope = machine.app_id, machine.group_id
     await access.record(conn, f"machine.{verb}", machine.id, *scope, alias=machine.alias, **details)
     return await _find(access, conn, machine.app_id, machine.id)

@@ -52,23 +52,29 @@ _GAUGES = {
     "webhook_deliveries_pending": "The deliveries that a webhook has not accepted yet.",
 }
 _Reading = tuple[str, Mapping[str, str], float]
+"""One value of a gauge: its name in `_GAUGES`, its labels and the value."""
 
 
 @router.get("/metrics", response_class=PlainTextResponse)
 async def get_metrics(request: Request) -> PlainTextResponse:
     """Return metrics in Prometheus's text format. This needs a token, unless --public-metrics."""
     if settings_of(request).public_metrics and "Authorization" not in request.headers:
+        # The request is treated as that of a nameless viewer of the whole server.
         access = access_for(request, Caller("", (Grant(Role.VIEWER),)))
     else:
         access = await authenticate(request)
     registry = Registry()
     async with access.db.read() as conn:
-        readings = [r for group in await groups.describe(access, conn) for r in _of_group(group)]
+        readings = [
+            reading for group in await groups.describe(access, conn) for reading in _of_group(group)
+        ]
         readings += await _of_waiting(access, conn) + await _of_locks(access, conn)
+        # These metrics belong to no group, so they need the role for the whole server.
         if access.caller.has(Role.VIEWER):
             readings += await _of_server(access, conn)
             registry.families += _of_process(server_of(request).statistics)
     for name, about in _GAUGES.items():
+        # A sample's first field is a suffix for the metric's name, which only histograms use.
         samples = [("", labels, value) for gauge, labels, value in readings if gauge == name]
         registry.families.append(_family(name, GAUGE, about, samples))
     return PlainTextResponse(registry.render(), media_type="text/plain; version=0.0.4")
@@ -86,9 +92,8 @@ def _of_group(group: groups.Group) -> Iterator[_Reading]:
             yield "machines", labels | {"state": state}, group.states.get(state, 0)
     versions = Counter[str]()
     for rank, (version, count) in enumerate(Counter(group.versions).most_common()):
-        versions[version if rank < _MAX_VERSIONS and model.is_version(version) else "other"] += (
-            count
-        )
+        has_own_series = rank < _MAX_VERSIONS and model.is_version(version)
+        versions[version if has_own_series else "other"] += count
     for version, count in versions.items():
         yield "machines_by_version", labels | {"version": version}, count
     if rollout := group.rollout:
@@ -110,13 +115,18 @@ def _of_group(group: groups.Group) -> Iterator[_Reading]:
 
 
 async def _of_waiting(access: Access, conn: AsyncConnection) -> list[_Reading]:
+    """Count the machines by group and by their reason to wait, without those that are gone."""
     key = tallies.c.app_id, tallies.c.group_id, tallies.c.reason
     waiting = tallies.c.reason.not_in(("", model.Reason.UP_TO_DATE))
     query = sa.select(*key, sa.func.sum(tallies.c.machines).label("total")).group_by(*key)
     found = await conn.execute(query.where(access.visible(tallies), PRESENT, waiting))
     return [
-        ("machines_waiting", {"app": r.app_id, "group": r.group_id, "reason": r.reason}, r.total)
-        for r in found
+        (
+            "machines_waiting",
+            {"app": row.app_id, "group": row.group_id, "reason": row.reason},
+            row.total,
+        )
+        for row in found
     ]
 
 
@@ -143,6 +153,7 @@ async def _of_server(access: Access, conn: AsyncConnection) -> list[_Reading]:
 
 
 def _of_process(statistics: Statistics) -> Iterator[Family]:
+    """Yield the counters that this replica has kept in memory since it started."""
     counters: tuple[tuple[str, str, str, Counter[Any]], ...] = (
         ("checks_total", "Update checks by result.", "result", statistics.checks),
         ("events_total", "The events that machines sent.", "kind", statistics.events),

@@ -28,15 +28,16 @@ from services.update_server.store.schema import events, machines, tallies
 router = routing.router("figures")
 
 PRESENT = sa.and_(tallies.c.machines > 0, tallies.c.state != State.GONE)
-"""The tallies that count."""
+"""Selects the rows of `tallies` that have any machines, except those for gone machines."""
 
 _GROUP = "/apps/{app_id}/groups/{group_id}"
 _FAILURES = (State.FAILED.value, State.ROLLED_BACK.value, State.SILENT.value)
-"""The states of machines that failed, which are also the kinds of the events."""
+"""The states of machines that failed. The event that leads to each state has the same name."""
 _MAX_CAUSES = 50
 _EXAMPLES = 5
 _DAY = 86400
 _POINTS, _MAX_POINTS = 240, 5000
+"""The number of samples in a history if no resolution is given, and the highest number."""
 
 
 class Period(Scope):
@@ -112,6 +113,7 @@ async def count_versions(
 ) -> Items[VersionCount]:
     """Count machines by group and version, optionally only those last seen in a period."""
     bounds = seen_within(query)
+    # The tallies do not say when a machine was seen, so a period needs a count of the machines.
     table = machines if bounds else tallies
     number = sa.func.count() if bounds else sa.func.sum(tallies.c.machines)
     key = table.c.app_id, table.c.group_id, table.c.version
@@ -120,7 +122,7 @@ async def count_versions(
         counts = sa.select(*key, number.label("machines")).where(mine, *(bounds or [PRESENT]))
         found = [VersionCount(**row._asdict()) for row in await conn.execute(counts.group_by(*key))]
     return items(
-        sorted(found, key=lambda one: (one.app_id, one.group_id, version_key(one.version)))
+        sorted(found, key=lambda row: (row.app_id, row.group_id, version_key(row.version)))
     )
 
 
@@ -131,7 +133,8 @@ async def get_history(access: Authenticated, query: Annotated[Series, Query()]) 
     versions, states = (defaultdict[float, Counter[str]](Counter) for _ in range(2))
     async with access.db.read() as conn:
         mine = await access.scoped(conn, schema.groups, query.app_id, query.group_id)
-        # The groups' samples add up only if they have the same times, and so the same resolution.
+        # The groups' samples add up only if they have the same times. So one step is chosen for all
+        # groups, from the oldest sample that any of them has in the period.
         stored = schema.samples.c.time
         within = sa.select(sa.func.min(stored)).where(stored.between(int(start), int(end)))
         scope = schema.samples.c.app_id == schema.groups.c.app_id
@@ -142,9 +145,9 @@ async def get_history(access: Authenticated, query: Annotated[Series, Query()]) 
         length = min(end, access.now) - min((row.oldest for row in found), default=end)
         step = max(query.resolution or length / _POINTS, length / _MAX_POINTS)
         for group in found:
-            for one in await samples.history(conn, group.app_id, group.id, start, end, step):
-                versions[one.time].update(one.versions)
-                states[one.time].update(one.states)
+            for sample in await samples.history(conn, group.app_id, group.id, start, end, step):
+                versions[sample.time].update(sample.versions)
+                states[sample.time].update(sample.states)
     return items([Sample(time=t, versions=versions[t], states=states[t]) for t in sorted(versions)])
 
 
@@ -180,6 +183,8 @@ async def count_waiting(access: Authenticated, app_id: AppId, group_id: str) -> 
             .group_by(tallies.c.reason)
             .order_by(number.desc(), tallies.c.reason)
         )
+        # Each reason gets the sentence that one of its machines was told. `state` is any state that
+        # has machines with that reason, and only narrows the search for such a machine.
         told = sa.select(machines.c.reason_text).filter_by(app_id=app_id, group_id=group_id)
         found = []
         for row in await conn.execute(counts):
@@ -191,13 +196,13 @@ async def count_waiting(access: Authenticated, app_id: AppId, group_id: str) -> 
 @router.get(f"{_GROUP}/failures")
 async def count_failures(access: Authenticated, app_id: AppId, group_id: str) -> Items[Failure]:
     """Count the machines whose last update failed, for the 50 most frequent causes."""
-    known = machines.c
+    machine = machines.c
     async with access.db.read() as conn:
         mine = await access.scoped(conn, machines, app_id, group_id)
         failed = sa.select(
-            known.state, known.error_code, known.id, known.error_text.label("detail")
+            machine.state, machine.error_code, machine.id, machine.error_text.label("detail")
         )
-        failed = failed.where(mine, _is_failure(known.state, known.error_text))
+        failed = failed.where(mine, _is_failure(machine.state, machine.error_text))
         return await _by_cause(conn, app_id, failed)
 
 
@@ -209,54 +214,71 @@ async def count_rollout_failures(
     async with access.db.read() as conn:
         rollout = await rollouts.find(access, conn, rollout_id)
         scope = {"app_id": rollout.app_id, "group_id": rollout.group_id}
-        # Events count until the group's next rollout of the same version began, if there is one.
+        # A group can roll out the same version twice, and events name only the version. So an event
+        # counts for this rollout if it happened after the rollout was created, and before the
+        # group's next rollout of that version was (`end`).
         later = sa.select(sa.func.min(schema.rollouts.c.created_at)).filter_by(**scope)
         same = schema.rollouts.c.version == rollout.version
         end = await conn.scalar(later.where(schema.rollouts.c.id > rollout.id, same))
-        sent = events.c
+        event = events.c
         failed = (
             sa.select(
-                sent.kind.label("state"), sent.error_code, sent.machine_id.label("id"), sent.detail
+                event.kind.label("state"),
+                event.error_code,
+                event.machine_id.label("id"),
+                event.detail,
             )
             .filter_by(**scope, target=rollout.version)
-            .where(_is_failure(sent.kind, sent.detail), sent.time >= rollout.created_at)
-            .where(sent.time < end if end else sa.true())
+            .where(_is_failure(event.kind, event.detail), event.time >= rollout.created_at)
+            .where(event.time < end if end else sa.true())
         )
         if end:
             return await _by_cause(conn, rollout.app_id, failed)
-        # The rollout's own records add the failures of barriers, and of machines that have left.
-        kept = schema.participants.c
-        recorded = sa.select(kept.failure, kept.error_code, kept.machine_id, kept.detail).where(
-            participants.in_rollout(rollout), kept.failure > ""
-        )
+        # The table `participants` describes only the latest rollout of a version, which this one
+        # is. It adds two kinds of failures that the events above miss: those in a release that a
+        # machine had to install first (a barrier), and those of machines that have left the group.
+        participant = schema.participants.c
+        recorded = sa.select(
+            participant.failure, participant.error_code, participant.machine_id, participant.detail
+        ).where(participants.in_rollout(rollout), participant.failure > "")
         return await _by_cause(conn, rollout.app_id, sa.select(failed.union(recorded).subquery()))
 
 
 def _is_failure(
     state: sa.ColumnElement[str], text: sa.ColumnElement[str]
 ) -> sa.ColumnElement[bool]:
-    """Return the condition for a failure. Silence before the reboot is none."""
+    """Return the condition for a failure, given the columns of the state and of its text.
+
+    A machine that stops reporting during an update becomes `silent`. That is no failure if it
+    cannot have rebooted yet, as in the text "no contact for ... in the state downloading".
+    """
     is_harmless = sa.or_(*(text.endswith(ending) for ending in HARMLESS_SILENCE))
     return state.in_(_FAILURES) & ~((state == State.SILENT.value) & is_harmless)
 
 
 async def _by_cause(conn: AsyncConnection, app_id: str, query: sa.Select[Any]) -> Items[Failure]:
-    """Group the rows of a query with the columns `state`, `error_code`, `id` and `detail`."""
+    """Group the rows of a query with the columns `state`, `error_code`, `id` and `detail`.
+
+    A *cause* is a pair of a state and an error code. Each of the most frequent causes gets its
+    number of machines, a few of them as examples, and their number by flavor or architecture.
+    """
     failed = query.subquery()
     key, number = (failed.c.state, failed.c.error_code), sa.func.count(failed.c.id.distinct())
     counts = sa.select(*key, number.label("total")).group_by(*key).order_by(number.desc(), *key)
     causes, found = (await conn.execute(counts)).all(), []
     for cause in causes[:_MAX_CAUSES]:
         state, code = cause.state, cause.error_code
-        some = sa.select(failed.c.id, failed.c.detail).where(key[0] == state, key[1] == code)
-        details = {row.id: row.detail for row in await conn.execute(some.limit(_EXAMPLES))}
+        of_cause = sa.select(failed.c.id, failed.c.detail).where(
+            failed.c.state == state, failed.c.error_code == code
+        )
+        details = {row.id: row.detail for row in await conn.execute(of_cause.limit(_EXAMPLES))}
         named = sa.select(machines.c.id, machines.c.alias).filter_by(app_id=app_id)
         aliases = {
             row.id: row.alias for row in await conn.execute(named.where(machines.c.id.in_(details)))
         }
         by_variant = sa.select(machines.c.variant, sa.func.count().label("total"))
         by_variant = by_variant.filter_by(app_id=app_id)
-        by_variant = by_variant.where(machines.c.id.in_(some.with_only_columns(failed.c.id)))
+        by_variant = by_variant.where(machines.c.id.in_(of_cause.with_only_columns(failed.c.id)))
         variants: Counter[str] = Counter()
         for row in await conn.execute(by_variant.group_by(machines.c.variant)):
             variants[architecture.counted_as(row.variant)] += row.total

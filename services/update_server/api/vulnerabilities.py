@@ -8,7 +8,8 @@ checking in, and the *strays* that name a group which does not exist. Whatever c
 such as deleted machines or releases without advisories, is stated in the response's `notes`.
 
 A machine is `restored` if its last request is known only from a restored backup, so that its
-version may be out of date. A `Question` judges one vulnerability for any build.
+version may be out of date. A `Question` judges one vulnerability for any build: its `exposure`
+returns the `Exposure`, and a phrase that qualifies it, such as "only if it runs the metal flavor".
 """
 
 from __future__ import annotations
@@ -41,6 +42,7 @@ from services.update_server.store.schema import groups, machines
 router = routing.router("vulnerabilities")
 
 _MAX_GAPS = 10
+"""The most notes about gaps. A gap is a part of a release that its audit did not cover."""
 _RESTORE_NOTED_FOR = 30 * 86400
 _AS_OF = Field(description="The date of the newest feeds behind the advisories.")
 _NOTES = Field(description="Why the answer may be incomplete.")
@@ -119,7 +121,7 @@ async def list_vulnerabilities(
     builds = _builds(rows)
     found = await asyncio.to_thread(_listed, advisories, builds)
     if text := (query.search or "").strip().lower():
-        found = [each for each in found if text in " ".join([each.id, *each.packages]).lower()]
+        found = [entry for entry in found if text in " ".join([entry.id, *entry.packages]).lower()]
     return Vulnerabilities(
         items=found[query.offset : query.offset + query.limit],
         total=len(found),
@@ -160,8 +162,12 @@ async def get_exposure(
         forgotten = await _forgotten(access, conn, query, question)
         counts, reasons = await asyncio.to_thread(_tally, question, rows, offers)
         free = [
-            f"{b.version} {b.flavor}" for b in builds if question.exposure(b)[0] is Exposure.FREE
+            f"{build.version} {build.flavor}"
+            for build in builds
+            if question.exposure(build)[0] is Exposure.FREE
         ]
+        # List the machines whose build is not free of the vulnerability. Restored machines are
+        # listed in any case, because they may run another version by now.
         exposed = sa.select(fleet).where(
             (fleet.c.version + " " + fleet.c.variant).not_in(free) | fleet.c.restored
         )
@@ -188,13 +194,23 @@ async def get_exposure(
 async def _fleet(
     access: Access, conn: AsyncConnection, query: ExposureQuery, machine_id: str | None = None
 ) -> sa.Subquery:
-    """Return each machine once, even if it is gone or names an unknown group."""
+    """Return a query with one row for each machine of the operating system, even a gone one.
+
+    A request that names an unknown group is stored in the table `strays`, and not in `machines`.
+    That leaves three cases:
+
+    - A machine is only in `machines`, or its row there is the newer one. That row is used.
+    - It is in both tables, and its latest request named the unknown group. It keeps its group, and
+      gets the unknown group as its reason to wait.
+    - It is only in `strays`. It is listed as waiting, with the version that it reported.
+    """
     machine, stray = machines.c, schema.strays.c
     same = (stray.app_id == machine.app_id) & (stray.machine_id == machine.id)
     has_no_group = stray.problem == strays.Problem.UNKNOWN_GROUP.value
-    # Anyone can send a request for an unknown group, and clones report different versions.
+    # The version becomes "" (uncertain) in two cases. A request for an unknown group needs no
+    # credential, so if it reports another version, neither can be trusted. And several machines
+    # that share one ID (`shared_at`) may each run a different version.
     uncertain = (stray.version != machine.version) | machine.shared_at.is_not(None)
-    # A known machine whose latest request named an unknown group gets that as its reason.
     registered = sa.select(
         *machine["id", "alias", "app_id", "group_id", "variant", "state", "target", "error_text"],
         sa.case((uncertain, ""), else_=machine.version).label("version"),
@@ -206,6 +222,7 @@ async def _fleet(
     )
     unregistered = sa.select(
         *stray["machine_id", "alias", "app_id", "group_id", "variant"],
+        # These stand for `state`, `target` and `error_text`.
         *map(sa.literal, (model.State.WAITING.value, "", "")),
         *stray["version", "last_seen", "problem", "detail"],
     ).where(has_no_group, ~sa.exists().where(same))
@@ -213,6 +230,7 @@ async def _fleet(
         registered.where(await access.scoped(conn, machines, None, query.group_id)),
         unregistered.where(access.visible(schema.strays, None, query.group_id)),
     ).subquery()
+    # `heard_until` is the time of the last request in the backup that was restored, or 0.
     restored = both.c.last_seen <= (await restore_history.load(conn)).heard_until
     chosen = sa.select(both, restored.label("restored")).where(both.c.app_id == model.OS_APP_ID)
     return (chosen.where(both.c.id == machine_id) if machine_id else chosen).subquery()
@@ -251,15 +269,18 @@ def _listed(advisories: Advisories, builds: Mapping[Build, int]) -> list[Vulnera
     """Return the vulnerabilities of some builds, with their machines, the most severe first."""
     counts: dict[str, Counter[Exposure]] = {}
     entries: dict[str, tuple[published.Vulnerability, ...]] = {}
-    for build in sorted(builds, key=lambda each: model.version_key(each.version)):
+    # A vulnerability has one entry for each package that it affects. The builds are taken from the
+    # oldest to the newest, so that the newest release's entries describe it.
+    for build in sorted(builds, key=lambda build: model.version_key(build.version)):
         found = exposure.assessments(advisories, [build])
-        own = {name: listed for each in found for name, listed in each.by_id.items()}
+        own = {name: listed for assessment in found for name, listed in assessment.by_id.items()}
         entries |= own
         for name in own:
             if answer := exposure.of_listed(advisories, build, name):
-                counts.setdefault(name, Counter())[answer[0]] += builds[build]
+                level, _condition = answer
+                counts.setdefault(name, Counter())[level] += builds[build]
     ordered = published.most_severe_first(listed[0] for listed in entries.values())
-    return [_described(each.id, entries[each.id], counts[each.id]) for each in ordered]
+    return [_described(entry.id, entries[entry.id], counts[entry.id]) for entry in ordered]
 
 
 def _described(
@@ -268,7 +289,7 @@ def _described(
     return Vulnerability(
         id=name,
         severity=entries[0].severity if entries else "",
-        packages=sorted(each.package for each in entries),
+        packages=sorted(entry.package for entry in entries),
         summary=entries[0].summary if entries else "",
         affected=counts[Exposure.AFFECTED],
         possible=counts[Exposure.POSSIBLE],
@@ -283,7 +304,8 @@ def _tally(
     reasons: Counter[str] = Counter()
     for row in rows:
         build, progress = _build(row), UpdateStatus(model.State(row.state), row.reason, row.target)
-        counts[answer := question.exposure(build)[0]] += row.machines
+        answer, _condition = question.exposure(build)
+        counts[answer] += row.machines
         if answer is not Exposure.FREE:
             offer = offers.get(row.group_id, _GroupOffer())
             delay = question.delay(build, offer.channel, progress, offer.version)
@@ -294,6 +316,7 @@ def _tally(
 def _machine(
     question: Question, row: sa.Row[Any], offers: Mapping[str, _GroupOffer]
 ) -> ExposedMachine:
+    """Describe one row of `_fleet`: the machine's exposure, and why it lacks the fix."""
     build, state = _build(row), model.State(row.state)
     text = (row.error_text if state in model.FAILURES else "") or row.reason_text
     progress = UpdateStatus(state, row.reason, row.target, text)
@@ -327,9 +350,11 @@ def _notes(advisories: Advisories, builds: Mapping[Build, int], now: float) -> l
     missing = old = uncertain = 0
     gaps: Counter[str] = Counter()
     for build, count in builds.items():
+        # One assessment, or None, for each flavor that the build may have. There are several if the
+        # machine does not report its flavor, and then each of them must have an assessment.
         found = advisories.of(build.version, build.flavor).values()
-        dates = [each.as_of.timestamp() for each in found if each]
-        gaps.update({gap: count for listed in found if listed for gap in listed.gaps})
+        dates = [assessment.as_of.timestamp() for assessment in found if assessment]
+        gaps.update({gap: count for assessment in found if assessment for gap in assessment.gaps})
         if not build.version:
             uncertain += count
         elif len(dates) < max(len(found), 1):
@@ -347,11 +372,11 @@ def _notes(advisories: Advisories, builds: Mapping[Build, int], now: float) -> l
             for gap, count in gaps.most_common(_MAX_GAPS)
         ),
     )
-    return [str(each) for each in notes if each]
+    return [str(note) for note in notes if note]
 
 
 def _absent(rows: Sequence[sa.Row[Any]]) -> list[str]:
-    """Say how many of the counted machines are out of touch."""
+    """Return notes on the counted machines that are gone, restored, or name an unknown group."""
     notes = []
     if gone := sum(row.machines for row in rows if row.state == model.State.GONE):
         notes.append(f"machines that are gone, and count with their last version: {gone}")
@@ -370,7 +395,13 @@ def _absent(rows: Sequence[sa.Row[Any]]) -> list[str]:
 async def _forgotten(
     access: Access, conn: AsyncConnection, query: ExposureQuery, question: Question | None = None
 ) -> list[str]:
-    """Say which machines the server has lost, unless they were free of the vulnerability."""
+    """Return notes on the machines that the server no longer has, and so cannot count.
+
+    A machine is deleted with its group, or after `--forget-after`. Its last version is kept in the
+    table `strays`, for up to `MAX_KEPT` machines. With a `question`, those that were free of that
+    vulnerability are left out. For 30 days after a restore, a second note says that machines which
+    are newer than the backup are missing.
+    """
     deleted = schema.strays.select().filter_by(app_id=model.OS_APP_ID, problem=strays.FORGOTTEN)
     total = await conn.scalar(sa.select(sa.func.count()).select_from(deleted.subquery())) or 0
     visible = deleted.where(
@@ -399,7 +430,10 @@ async def _forgotten(
 
 
 def _uncounted(request: Request, access: Access) -> list[str]:
-    """Say whether this replica has turned machines away without recording them."""
+    """Return a note if this replica has turned machines away without recording them.
+
+    The figure covers all groups, so only a viewer of the whole server gets it.
+    """
     statistics = server_of(request).statistics
     refused = statistics.refused[401] + statistics.refused[429]
     refused += statistics.checks[model.Reason.NO_MACHINE_ID]
@@ -414,7 +448,11 @@ def _uncounted(request: Request, access: Access) -> list[str]:
 def _relapses(
     question: Question, rows: Sequence[sa.Row[Any]], offers: Mapping[str, _GroupOffer]
 ) -> list[str]:
-    """Say how many machines are free of a vulnerability that their group's rollout has."""
+    """Return notes on the machines that a rollout would expose to the vulnerability again.
+
+    For example, a machine runs 402.0.0, which has the fix, and its group is being downgraded to
+    401.0.0, which does not.
+    """
     found: Counter[str] = Counter()
     for row in rows:
         offer, build = offers.get(row.group_id, _GroupOffer()), _build(row)

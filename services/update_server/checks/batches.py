@@ -1,7 +1,7 @@
 """Group commit: the requests that arrive during one transaction share the next one.
 
-No request is answered before its transaction is on disk. A lone request waits for nothing, and
-under load the cost of a commit is spread over many.
+Each request of a machine brings a report on its state. No request is answered before its report is
+on disk. A lone request is stored at once, and under load many requests share the cost of a commit.
 """
 
 from __future__ import annotations
@@ -81,7 +81,12 @@ class Batches:
                     future.set_result(result)
 
     async def _commit(self, submissions: Sequence[Submission]) -> list[Answer | Refusal]:
-        """Run one transaction. Repeat it with more locks if machines have left other groups."""
+        """Store the reports in one transaction, and return their results.
+
+        The transaction locks the groups that the reports name. If a machine has come from another
+        group, that group must be locked too, which `MoreGroupsError` reports. Groups are always
+        locked in sorted order to avoid deadlocks, so the transaction starts again with all of them.
+        """
         server = self._server
         more_groups: set[tuple[str, str]] = set()
         while True:
@@ -90,7 +95,7 @@ class Batches:
                     batch = Batch(conn, self._catalogs, self._admission, server.clock, server.files)
                     return await batch.run(submissions, more_groups)
             except MoreGroupsError as error:
-                # Each round adds a group. Locking it out of order could deadlock.
+                # Each round adds at least one group, so the loop ends.
                 more_groups |= error.keys
 
 

@@ -3,15 +3,17 @@
 By default, a machine that has not been seen for a day gets the state `gone`, and no longer counts
 in its group's figures. After 30 days it is deleted, unless its record still matters:
 
-- It is a canary of the current rollout, or tests an update barrier for it.
-- It has updated to the version of a rollout that is below 100 %.
-- An operator has ordered it back to an older version.
+- It is a canary of the group's current rollout.
+- It is testing an update barrier, a release that older machines must install on the way to the
+  rollout's version. The test names the machine as its `pilot`.
+- It has updated to the current rollout's version, and that rollout is below 100 %.
+- An operator has ordered it back to an older version. Its `left_version` then keeps rollouts from
+  bringing it to the version that it has left.
 
 Nothing ages out just after an outage of the server, when no machine could have checked in.
 
-A rollout's record of a machine is its *participant*, and *tallies* are a group's counts of
-machines. A machine's `left_version` is set while it is ordered back, and a barrier's `pilot` is the
-machine that tests it.
+A *participant* is a rollout's record of one machine, and *tallies* are a group's counts of
+machines.
 """
 
 from __future__ import annotations
@@ -70,15 +72,22 @@ class Retention:
 
 
 async def sweep(db: Database, retention: Retention, now: float, listening_since: float) -> None:
-    """Age out machines and delete old rows, in transactions that are too short to delay checks."""
-    # What seems to be the end of an outage may be a clock that has jumped ahead.
+    """Age out machines and delete old rows, in transactions that are too short to delay checks.
+
+    `listening_since` is the end of the server's last outage. A clock that has jumped ahead looks
+    like an outage too, and would otherwise make every machine seem to be gone.
+    """
+    # Give the machines time to check in after the outage.
     if now - listening_since >= min(retention.gone_after, _GRACE):
         await _age_out(db, retention, now)
     await _drop_empty_tallies(db)
 
 
 async def _age_out(db: Database, retention: Retention, now: float) -> None:
-    """Mark and delete machines, and delete old rows. A step returns whether there may be more."""
+    """Mark and delete machines, and delete old rows.
+
+    Each helper handles one chunk of rows in one transaction, and returns True if there may be more.
+    """
     async with db.read() as conn:
         found = (await conn.execute(sa.select(groups.c.app_id, groups.c.id))).all()
     forget_before = now - retention.forget_after
@@ -97,8 +106,9 @@ async def _age_out(db: Database, retention: Retention, now: float) -> None:
     async with db.write() as conn:
         await samples.thin(conn, now)
         await strays.age_out(conn, forget_before)
-        # A group's last total before the longest period is the base of all later ones.
-        # `grants` has running totals, for the limit on updates per period.
+        # `grants` has each group's running total of updates over time. The number within a period
+        # is the newest total minus the last total before that period. Of the rows that are older
+        # than the longest period, only each group's newest is therefore still needed.
         later = grants.alias()
         superseded = sa.exists().where(
             later.c.app_id == grants.c.app_id,
@@ -110,7 +120,10 @@ async def _age_out(db: Database, retention: Retention, now: float) -> None:
 
 
 async def _drop_empty_tallies(db: Database) -> None:
-    """Delete the tallies that count no machine. Machines can send any text as a version."""
+    """Delete the tallies that count no machine.
+
+    Machines can send any text as a version, and each text gets a row, so those rows could pile up.
+    """
     async with db.write() as conn:
         key = sa.tuple_(*tallies.primary_key)
         empty = sa.select(*tallies.primary_key).where(tallies.c.machines == 0).correlate(None)
@@ -120,31 +133,37 @@ async def _drop_empty_tallies(db: Database) -> None:
 async def _mark_updating_gone(
     db: Database, group: tuple[str, str], now: float, since: float
 ) -> bool:
-    """Mark unseen machines that were updating as silent. Return whether there may be more.
+    """Mark the updating machines that were last seen before `since` as silent.
 
-    That can count as a failure in their rollout, so it needs the group's lock.
+    Silence can count as a failure in a machine's rollout, so this needs the group's lock.
+    `_mark_gone` then marks the same machines as gone. Return whether there may be more.
     """
     async with db.write() as conn:
         locked = await lock_group(conn, Catalogs(), group, lambda: now)
         found = await machines.lock_unseen(conn, group, BUSY, since, _CHUNK)
         if locked and found:
-            goals = {each.granted_for for each in found}
-            await load_participants(conn, [locked], [each.id for each in found], goals)
+            # `granted_for` is the version of the rollout that the machine's update belongs to.
+            goals = {machine.granted_for for machine in found}
+            await load_participants(conn, [locked], [machine.id for machine in found], goals)
             changes = [
-                lifecycle.fall_silent(locked.state, m, now, now - m.last_seen) for m in found
+                lifecycle.fall_silent(locked.state, machine, now, silence=now - machine.last_seen)
+                for machine in found
             ]
-            await machines.save(conn, zip(found, (each.machine for each in changes), strict=True))
+            await machines.save(
+                conn, zip(found, (change.machine for change in changes), strict=True)
+            )
             await save_timelines(conn, changes)
             await save_group(conn, locked, now)
     return len(found) == _CHUNK
 
 
 async def _mark_gone(db: Database, group: tuple[str, str], now: float, since: float) -> bool:
+    """Mark the machines that are not updating, and were last seen before `since`, as gone."""
     async with db.write() as conn:
         found = await machines.lock_unseen(conn, group, _AT_REST, since, _CHUNK)
         gone = (
-            replace(each, state=State.GONE, changed_at=now, reason="", reason_text="")
-            for each in found
+            replace(machine, state=State.GONE, changed_at=now, reason="", reason_text="")
+            for machine in found
         )
         await machines.save(conn, zip(found, gone, strict=True))
     return len(found) == _CHUNK
@@ -161,7 +180,8 @@ async def _delete_audit(db: Database, retention: Retention, now: float) -> bool:
     expired = of_machines & (log.time < now - retention.forget_after)
     if retention.audit is not None:
         expired |= log.time < now - retention.audit
-    # SQLite would use the newest entry's ID again, and webhooks tell entries apart by it.
+    # The newest entry is never deleted. SQLite would give its ID to the next entry, and webhooks
+    # tell entries apart by their IDs.
     newest = sa.select(sa.func.max(log.id)).correlate(None).scalar_subquery()
     chosen = sa.select(log.id).where(expired, log.id < newest).limit(_EVENT_CHUNK).correlate(None)
     async with db.write() as conn:
@@ -182,8 +202,10 @@ async def _forget(db: Database, group: tuple[str, str], now: float, since: float
                 kept |= (machine.version == rollout.version) & machine.updated_at.is_not(None)
         found = await machines.lock_unseen(conn, group, [State.GONE], since, _CHUNK, ~kept)
         if found:
-            await strays.note_forgotten(conn, group[0], found)
-            await machines.delete(conn, group[0], found)
+            app_id, _group_id = group
+            # Reports on vulnerabilities still need the last versions of deleted machines.
+            await strays.note_forgotten(conn, app_id, found)
+            await machines.delete(conn, app_id, found)
     return len(found) == _CHUNK
 
 

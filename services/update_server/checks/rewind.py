@@ -1,4 +1,11 @@
-"""Repair the times that a clock wrote while it was ahead, which would delay limits and stages."""
+"""Repair the times that the server stored while its clock was ahead.
+
+Suppose that the clock is a day ahead for a while, and is then corrected. Updates that were granted
+meanwhile would count against a group's limit per period for a day too long, and a rollout's stage
+would seem to begin tomorrow. So stored times in the future are moved back to the present.
+
+The clocks of replicas may differ by `rules.TOLERANCE` seconds, which needs no repair.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +19,7 @@ from services.update_server.store.database import Database
 
 _CHUNK = 500
 _FARTHEST_DUE = 3600
-"""No delivery is put off for longer than this."""
+"""No webhook delivery is put off for longer, so a later due time comes from a wrong clock."""
 
 
 async def rewind(db: Database, clock: Callable[[], float]) -> None:
@@ -25,6 +32,7 @@ async def rewind(db: Database, clock: Callable[[], float]) -> None:
                 group, now = found[0], clock()
                 await groups.save(conn, group, rules.rewind_group(group, now))
                 await groups.rewind_grants(conn, group, now)
+                # A group's earlier rollouts were replaced, but go on for some of its machines.
                 earlier_rollouts = await rollouts.latest_of(conn, group, group.earlier)
                 current = await rollouts.current(conn, group)
                 for rollout in filter(None, (*earlier_rollouts.values(), current)):
@@ -33,6 +41,7 @@ async def rewind(db: Database, clock: Callable[[], float]) -> None:
         pass
     async with db.write() as conn:
         now, samples, deliveries = clock(), schema.samples, schema.deliveries
+        # The charts' samples from the future are deleted, and not moved.
         await conn.execute(samples.delete().where(samples.c.time > int(now) + _FARTHEST_DUE))
         records = schema.participants
         ahead = records.update().where(records.c.changed_at > now + rules.TOLERANCE)
@@ -42,7 +51,10 @@ async def rewind(db: Database, clock: Callable[[], float]) -> None:
 
 
 async def _rewind_machines(db: Database, now: float) -> bool:
+    """Repair the times of one chunk of machines. Return whether there may be more."""
     async with db.write() as conn:
         found = await machines.lock_ahead(conn, now + rules.TOLERANCE, _CHUNK)
-        await machines.save(conn, ((each, rules.rewind_machine(each, now)) for each in found))
+        await machines.save(
+            conn, ((machine, rules.rewind_machine(machine, now)) for machine in found)
+        )
     return len(found) == _CHUNK

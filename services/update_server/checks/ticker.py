@@ -50,11 +50,15 @@ _COUNTED = (RolloutState.PENDING, RolloutState.RUNNING, RolloutState.PAUSED, Rol
 _COUNTING_SHARE = 0.03
 """The share of its time that the database may spend on counting one stage's machines."""
 _SMALL_GROUP = 20_000
+"""With fewer machines than this, a group's current rollout is counted at every tick."""
 _EARLIER_INTERVAL = 10
 """The seconds between two counts of a replaced rollout. A group can have many of them."""
 _SMALL_TABLE = 150
+"""ANALYZE runs when the number of machines has doubled, and has grown by this many more."""
 _MAX_SILENT = 500
+"""The most machines of a group that one tick marks as silent."""
 _SILENCE_INTERVAL = 10
+"""The most seconds between two searches for a group's silent machines."""
 _OUTAGE = 60
 """A longer time between two ticks is an outage, or a jump of the clock."""
 
@@ -81,6 +85,7 @@ class Ticker:
         self._counted: set[int] = set()
         """The rollouts that this tick has looked at. The counts of the others are dropped."""
         self._silence_checked: dict[tuple[str, str], float] = {}
+        """When each group was last searched for silent machines."""
         self._sampled = 0.0
         self._analyzed = 0
         """The number of machines at PostgreSQL's last ANALYZE."""
@@ -94,13 +99,21 @@ class Ticker:
 
     @property
     def listening_since(self) -> float:
-        """The end of this replica's last outage. No machine is to blame for silence before it."""
+        """The time since which this replica has run without an outage or a jump of the clock.
+
+        A machine could not have been heard before that time, so its silence counts only from then.
+        If the last tick was too long ago, or seems to be in the future, the result is now.
+        """
         now = self._clock()
         steady = -clock.TOLERANCE <= now - self._ticked <= _OUTAGE
         return self._awake_since if steady else now
 
     def steady_since(self) -> float:
-        """Return when the clock last jumped or this replica stalled, or 0. A start is neither."""
+        """Return when the clock last jumped or this replica last stalled, or 0 if neither has.
+
+        Unlike `listening_since`, this ignores the start of the replica. A machine's test of an
+        update barrier must soak from this time on, and a restart of the server does not reset that.
+        """
         since = self.listening_since
         return 0.0 if since == self._started else since
 
@@ -111,7 +124,9 @@ class Ticker:
             _log.warning("the clock has gone back by %d s", back)
             self._rewound, self._silence_checked, self._recent = False, {}, {}
         self._ticked = self._clock()
-        # A tick that changes nothing is not stored. Its time must not count for the next one.
+        # A rollout's soak advances by the time since its stored `ticked_at`. But a tick that
+        # changes nothing is not stored, so that time can be long ago. `since` limits the advance to
+        # the time since the previous tick began, and leaves out any outage.
         since = max(self._awake_since, min(self._last_round, self._ticked))
         self._last_round = self._ticked
         try:
@@ -147,6 +162,7 @@ class Ticker:
             unlocked.earlier = await rollouts.latest_of(
                 conn, group, _wanted_earlier(unlocked, counts)
             )
+        # Count the machines of each rollout that is unfinished, or that some machine still needs.
         counted = []
         for candidate in filter(None, (*unlocked.earlier.values(), rollout)):
             whole = evidence.of_group(candidate, counts)
@@ -209,7 +225,12 @@ class Ticker:
             state.rollout = stalls.watch(state, current, whole, found, now)
 
     async def _snapshot(self, state: GroupState, rollout: Rollout, whole: GroupCount) -> Snapshot:
-        """Return a count of a rollout's machines. The longer one takes, the longer it is reused."""
+        """Return a count of a rollout's machines, which may be reused from an earlier tick.
+
+        The slower a count is, the longer it is reused: one that took 0.3 s is kept for 10 s, so
+        that counting takes `_COUNTING_SHARE` of the time. The earlier rollouts of a group divide
+        one such share among them. A count is not reused once its rollout has entered another stage.
+        """
         known, now, started = self._recent.get(rollout.id), self._clock(), time.monotonic()
         if not (known and now < known.due and widening.can_use(known.snapshot, rollout)):
             async with self._db.read() as conn:
@@ -224,7 +245,11 @@ class Ticker:
         return known.snapshot
 
     def _silent_since(self, group: Group) -> float | None:
-        """Return the time since which an unseen machine is silent, if it is time to look."""
+        """Return a cutoff: an updating machine that was last seen before that time is silent.
+
+        Return None if the group is not to be searched for silent machines now. That is so if it was
+        searched a moment ago, or if the server had an outage within the group's timeout.
+        """
         now, timeout, key = self._clock(), group.policy.silence_timeout, (group.app_id, group.id)
         checked = self._silence_checked.get(key, 0)
         had_outage = now - timeout < self.listening_since
@@ -255,6 +280,7 @@ class Ticker:
 def _wanted_earlier(state: GroupState, counts: list[Count]) -> set[str]:
     """Return the versions of the earlier rollouts that some machine could still get."""
     present = [count for count in counts if count.state != State.GONE]
+    # `EXEMPT` are the reasons of machines that no rollout is meant for, such as pinned ones.
     running = {count.version for count in present if count.reason not in evidence.EXEMPT}
     wanted = {version for current in running for version in fallbacks(state, current)}
     return wanted & set(state.group.earlier)

@@ -9,6 +9,10 @@ batch needs the lock of `test` too. It raises `MoreGroupsError`, and the caller 
 
 The number of statements depends on the groups in a batch. It depends neither on the number of
 requests nor on the size of the groups.
+
+An update also belongs to a rollout. A machine's `target` is the version that it installs, and
+`granted_for` is the version of that rollout. They differ if 403.0.0 requires 402.0.0 first. A
+group's *earlier* rollouts are those that were replaced, but go on for some of its machines.
 """
 
 from __future__ import annotations
@@ -47,7 +51,11 @@ class Submission(NamedTuple):
 
 
 class Answer(NamedTuple):
-    """The result of a stored report. `decision` is None if it had no update check."""
+    """The result of a stored report.
+
+    `interval` is the number of seconds until the machine should check again. If the report had no
+    update check, `decision` is None and `interval` is 0.
+    """
 
     decision: Decision | None
     interval: int
@@ -89,7 +97,11 @@ class LockedGroup:
 async def lock_group(
     conn: AsyncConnection, catalogs: Catalogs, key: tuple[str, str], clock: Callable[[], float]
 ) -> LockedGroup | None:
-    """Lock a group and load its state. Start a rollout if its channel has moved."""
+    """Lock a group and load its state, or return None if there is no such group.
+
+    `key` is the pair of the application's ID and the group's. If the group's channel has a new
+    version, this also starts its rollout.
+    """
     found = await groups.try_lock(conn, *key)
     if found is None:
         return None
@@ -111,12 +123,13 @@ async def load_participants(
     ids: Collection[str],
     versions: Collection[str],
 ) -> None:
-    """Give locked groups of one application what they need to count for some machines.
+    """Load into locked groups what they need to count the updates of the machines `ids`.
 
-    That is the machines' records and the rollouts, for the current versions and for `versions`.
+    That is each machine's `Participant` for the groups' current rollouts and for `versions`, and
+    each group's latest rollout of those versions. All groups must belong to one application.
     """
-    by_id = {each.group.id: each for each in locked}
-    current = {each.rollout.version for each in locked if each.rollout}
+    by_id = {group.group.id: group for group in locked}
+    current = {group.rollout.version for group in locked if group.rollout}
     for record in await participants.load(conn, locked[0].group.app_id, ids, {*current, *versions}):
         if group := by_id.get(record.group_id):
             key = record.version, record.machine_id
@@ -213,6 +226,8 @@ class Batch:
         return results
 
     async def _lock_groups(self, keys: Iterable[tuple[str, str]]) -> None:
+        """Lock the groups, and note a `Refusal` in the place of each one that does not exist."""
+        # The applications are read only if a group is missing, to tell the two refusals apart.
         applications: set[str] | None = None
         # Every replica locks in the same order, so they cannot deadlock.
         for key in sorted(keys):
@@ -227,25 +242,34 @@ class Batch:
 
     async def _lock_machines(self, reports: Sequence[Report]) -> None:
         """Lock the machines that have sent reports, and load what handling those will need."""
-        locked = [each for each in self._groups.values() if isinstance(each, LockedGroup)]
-        for app_id in sorted({each.group.app_id for each in locked}):
+        locked = [group for group in self._groups.values() if isinstance(group, LockedGroup)]
+        for app_id in sorted({group.group.app_id for group in locked}):
             app_reports = [report for report in reports if report.app_id == app_id]
             found = await machines.lock(
                 self._conn, app_id, {report.machine_id for report in app_reports}
             )
             self._stored.update({(app_id, machine.id): machine for machine in found.values()})
-            app_groups = [each for each in locked if each.group.app_id == app_id]
-            await self._load_counts(app_groups, [(found.get(r.machine_id), r) for r in app_reports])
-            sent = {(r.machine_id, e.event_id) for r in app_reports for e in r.events if e.event_id}
+            app_groups = [group for group in locked if group.group.app_id == app_id]
+            await self._load_counts(
+                app_groups, [(found.get(report.machine_id), report) for report in app_reports]
+            )
+            sent = {
+                (report.machine_id, event.event_id)
+                for report in app_reports
+                for event in report.events
+                if event.event_id
+            }
             stored = await machines.stored_events(self._conn, app_id, sent)
             self._event_ids.update((app_id, *pair) for pair in stored)
 
     async def _load_counts(
         self, locked: Sequence[LockedGroup], requests: Sequence[tuple[MachineRecord | None, Report]]
     ) -> None:
-        """Load the rollouts and records for which the requests can count.
+        """Load the rollouts and the participants that handling the requests may read or change.
 
-        Each request is a machine's stored record, or None for a new one, with its report.
+        Each request is a machine's stored record, or None for a new one, with its report. The
+        versions that matter are those that a machine is pinned to, reports an event about, was
+        ordered to install, is updating to, or could be offered in place of the current rollout's.
 
         Raises:
             MoreGroupsError: a machine's group, or the one that granted its update, is not locked.
@@ -257,6 +281,7 @@ class Batch:
             if known:
                 group_ids.add(known.group_id)
                 versions.add(known.ordered_version)
+                # If the request may end an update, the outcome counts in the granting group.
                 if lifecycle.may_have_outcome(known, report):
                     group_ids.add(known.granted_by)
                     versions.update((known.granted_for, known.target))
@@ -272,9 +297,12 @@ class Batch:
         if missing := {(app_id, name) for name in group_ids} - self._groups.keys():
             raise MoreGroupsError(missing)
         granted = {known.granted_for for known, _ in requests if known}
-        # Machines can send any text as a version.
+        # Machines can send any text as a version. Only those that exist, or were granted, are
+        # loaded.
         existing = {name for name in versions if name and (name in packages or name in granted)}
-        await load_participants(self._conn, locked, {r.machine_id for _, r in requests}, existing)
+        await load_participants(
+            self._conn, locked, {report.machine_id for _, report in requests}, existing
+        )
 
     def _handle(self, submission: Submission, now: float) -> Answer | Refusal:
         """Refuse one report, or apply it to the state in memory."""
@@ -299,12 +327,15 @@ class Batch:
         if report.events:
             new = tuple(event for event in report.events if self._is_new(key, event))
             report = replace(report, events=new)
+        # `origin` is the group that granted the machine's update. The outcome counts there only if
+        # the request has the credential that this group requires.
         origin = self._state(key[0], known.granted_by) if known and known.granted_by else None
         change = lifecycle.handle(
             state, known, report, now, origin if _may_act(submission, origin) else None
         )
         self._machines[key] = change.machine
         self._changes.append(change)
+        # `clones` is a sentence that says why several machines seem to share this ID, or is empty.
         if change.clones:
             self._strays.setdefault(strays.Problem.SHARED_ID, []).append((report, change.clones))
         if change.decision is None:

@@ -81,6 +81,7 @@ def _whoami(call: Call) -> None:
 
 
 def _create_token(call: Call) -> None:
+    """Run `token create`, or `admin-user create`, which has no --role and means admin."""
     roles = ["admin"] if call["role"] is None else call["role"]
     new = {"user": call.arguments[0], "roles": roles, **call.given(_TOKEN_FIELDS)}
     token = call.client.send("POST", "tokens", new)
@@ -98,7 +99,10 @@ def _revoke_token(call: Call) -> None:
 
 
 def _list_users(call: Call) -> None:
-    people = [one for one in call.items("tokens") if not one["roles"][0].startswith("machine")]
+    """List the users that have a token. Machine credentials are tokens too, and are left out."""
+    people = [
+        entry for entry in call.items("tokens") if not entry["roles"][0].startswith("machine")
+    ]
     names = sorted({token["user"] for token in people})
     call.report([{"user": name} for name in names], *map(text, names))
 
@@ -139,7 +143,10 @@ def _delete_webhook(call: Call) -> None:
 
 def _list_locks(call: Call) -> None:
     locks = call.items("locks")
-    rows: list[Record] = [{**lock, **one} for lock in locks for one in lock["holders"] or [{}]]
+    # One row for each holder. A lock group without holders gets one row with empty holder columns.
+    rows: list[Record] = [
+        {**lock, **holder} for lock in locks for holder in lock["holders"] or [{}]
+    ]
     call.report(locks, *table(_LOCK_COLUMNS, rows))
 
 
@@ -151,7 +158,11 @@ def _release_lock(call: Call) -> None:
 
 
 def _find_slot(call: Call, holder: str) -> tuple[str, str]:
-    """Return the lock group and the lock ID of a holder's slot. An ID wins over an alias."""
+    """Return the lock group and the lock ID of the slot that `holder` names.
+
+    `holder` is first compared with the holders' lock IDs and machine IDs. Only if none matches is
+    it taken as an alias. With --lock, only that lock group is searched.
+    """
     locks = [lock for lock in call.items("locks") if call["lock"] in (None, lock["name"])]
     slots = [(lock["name"], client) for lock in locks for client in lock["holders"]]
     found = [
@@ -159,8 +170,8 @@ def _find_slot(call: Call, holder: str) -> tuple[str, str]:
         for name, client in slots
         if holder in (client["id"], client["machine_id"])
     ]
-    # If the holder has slots in several lock groups, the default group's is meant.
-    found = [slot for slot in found if slot[0] == _LOCK.default] or found
+    # If the ID has slots in several lock groups, and one is the default group, that slot is meant.
+    found = [(name, lock_id) for name, lock_id in found if name == _LOCK.default] or found
     found = found or [(name, client["id"]) for name, client in slots if holder == client["alias"]]
     if not found:
         where = f" in the lock group {call['lock']}" if call["lock"] else ""

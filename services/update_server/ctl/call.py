@@ -1,4 +1,7 @@
-"""One run of a command: its flags, the API client, and its output."""
+"""One run of a command of `updateservicectl`: its flags, the API client, and its output.
+
+"The original" is CoreOS's tool of the same name, whose flags and tables this one keeps.
+"""
 
 from __future__ import annotations
 
@@ -50,9 +53,17 @@ class Call:
         return self._flags.get(name)
 
     def given(self, flags: Iterable[Flag]) -> dict[str, Any]:
-        """Return the values of the flags that are set, under their names in the API."""
+        """Return the values of the flags that are set, under their names in the API.
+
+        A flag that was given as `none` has the value `CLEAR`. It is returned as None, which makes
+        the API remove the setting. For example, `--max-zones none` gives {"max_zones": None}.
+        """
         values = {flag.name.replace("-", "_"): self[flag.name] for flag in flags}
-        return {k: None if v is CLEAR else v for k, v in values.items() if v is not None}
+        return {
+            name: None if value is CLEAR else value
+            for name, value in values.items()
+            if value is not None
+        }
 
     def changes(self, flags: Sequence[Flag]) -> dict[str, Any]:
         """Like `given`, but raises UsageError if none of the flags is set."""
@@ -66,12 +77,15 @@ class Call:
         return {name: value for name, value in self.given(PERIOD).items() if value}
 
     def in_app(self, *segments: object) -> str:
+        """Return an API path below the application that --app-id names."""
         return path("apps", self["app-id"] or "os", *segments)
 
     def in_group(self, *segments: object) -> str:
+        """Return an API path below the group that --group-id names."""
         return self.in_app("groups", self["group-id"], *segments)
 
     def items(self, route: str, **query: object) -> list[Record]:
+        """Return the items of a list that the API sends in one response."""
         found: list[Record] = self.client.get(route, **query)["items"]
         return found
 
@@ -84,12 +98,12 @@ class Call:
             found += page["items"]
             if len(page["items"]) < size or len(found) in (limit, page["total"]):
                 break
-        if page["total"] > len(found) == limit:
+        if len(found) == limit and page["total"] > len(found):
             note(f"showing {limit} of {page['total']}; --limit 0 shows all")
         return found
 
     def export(self, name: str, **query: object) -> None:
-        """Write an export to --output or to standard output. A file is written whole, or not."""
+        """Write an export to --output or to standard output. A failure leaves no partial file."""
         kind = self["format"] or ("json" if self["json"] else "csv")
         chunks = self.client.stream("GET", f"exports/{name}", None, **query, format=kind)
         if not self["output"]:

@@ -1,4 +1,8 @@
-"""The command `group`."""
+"""The command `group` of `updateservicectl`. "The original" is CoreOS's tool of that name.
+
+A group's *policy* has the limits and windows for its updates. The policy's *plan* has the stages
+through which each new rollout goes.
+"""
 
 from __future__ import annotations
 
@@ -90,11 +94,18 @@ _SERIES = (APP, GROUP, *PERIOD, Flag("resolution", "Seconds per row", integer, 6
 
 
 def _settings(call: Call, *, new_group: bool = False) -> dict[str, Any]:
+    """Return the body of a request that sets the group's fields whose flags are given.
+
+    If a setting is given under both the original's name and ours, ours wins.
+    """
     old = call.given(flag for flag in _SETTINGS if flag.name in _OLD_NAMES)
     policy = {_OLD_NAMES[name.replace("_", "-")]: value for name, value in old.items()}
     policy |= call.given(_POLICY)
     if call["window"]:
+        # The given windows replace all others. `--window none` is no dict, and so leaves none.
         policy["windows"] = [window for window in call["window"] if isinstance(window, dict)]
+    # The flags change the group's plan, or if it has none, the plan of its last rollout that was no
+    # downgrade. The result is None if no flag of a plan is given.
     plan = plans.from_flags(call, new_group=new_group, inherited=True)
     if plan and call["no-plan"]:
         raise UsageError("--no-plan excludes the flags of a plan")
@@ -112,7 +123,9 @@ def _show(call: Call) -> None:
     group = call.client.get(call.in_group())
     policy = group["policy"] | {
         "plan": group["policy"]["plan"] and plans.describe(group["policy"]["plan"]),
-        "windows": [f"{one['start']}/{one['length']}" for one in group["policy"]["windows"]],
+        "windows": [
+            f"{window['start']}/{window['length']}" for window in group["policy"]["windows"]
+        ],
     }
     about: Columns = {
         "Group": "id",
@@ -123,10 +136,15 @@ def _show(call: Call) -> None:
         "Machines": "machines",
         "Versions": partial(_counts, "versions"),
         "Halted": lambda group: sorted(group.get("halts", ())),
+        # The last five earlier versions whose rollouts have reached 100 %.
         "Proven": lambda group: list(group.get("proven", ()))[-5:],
         "States": partial(_counts, "states"),
     }
-    lines = [*fields(about, group), "", *fields({k.replace("_", "-"): k for k in policy}, policy)]
+    lines = [
+        *fields(about, group),
+        "",
+        *fields({key.replace("_", "-"): key for key in policy}, policy),
+    ]
     if group["rollout"]:
         lines += ["", *summary(group["rollout"])]
     if waiting := call.items(call.in_group("waiting")):
@@ -148,6 +166,7 @@ def _create(call: Call) -> None:
     call.table(_COLUMNS, group)
     note_interval(group)
     policy = group["policy"]
+    # Warn if nothing keeps the new group from updating all its machines at once.
     held = group["paused"] or policy["plan"] or policy["require_approval"]
     if policy["follow"] and group["channel_version"] and not held:
         note(

@@ -143,6 +143,7 @@ def _find(call: Call) -> Record:
     except ApiError as error:
         if error.http_status != 404:
             raise
+        # A search leaves out the machines that are gone, unless it asks for that state.
         named = _with_alias(call, name) or _with_alias(call, name, state="gone")
         if len(named) > 1:
             raise StrakeError(f"{len(named)} machines have the alias {name}", "use an ID") from None
@@ -153,6 +154,7 @@ def _find(call: Call) -> Record:
 
 
 def _with_alias(call: Call, alias: str, **scope: str) -> list[Record]:
+    """Return the machines with exactly this alias. The server's search also matches parts."""
     similar = call.pages("machines", None, app_id=call["app-id"], search=alias, **scope)
     return [machine for machine in similar if machine["alias"] == alias]
 
@@ -207,10 +209,13 @@ def _fake(call: Call) -> None:
     if call["help"]:
         parser.print_help()
         return
-    # Accept Go's forms too: one dash, and a value for a boolean flag.
-    switch = r"^(--(?:verbose|force-update))=(?:true|(false))$"
+    # CoreOS's tool was written in Go, so Go's forms of flags are accepted too. `-verbose` and
+    # `--verbose=true` both become `--verbose`, and `--verbose=false` is dropped.
+    switch = r"^(?P<flag>--(?:verbose|force-update))=(?:true|(?P<off>false))$"
     argv = (re.sub(r"^-(?=[a-z])", "--", word) for word in call.arguments)
-    argv = (re.sub(switch, lambda found: "" if found[2] else found[1], word) for word in argv)
+    argv = (
+        re.sub(switch, lambda found: "" if found["off"] else found["flag"], word) for word in argv
+    )
     args = parser.parse_args(list(filter(None, argv)), argparse.Namespace(json=call["json"]))
     args.app_id = OS_APP_ID if args.app_id == "os" else args.app_id
     command.run(args, call.client.url, call.client.tls)

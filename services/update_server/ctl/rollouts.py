@@ -1,4 +1,8 @@
-"""The command `rollout`. It acts on a group's latest rollout."""
+"""The command `rollout` of `updateservicectl`.
+
+It acts on a group's latest rollout, or on the rollout that --id names. `create linear`, `activate`
+and `deactivate` are the forms of CoreOS's tool for `start --paused`, `resume` and `pause`.
+"""
 
 from __future__ import annotations
 
@@ -28,8 +32,8 @@ FAILURE_COLUMNS: Columns = {
     "Machines": "machines",
     "Cause": "cause",
     "Code": "error_code",
-    "Variants": lambda row: [f"{n} {name}" for name, n in row.get("variants", {}).items()],
-    "Examples": lambda row: [one["alias"] or one["id"] for one in row["examples"][:2]],
+    "Variants": lambda row: [f"{count} {name}" for name, count in row.get("variants", {}).items()],
+    "Examples": lambda row: [machine["alias"] or machine["id"] for machine in row["examples"][:2]],
     "Detail": "detail",
 }
 _COLUMNS: Columns = {
@@ -56,7 +60,8 @@ _FIELDS: Columns = {
     "Updates": lambda row: "{granted} granted, {succeeded} succeeded, {failed} failed".format(
         **row
     ),
-    "Time left": lambda row: (left := row["progress"]["seconds_left"]) and span(left) or "",
+    "Time left": lambda row: span(left) if (left := row["progress"]["seconds_left"]) else "",
+    # The last three rollouts that this one has replaced, and that go on for some machines.
     "Also running": lambda row: [
         "{version} at {percent:g}% (rollout {id})".format(**earlier)
         for earlier in row["progress"].get("earlier", ())[-3:]
@@ -73,6 +78,10 @@ _VERSION = Flag("version", "The version to roll out (default: the channel's)")
 
 
 def summary(rollout: Record) -> list[str]:
+    """Return the lines that describe a rollout.
+
+    If it has stalled, or its end cannot be estimated, they name the machines that it waits for.
+    """
     progress = rollout["progress"]
     lines = list(fields(_FIELDS, rollout))
     if progress["seconds_left"] is None or rollout.get("stalled_at"):
@@ -82,7 +91,8 @@ def summary(rollout: Record) -> list[str]:
 
 
 def _find(call: Call) -> Record:
-    if (call["id"] is None) == (not call["group-id"]):
+    has_id, has_group = call["id"] is not None, bool(call["group-id"])
+    if has_id == has_group:
         raise UsageError("give either --group-id or --id", command="updateservicectl rollout -h")
     route = call.in_group("rollout") if call["group-id"] else path("rollouts", call["id"])
     rollout: Record = call.client.get(route)
@@ -121,7 +131,10 @@ def _create_linear(call: Call) -> None:
 
 
 def _steer(action: str, call: Call) -> None:
+    """Send an action such as `pause` or `advance` for a rollout, and print the result."""
     rollout = _find(call)
+    # `advance` names the stage that was just read. The server refuses if the rollout has left that
+    # stage meanwhile, so that no stage is skipped by accident.
     options = {"advance": {"stage": rollout["stage"]}, "reset": {"retry": bool(call["retry"])}}
     rollout = call.client.send("POST", path("rollouts", rollout["id"], action), options.get(action))
     call.report(rollout, *summary(rollout))
@@ -130,7 +143,8 @@ def _steer(action: str, call: Call) -> None:
 def _set_active(call: Call, *, active: bool) -> None:
     rollout = _find(call)
     action, state = ("resume", "running") if active else ("pause", "paused")
-    # Pausing again has an effect: it holds the machines that were ordered to update in between.
+    # A running rollout is not resumed again, but a paused one is paused again. An operator's order
+    # to update one machine overrides an earlier pause, and the new pause holds that machine too.
     if rollout["state"] != state or not active:
         rollout = call.client.send("POST", path("rollouts", rollout["id"], action))
     call.report(rollout, "rollout activated" if active else "rollout deactivated")

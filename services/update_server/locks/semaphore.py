@@ -27,7 +27,10 @@ DEFAULT_SLOTS = 1
 MAX_GROUPS = 1000
 """Clients cannot create groups beyond this number. Operators can."""
 MAX_WAITING = 100
-"""The most clients of a group that are listed as waiting. The list is only for display."""
+"""The most clients of a group that are listed as waiting.
+
+The list is only for display, and is no queue: a free slot goes to whichever client asks next.
+"""
 WAITING_S = 3600
 """A client that has not asked for this long no longer counts as waiting."""
 
@@ -101,6 +104,7 @@ class Locks:
             holding = bool(own and own.holding) or len(held_since) < slots
             # Only so many waiting clients are recorded.
             if holding or own or len(rows) - len(held_since) < MAX_WAITING:
+                # `since` starts again when a waiting client becomes a holder.
                 since = own.since if own and own.holding == holding else now
                 values = {"address": address, "holding": holding, "since": since, "seen": now}
                 await conn.execute(
@@ -112,14 +116,17 @@ class Locks:
             raise FullError(_why_full(group, slots, held_since, now))
 
     async def steady(self, group: str, client: str) -> None:
-        """Release the client's slot if it has one. Raises InvalidError for a group's name."""
+        """Release the client's slot, or end its wait. This is FleetLock's `steady-state`.
+
+        Raises InvalidError if the group's name is not valid.
+        """
         _require_name(group)
         async with self.db.write() as conn:
             await conn.execute(_delete(group, client))
 
 
 async def groups(conn: AsyncConnection, now: float) -> list[LockGroup]:
-    """Return all groups by name."""
+    """Return all lock groups, sorted by name."""
     known = machines.c
     query = (
         sa.select(
@@ -129,6 +136,8 @@ async def groups(conn: AsyncConnection, now: float) -> list[LockGroup]:
         .where(_clients.holding | (_clients.seen >= now - WAITING_S))
         .order_by(_clients.since, _clients.id, known.last_seen)
     )
+    # The clients by (group, whether they hold a slot), and then by ID. If several machines have one
+    # lock ID, the row of the machine that was seen last comes last, and replaces the others.
     found: dict[tuple[str, bool], dict[str, Client]] = {}
     for row in await conn.execute(query):
         machine = (row.app_id, row.group_id, row.machine, row.alias)
@@ -183,7 +192,10 @@ async def remove(conn: AsyncConnection, group: str) -> None:
 
 
 async def _lock(conn: AsyncConnection, group: str) -> int:
-    """Lock a group against other replicas until the transaction ends, and return its slots."""
+    """Lock a group against other replicas until the transaction ends, and return its slots.
+
+    A group that does not exist is created.
+    """
     column = lock_groups.c.slots
     slots = await conn.scalar(sa.select(column).filter_by(name=group).with_for_update())
     if slots is None:
@@ -191,14 +203,18 @@ async def _lock(conn: AsyncConnection, group: str) -> int:
         if count.scalar_one() >= MAX_GROUPS:
             raise InvalidError(f"there is no lock group {group}, and too many to create it")
         create = insert(conn, lock_groups).values(name=group, slots=DEFAULT_SLOTS)
-        # Updating a row that another replica has just created locks it.
+        # Another replica may have created the group just now. The upsert then sets `slots` to its
+        # own value, which changes nothing but locks the row.
         upsert = create.on_conflict_do_update(index_elements=["name"], set_={"slots": column})
         slots = (await conn.execute(upsert.returning(column))).scalar_one()
     return int(slots)
 
 
 async def _expire(conn: AsyncConnection, group: str, asking: str, now: float) -> None:
-    """Free the slots of a locked group whose holders have not asked for too long."""
+    """Free the slots of a locked group whose holders have not asked for too long.
+
+    The client `asking` is making a request right now, so it keeps its slot.
+    """
     seconds = await conn.scalar(sa.select(lock_groups.c.expire_after).filter_by(name=group))
     if seconds is None:
         return
@@ -225,7 +241,11 @@ def _require_name(group: str) -> None:
 
 
 def _why_full(group: str, slots: int, held: list[float], now: float) -> str:
-    """Explain a refusal. It names no holder, because an ID is all it takes to release a slot."""
+    """Explain a refusal. `held` has the time at which each holder got its slot.
+
+    The text names no holder, because anyone who knows a holder's ID may be able to release its
+    slot.
+    """
     if not slots:
         return f"an operator has set the lock group {group} to 0 slots"
     minutes = max(0, int(now - min(held)) // 60)

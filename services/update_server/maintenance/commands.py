@@ -2,6 +2,9 @@
 
 A backup is one SQLite file, whichever database it was made of. It has the schema of its source, so
 the server that wrote the data can still read it.
+
+All three work through a *snapshot*, which is a verified copy of the data in a temporary SQLite
+file.
 """
 
 from __future__ import annotations
@@ -51,7 +54,11 @@ async def backup(source: Place, file: Path, say: Say) -> None:
 
 
 async def restore(file: Path, target: Place, say: Say, *, replace: bool, pause: bool) -> None:
-    """Load a backup. With `pause`, pause its groups, because it knows no later stop."""
+    """Load a backup into `target`. With `replace`, the target may have data already.
+
+    With `pause`, all groups are paused. A rollout may have been stopped after the backup was made,
+    and would otherwise go on before an operator has had the chance to stop it again.
+    """
     if not file.is_file():
         raise InvalidError(f"there is no file {file}")
     if isinstance(target, Path) and (other := data_dir.moved_to(target)):
@@ -105,12 +112,17 @@ async def move(source: Place, target: Place, say: Say, *, replace: bool) -> None
 
 @contextlib.asynccontextmanager
 async def _retiring(source: Place, successor: str) -> AsyncIterator[None]:
-    """Mark a database as a former one if the block succeeds."""
+    """Record that the data of `source` has moved to `successor`, if the block succeeds.
+
+    A server refuses to use a database with that mark. For a data directory, the mark is a file. In
+    PostgreSQL, it is a change that is committed when the block ends.
+    """
     if isinstance(source, Path):
         yield
         data_dir.remember(source, successor)
         return
-    # A source that cannot take the mark fails the move before it has begun.
+    # The mark is written first, so that a read-only source fails the move before anything is
+    # loaded.
     async with _opened(source, None) as db, db.write() as conn:
         await conn.execute(_NO_IDLE_TIMEOUT)
         await conn.run_sync(upgrade)
@@ -119,7 +131,11 @@ async def _retiring(source: Place, successor: str) -> AsyncIterator[None]:
 
 
 async def _read_replaced(target: Place, work: Path, say: Say) -> safeguards.Replaced | None:
-    """Read the database that a restore replaces, without changing it. None if that fails."""
+    """Read what a restore must keep from the database that it replaces, without changing that.
+
+    Return None if there is no such database, or if it cannot be read. A SQLite file is read from a
+    copy in `work`.
+    """
     location = target
     if isinstance(target, Path):
         if not (target / FILE_NAME).exists():
@@ -134,7 +150,8 @@ async def _read_replaced(target: Place, work: Path, say: Say) -> safeguards.Repl
         if isinstance(target, Path):
             backup_file.unpack(target / FILE_NAME, Path(location))
         async with _opened(location, None) as db, db.read() as conn:
-            await conn.run_sync(upgrade)  # It is never committed.
+            # The queries need the current schema. This migration is never committed.
+            await conn.run_sync(upgrade)
             return await safeguards.read(conn)
     except (ServerError, sa.exc.DBAPIError, ValueError) as error:
         say(f"cannot read the database that is replaced: {str(error).splitlines()[0]}")
@@ -157,15 +174,21 @@ async def _opened(location: Path | str, revision: str | None = "head") -> AsyncI
 
 @contextlib.contextmanager
 def _work_for(target: Place, source: Place = "") -> Iterator[Path]:
-    """Lock a target directory, and yield a temporary one, on its file system if it has one."""
+    """Lock `target` if it is a data directory, and yield a temporary directory for the snapshot.
+
+    The temporary directory is inside the target, so that the snapshot can be renamed into place. If
+    the target is PostgreSQL, it is inside a source directory, or else in the system's default
+    place.
+    """
     with contextlib.ExitStack() as stack:
         if isinstance(target, Path):
             stack.enter_context(data_dir.locked(target, shared=False))
-        near = next((each for each in (target, source) if isinstance(each, Path)), None)
+        near = next((place for place in (target, source) if isinstance(place, Path)), None)
         yield Path(stack.enter_context(tempfile.TemporaryDirectory(prefix=".load-", dir=near)))
 
 
 def _require_file(directory: Path) -> Path:
+    """Return a data directory's SQLite file. Raise if it is missing, or its data has moved."""
     if other := data_dir.moved_to(directory):
         raise ConflictError(f"the data of {directory} is in {other}", "name that database's URL")
     if not (directory / FILE_NAME).is_file():
@@ -211,8 +234,13 @@ def _copy_file(source: Path, target: Path) -> None:
 
 
 async def _load(snapshot: Path, target: Place, say: Say, *, replace: bool) -> None:
-    """Make a snapshot the target's data, and note the time, which outdates all other copies."""
-    # It is migrated, and its log is merged, before anything is replaced.
+    """Make a snapshot the target's data, and record the time of this load in it.
+
+    Of two copies of the data, a server takes the one with the later load for the current one. So
+    the time must increase, even if the clock has gone back.
+    """
+    # Opening the snapshot migrates its schema, and closing it merges SQLite's write-ahead log into
+    # the file. Both happen before anything in the target is replaced.
     async with _opened(snapshot) as db, db.write() as conn:
         loaded_at = max(time.time(), (await restore_history.load(conn)).loaded_at + 0.001)
         await restore_history.change(conn, loaded_at=loaded_at)
@@ -236,14 +264,16 @@ async def _load(snapshot: Path, target: Place, say: Say, *, replace: bool) -> No
 def _set_aside(directory: Path, say: Say, *, replace: bool) -> None:
     """Move SQLite's file and its log into a directory of their own."""
     found = [
-        each for end in ("-wal", "-shm", "") if (each := directory / f"{FILE_NAME}{end}").exists()
+        file
+        for suffix in ("-wal", "-shm", "")
+        if (file := directory / f"{FILE_NAME}{suffix}").exists()
     ]
     if (directory / FILE_NAME).exists() and not replace:
         raise ConflictError(f"{directory / FILE_NAME} exists", "pass --replace to set it aside")
     if found:
         kept = Path(tempfile.mkdtemp(prefix=time.strftime("replaced-%Y%m%d-"), dir=directory))
-        for each in found:
-            each.rename(kept / each.name)
+        for file in found:
+            file.rename(kept / file.name)
         say(f"moved the previous database to {kept}")
 
 
@@ -255,6 +285,7 @@ def _install(file: Path, target: Path) -> None:
 
 
 async def _require_no_server(db: Database) -> None:
+    """Raise ConflictError if an update server is connected to a PostgreSQL database."""
     async with db.read() as conn:
         # A connection that was just closed takes a moment to end.
         for _ in range(10):

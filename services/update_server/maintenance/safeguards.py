@@ -1,21 +1,23 @@
 """What a restore must not undo, and what an operator has to check after it.
 
+A *halt* keeps a stopped or cancelled version from a group's machines. A group's *earlier* versions
+are those whose rollouts were replaced, but go on for some machines.
+
 The *replaced* database is the one that the backup overwrites. If it can be read:
 
-1. Its revoked tokens and deleted webhooks stay so.
-2. Its halted versions and its pauses stay in force.
-3. Its other changes by operators are undone, and listed.
-4. Its reboot locks are kept. They replace the backup's if it is known to continue the backup.
+- Tokens that it has revoked stay revoked, and webhooks that it has deleted stay deleted.
+- Its halts and its pauses stay in force.
+- Its reboot locks are kept.
+- All other changes that operators made after the backup are undone, and listed.
 
-It *continues* the backup if it is the same server's, is at least as new, and has lost no history
-in between. Otherwise, the output tells the operator which later changes may have been lost.
+The replaced database *continues* the backup if it is the same server's, is at least as new, and has
+lost no history in between. In that case it shows everything that followed the backup, and its
+reboot locks take the place of the backup's. Otherwise the locks of both are kept, and the output
+tells the operator which later changes may have been lost.
 
 For example, the backup is from Monday, the rollout of 402.0.0 stopped on Tuesday, and the backup is
 restored on Wednesday. Over the old database, 402.0.0 stays halted. On a new disk, nothing shows the
 stop, so the output asks the operator to repeat it.
-
-A *halt* keeps a stopped or cancelled version from a group's machines. A group's *earlier* versions
-are those whose replaced rollouts go on.
 """
 
 from __future__ import annotations
@@ -42,6 +44,7 @@ _KEPT_ACTIONS = (
     *("token.revoked", "user.deleted", "user.logged-in", "webhook.deleted"),
     *("group.paused", "rollout.cancelled", "lock.released", "lock.updated"),
 )
+"""The actions in the audit log that a restore does not undo, and so does not list."""
 _LOCK_TABLES = (schema.lock_groups, schema.lock_clients)
 
 
@@ -50,11 +53,14 @@ class Replaced:
     """What a restore needs of the database that it replaces.
 
     Attributes:
+        tokens: the IDs of its tokens.
+        revoked: the IDs of the tokens that it has revoked, and of the webhooks that it has deleted.
         paused_rollouts: the keys of the groups whose rollout is paused.
         locks: the rows of `_LOCK_TABLES`.
         changes: the newest audit entries about operators' changes that a restore would undo.
         last_activity: the time of the newest audit entry or request.
-        lost_at: when a restore last lost changes that followed its backup, or 0.
+        lost_at: the time of the last restore after which changes were missing for good, because no
+            database continued the backup. It is 0 if there was no such restore.
     """
 
     tokens: set[str]
@@ -95,7 +101,11 @@ async def read(conn: AsyncConnection) -> Replaced:
 async def apply(
     conn: AsyncConnection, replaced: Replaced | None, now: float, *, pause: bool
 ) -> list[str]:
-    """Make a backup safe to serve, and return the lines that its operator has to read."""
+    """Make a backup safe to serve, and return the lines that its operator has to read.
+
+    `conn` leads to a working copy of the backup. `replaced` is None if there is no database to
+    replace, or if it cannot be read. With `pause`, all groups are paused.
+    """
     backed_up_at = await _last_entry(conn)
     is_continued = replaced is not None and await _continues_backup(conn, replaced)
     # New audit entries must not reuse the IDs of lost ones. The time in milliseconds is higher
@@ -115,6 +125,7 @@ async def apply(
         lines += await _keep_halts(conn, replaced, now)
         lines += await _undone_changes(conn, replaced, backed_up_at)
         if is_continued:
+            # Drop the backup's locks, so that only those of the replaced database remain.
             await conn.execute(schema.lock_groups.delete())
         lines += await _keep_locks(conn, replaced)
     if replaced and is_continued:
@@ -132,13 +143,16 @@ async def _continues_backup(conn: AsyncConnection, replaced: Replaced) -> bool:
     """Return whether the replaced database knows everything that followed the backup."""
     own_tokens: set[str] = set(await conn.scalars(sa.select(schema.tokens.c.id)))
     last_activity = max(await _last_entry(conn), await _last_request(conn))
+    # Token IDs are random, so two databases that have one in common come from the same server.
     is_same_server = bool(own_tokens & (replaced.tokens | replaced.revoked))
     is_newer = replaced.last_activity >= last_activity
+    # If the two differ, a restore has lost changes since the backup was made.
     has_no_gap = replaced.lost_at == (await restore_history.load(conn)).lost_at
     return is_same_server and is_newer and has_no_gap
 
 
 async def _unknown_since_backup(conn: AsyncConnection, now: float) -> list[str]:
+    """Return the warnings for a restore in which no database continues the backup."""
     serving = [group for group in await _groups(conn) if group.earlier]
     return [
         "no database shows what happened after the backup: repeat any later stop, pause,"
@@ -168,10 +182,15 @@ async def _keep_revocations(conn: AsyncConnection, replaced: Replaced) -> list[s
 
 
 async def _keep_halts(conn: AsyncConnection, replaced: Replaced, now: float) -> list[str]:
-    """Carry the halted versions and the pauses of the replaced groups into the backup.
+    """Carry the halts and the pauses of the replaced database's groups into the backup.
 
-    A group that the backup lacks is added if it has any, or if it is the default group of a channel
-    that the backup lacks too. It is lost if the backup does not have its application.
+    A group that was created after the backup is normally dropped. It is added to the backup in two
+    cases: if it has a halt or a pause, or if it is the default group of a channel that is newer
+    than the backup too. The server would create such a default group again by itself, but without
+    its policy.
+
+    A group cannot be added if the backup lacks its application. If that drops a halt or a pause,
+    the output says so.
     """
     backed_up = {(group.app_id, group.id): group for group in await _groups(conn)}
     apps: set[str] = set(await conn.scalars(sa.select(schema.applications.c.id)))
@@ -183,13 +202,14 @@ async def _keep_halts(conn: AsyncConnection, replaced: Replaced, now: float) -> 
         key = later.app_id, later.id
         is_paused = key in replaced.paused_rollouts
         is_held = later.halts or later.paused_at or is_paused
+        # A channel's default group belongs to the operating system, and has the channel's name.
         of_new_channel = key == (OS_APP_ID, later.channel) and later.id not in channels
         if in_backup := backed_up.get(key):
             rollout = await _keep_in_group(conn, in_backup, later, now, is_paused=is_paused)
             if rollout and rules.is_paused(rollout):
                 paused.append(f"{rollout.version} in {_name(in_backup)}")
         elif later.app_id in apps and (is_held or of_new_channel):
-            # If this group were created again later, it would lack its halts and its policy.
+            # The group comes without its rollouts, so a rollout's pause becomes the group's.
             added.append(_name(later))
             paused_at = now if is_paused else later.paused_at
             group = replace(later, rollout_id=None, followed=None, earlier=(), paused_at=paused_at)
@@ -230,6 +250,7 @@ async def _undone_changes(conn: AsyncConnection, replaced: Replaced, since: floa
     current = {group.rollout_id for group in await _groups(conn)}
     lines = []
     for entry in reversed(replaced.changes):
+        # The pause of a rollout that is current in the backup has been carried over.
         is_kept_pause = entry.action == "rollout.paused" and entry.details.get("rollout") in current
         if entry.time > since and not is_kept_pause:
             place = f" in {entry.group_id}" if entry.group_id else ""
@@ -278,7 +299,8 @@ async def _orders(conn: AsyncConnection) -> list[str]:
 async def _pause_groups(conn: AsyncConnection, now: float) -> list[str]:
     found = await _groups(conn)
     active = [group for group in found if group.paused_at is None]
-    # Orders override an earlier pause, so the groups that were paused get a new time too.
+    # An operator's order to update one machine overrides a pause that is older than the order. So
+    # the groups that are paused already get the new time too, which holds those machines as well.
     await conn.execute(schema.groups.update().values(paused_at=now))
     for group in active:
         await groups.record_restore_pause(conn, group)
@@ -297,11 +319,13 @@ async def _groups(conn: AsyncConnection) -> list[Group]:
 
 
 async def _last_entry(conn: AsyncConnection) -> float:
+    """Return the time of the newest audit entry, or 0."""
     newest = sa.select(schema.audit.c.time).order_by(schema.audit.c.id.desc()).limit(1)
     return await conn.scalar(newest) or 0.0
 
 
 async def _last_request(conn: AsyncConnection) -> float:
+    """Return the time of the last request of any machine, or 0."""
     return await conn.scalar(sa.select(sa.func.max(schema.machines.c.last_seen))) or 0.0
 
 
