@@ -114,8 +114,8 @@ def send_copy(
             destination,
             whole=backup,
             checksum=checksum or backup,
-            # A generated page has this text. If the copy's page lacks it, its owner wrote that page
-            # by hand, and it is not replaced.
+            # For index.html and security.txt, the text that shows that we have generated the file.
+            # If the destination's file lacks that text, its owner wrote it, and it is not replaced.
             marks={FRONT: GENERATOR, security_txt.PATH: security_txt.MARK},
             dry_run=dry_run,
             on_total=bar.set_total,
@@ -135,8 +135,9 @@ def update_served_copies(
     """
     store = repository.store
     copies = served.load(store)
-    # The keys of `copies.versions` are the addresses of the served copies.
-    if copies is None or not copies.versions or (state := repository.state()) is None:
+    if copies is None or not copies.versions:  # Its keys are the addresses of the served copies.
+        return {}
+    if (state := repository.state()) is None:  # Nothing has been published yet.
         return {}
     served.require_confirmed(store, copies)
     require_current(store, state, ())

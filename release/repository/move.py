@@ -1,13 +1,17 @@
 """Copy a whole repository into a bucket, or out of one. The source is not changed.
 
-The timestamp is written last, so clients see a whole repository or none. A run that is repeated
-skips what has arrived. It also carries over what the source has published since, as long as nobody
-has published in the destination. A repository can also move back to its old place, as long as
-nobody has published in the old place since it left.
+TUF's timestamp file is written last, so clients see a whole repository or none. A run that is
+repeated skips what has arrived, and carries over what the source has published since.
 
-A move must therefore tell a timestamp that a move wrote from one that a publisher wrote. It lists
-the digest of each timestamp that it writes in the destination's file `.moved`. These digests are
-the *marks*.
+A move must never undo a publication. So it overwrites a destination's timestamp only if that is one
+which a move has copied. Each move adds the digest of the timestamp that it copies to the
+destination's file `.moved`. These digests are the *marks*.
+
+For example, a move from a directory to a bucket copies timestamp 7, and marks it in the bucket:
+
+- If the directory then publishes timestamp 8, a second move is allowed: the bucket still has 7.
+- If the bucket publishes timestamp 8, a second move is refused: that timestamp has no mark.
+  A move back is allowed, though: the directory still has 7, whose mark is in the bucket.
 """
 
 from __future__ import annotations
@@ -158,8 +162,7 @@ def _claim(source: Store, target: Store, before: bytes | None, timestamp: bytes)
     """Check that a move may write into `target`, add its mark, and copy the retention setting.
 
     `before` is the destination's timestamp file, if it has one, and `timestamp` is the source's.
-    The source's marks count too: when a repository moves back, they have the timestamp that it left
-    behind in the old place.
+    The source's marks are accepted too, which is what lets a repository move back.
 
     Raises:
         RefusedError: the destination has other files, or someone has published there.
@@ -176,7 +179,9 @@ def _claim(source: Store, target: Store, before: bytes | None, timestamp: bytes)
     target.probe()
     target.replace(target.directory / MOVED_HERE, b"\n".join(dict.fromkeys(marks)))
     keep = settings.load(source).keep_releases
-    if target.moved_to():  # It moves back, to a place whose setting is out of date.
+    if target.moved_to():
+        # The repository once left this place (see `retire`), so this is a move back. The retention
+        # that was stored here is out of date.
         settings.change(target, lambda old: replace(old, keep_releases=keep))
     elif before is None and keep:
         # A new destination keeps a retention that someone has already configured there.
@@ -202,31 +207,41 @@ def _upload(
 ) -> None:
     """Upload all files but the timestamp to a bucket.
 
-    The numbered metadata goes first, because publishers refuse a bucket that has snapshots but no
-    timestamp. The roots go last, in the order of their versions, once all other files have arrived
-    and the source is known to be unchanged.
+    The order matters if the upload is interrupted:
+
+    1. The metadata other than roots. Publishers refuse a bucket that has snapshots but no
+       timestamp, so from now on nobody can publish into the unfinished copy.
+    2. All files that are not metadata.
+    3. The roots, oldest first. A published root cannot be taken back, so they wait until all other
+       files have arrived, and the source is known to be unchanged.
     """
-    numbered = {name for name in files if name.startswith("metadata/")}
-    roots = {name for name in numbered if is_root(name.removeprefix("metadata/"))}
-    in_parallel(lambda name: _create(source, destination, name, progress), numbered - roots)
-    _copy_all(source, destination, {n: s for n, s in files.items() if n not in numbered}, progress)
+    metadata = {name for name in files if name.startswith("metadata/")}
+    roots = {name for name in metadata if is_root(name.removeprefix("metadata/"))}
+    in_parallel(lambda name: _create(source, destination, name, progress), metadata - roots)
+    others = {name: size for name, size in files.items() if name not in metadata}
+    _copy_all(source, destination, others, progress)
     listed = Store(destination).sizes(destination)
     if missing := sorted(files.keys() - roots - listed.keys()):
         raise DamagedError(f"{destination / missing[0]} has not arrived", "run the command again")
     _require_unchanged(source, timestamp)
+    # Sorting by length first puts 9.root.json before 10.root.json.
     for name in sorted(roots, key=lambda name: (len(name), name)):
         _create(source, destination, name, progress)
 
 
 def _download(source: Store, target: Store, files: dict[str, int], progress: Progress) -> None:
-    """Write the files into a directory. Those with the same digest in their name are linked."""
+    """Write the files into a directory, the metadata first, and skip those that have arrived.
+
+    Files that have the same digest in their names are downloaded once, and then hard-linked.
+    """
     path_by_digest: dict[str, Path] = {}
     for name in sorted(files, key=lambda name: (not name.startswith("metadata/"), name)):
         origin, path = source.directory / name, target.directory / name
         sha256 = digest_in(path.name)
         if not (path.is_file() and _is_copy(path, origin, sha256)):
             target.make_directory(path.parent)
-            if not (sha256 in path_by_digest and link(path_by_digest[sha256 or ""], path)):
+            same_content = path_by_digest.get(sha256) if sha256 else None
+            if same_content is None or not link(same_content, path):
                 contents.download(origin, path, sha256)
                 target.set_permissions(path)
         if sha256:
@@ -241,7 +256,10 @@ def _is_copy(path: Path, origin: Path, sha256: str | None) -> bool:
 
 
 def _create(source: Store, destination: BucketPath, name: str, progress: Progress) -> None:
-    """Upload a metadata file. Raises RefusedError if the bucket has another one of that name."""
+    """Upload a metadata file. Raises RefusedError if the bucket has other content under that name.
+
+    `swap` with None writes only if the file is absent. It also succeeds if the file is identical.
+    """
     data, key = (source.directory / name).read_bytes(), (destination / name).key
     if not destination.bucket.swap(key, data, None):
         raise _published_there(destination)

@@ -7,8 +7,10 @@ A *route* is the releases that some of the machines on a version install, in ord
     400.0.0 → 401.0.0, for 90 %
 
 Machines are *stranded* if they cannot reach the release that is meant for them, as when its barrier
-was withdrawn. A hotfix that takes over an unfinished rollout has the same *cohort*: it selects the
-machines in the same order, so it first reaches those that already have the faulty release.
+was withdrawn.
+
+A rollout selects machines in a fixed order, which is its *cohort*. A hotfix that takes over an
+unfinished rollout keeps that cohort, so it first reaches the machines that have the faulty release.
 """
 
 from __future__ import annotations
@@ -41,9 +43,10 @@ class UpdateRoute:
         is_stranded: they do not reach the release that is meant for them.
         variant: a flavor or an architecture whose machines take another route than those of the
             channel's main one. It is empty for the main one.
-        first_in_line: the starts for which `percent` is not exact. A hotfix has taken over their
-            rollout, and reaches their machines first, so more of those update than `percent` says.
-            The exact share is unknown, because the start's percentage before its pause is lost.
+        first_in_line: the starts for which `percent` is not exact. Suppose that 400.0.0 was paused,
+            and its hotfix is at 10 %. The machines on 400.0.0 are selected first, so more than 10 %
+            of them update. How many more depends on how far 400.0.0 had got. If that is no longer
+            known, 400.0.0 is listed here.
         older_percent: the share among machines whose update agent is too old to know cohorts, or
             None if it is the same as `percent`.
     """
@@ -113,7 +116,10 @@ def update_routes(channel: ChannelState, before: ChannelState | None = None) -> 
 
 
 def stranded_versions(channel: ChannelState) -> set[Version]:
-    """Return the versions whose machines cannot reach the current release, or one on offer."""
+    """Return the versions whose machines cannot reach some release that is meant for them.
+
+    The releases that are checked are the newest one, even if it is paused, and those being offered.
+    """
     return {
         start
         for goal in (*channel.offers[:1], *live_offers(channel))
@@ -163,6 +169,7 @@ def _routes(channel: ChannelState, before: ChannelState, variant: Variant) -> It
     with_unknown_reach = set()
     for start in starts:
         if cohort := _continued_cohort(channel, offers, start):
+            # A paused release is at 0 %. If it is paused in `before` too, its reach is unknown.
             if reach := max(state.history_of(start).rollout for state in (channel, before)):
                 continued[start] = _ContinuedRollout(cohort, reach)
             else:
@@ -189,9 +196,11 @@ class _ContinuedRollout:
 def _continued_cohort(
     channel: ChannelState, offers: Sequence[Offer], start: Version
 ) -> Version | None:
-    """Return the cohort of `start` if a later release in that cohort is at 1 to 99 %, else None.
+    """Return the cohort of `start` if a hotfix is continuing that rollout, and otherwise None.
 
-    A cohort is named after its first release, so a release without one is its own cohort.
+    Such a hotfix is a later release of the same cohort that is offered to between 1 and 99 %. A
+    cohort is named after its first release. So the field `cohort` is unset in 400.0.0, and is
+    400.0.0 in its hotfix.
     """
     own = channel.listing.offer(start)
     cohort = (own and own.cohort) or start
@@ -210,8 +219,9 @@ def _hotfix_routes(
 ) -> Iterator[UpdateRoute]:
     """Yield the routes of the machines that a rollout had reached before its hotfix came.
 
-    The cohort's percentages are converted to shares of those machines. Agents that know no cohorts
-    see the plain percentages.
+    The cohort's percentages are scaled to shares of those machines. If the rollout had reached
+    50 %, a hotfix at 10 % becomes one at 20 %. For agents that are too old to know cohorts, the
+    share stays 10 %, which becomes the route's `older_percent`.
     """
     scaled = [
         replace(offer, rollout=min(100, round(100 * offer.rollout / rollout.reach)))
@@ -228,9 +238,13 @@ def _hotfix_routes(
 def _routes_from(
     channel: ChannelState, variant: Variant, starts: Sequence[Version], offers: Sequence[Offer]
 ) -> Iterator[UpdateRoute]:
-    """Yield the routes from `starts`: one for each release on offer, and one for no update."""
-    # The percentage of each start's machines that get no update. The loop goes from the newest
-    # release to the oldest, and lowers it for the starts that are older than each release.
+    """Yield the routes from `starts`: one for each release on offer, and one for no update.
+
+    In the module's example, `machine_shares` gives 10 % to 402.0.0 and 90 % to 401.0.0. After the
+    first of those, 90 % of the machines on 400.0.0 and on 401.0.0 are left. The second applies only
+    to 400.0.0, where it leaves none. So 401.0.0 also gets a route without an update, for 90 %.
+    """
+    # For each start, the percentage of its machines that no release so far has selected.
     not_updated = dict.fromkeys(starts, 100.0)
     remaining = Fraction(100)
     for version, exact in machine_shares(offers).items():
@@ -238,12 +252,11 @@ def _routes_from(
         if not (share := round(float(exact), 1)):
             continue
         goal = channel.require(version)
-        paths = {
-            v: steps for v, steps in _paths(channel, goal, variant).items() if v in not_updated
-        }
+        all_paths = _paths(channel, goal, variant)
+        paths = {start: steps for start, steps in all_paths.items() if start in not_updated}
         not_updated |= dict.fromkeys(paths, round(float(remaining), 1))
         for steps, group in groupby(paths, paths.__getitem__):
-            yield UpdateRoute(tuple(group), steps, share, goal.version not in steps)
+            yield UpdateRoute(tuple(group), steps, share, is_stranded=goal.version not in steps)
     for share, group in groupby(starts, not_updated.__getitem__):
         if share:
             yield UpdateRoute(tuple(group), (), share)
@@ -267,6 +280,7 @@ def _paths(
         if start >= goal.version:
             continue
         step = choose_built(view, ReleaseCriteria(start, wariness=0), variant.architecture).offer
+        # A step is of no use if retention has deleted its files, or if it lacks this variant.
         if step and step.version not in channel.pruned and step.of_variant(variant):
             paths[start] = (step.version, *paths.get(step.version, ()))
         else:

@@ -278,13 +278,16 @@ def _warn(jobs: Sequence[Job], settings: Settings) -> None:
 def _warn_of_runners(keyring: Keyring, settings: Settings) -> None:
     """Warn if a hosted runner is too small for the builds, or for the channels' checks."""
     variants = len(load_brand(brand_dir(settings.brand)).variants)
-    minutes = {}
+    # The CPU minutes of the checks, for each channel that a release enters only after passing them.
+    check_minutes = {}
     if policy := keyring.qualification:
         for channel in filter(keyring.gates, keyring.channels):
-            minutes[channel] = sum(job.row.cpu_minutes for job in checks.required(policy, channel))
+            required = checks.required(policy, channel)
+            check_minutes[channel] = sum(job.row.cpu_minutes for job in required)
     for label in dict.fromkeys((settings.runner, settings.test_runner)):
         if runner := runners.hosted(label):
-            for problem in runner.shortfalls(variants, minutes if label == settings.runner else {}):
+            runs_checks = label == settings.runner
+            for problem in runner.shortfalls(variants, check_minutes if runs_checks else {}):
                 click.echo(f"warning: {problem}", err=True)
 
 

@@ -2,7 +2,10 @@
 
 A *rebuilder* is someone who repeats a release's build. Their signed *statement* says which
 artifacts came out bit-identical. A `Tally` counts, for each artifact, the trusted keys that have
-stated this. The publisher's own key, the *artifacts key*, is not counted as a rebuilder.
+stated this.
+
+Without `--key`, the statement is signed with the publisher's own key, the *artifacts key*. That
+statement is stored, but not counted, because the publisher's rebuild is not an independent one.
 """
 
 from __future__ import annotations
@@ -184,6 +187,8 @@ def _read_statement(path: Path, published: PublishedRelease) -> bytes:
     rebuild_report = parse_report(parse_statement(content.payload, str(path)), str(path))
     if rebuild_report.release != published.manifest.digest:
         raise BundleError(f"{path} is not about release {published.manifest.version}")
+    # Only a rebuilder's newest statement counts. One that is dated next year would outrank every
+    # correction until then.
     if rebuild_report.is_ahead_of(now()):
         raise BundleError(
             f"{path} is dated in the future, so its author could not correct it",

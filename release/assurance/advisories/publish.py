@@ -59,6 +59,7 @@ MAX_RELEASES = 50
 There is a limit because each machine downloads the TUF role that names all lists of its channel.
 """
 _MIN_VANISHED = 3
+"""Fewer vanished vulnerabilities than this do not make a feed seem incomplete. See `shrinkage`."""
 _FORCE = "pass --force to publish what these feeds say"
 
 
@@ -167,6 +168,11 @@ def _channel(edit: Edit, name: str) -> Channel:
 
 
 def _list(draft: Draft, first_times: Mapping[str, str], decisions_revision: int) -> File:
+    """Return a draft's list of vulnerabilities, as the file that machines download.
+
+    `first_times` comes from `_first_times`. `decisions_revision` records which revision of the
+    vendor's verdicts the audit has used, and is 0 if the caller has passed none.
+    """
     return File(
         vulnerabilities.file_name(draft.version, draft.flavor),
         with_first_times(draft.assessment, first_times).encode(),
@@ -262,10 +268,10 @@ def _documents(
 ) -> tuple[list[File], bool]:
     """Return the OpenVEX and the CSAF document, and whether they are a new revision.
 
-    If any channel already has the two documents with the same content, they are reused. The
-    exception is that a channel's revision must not go back. For example, beta has revision 1, alpha
-    has revision 2, and a new audit finds the content of revision 1 again. For beta alone, revision
-    1 is reused. If `channels` includes alpha, revision 3 is made.
+    If any channel already has the two documents with the same content, they are reused, unless that
+    would lower the revision in one of `channels`. For example, beta has revision 1, and alpha has
+    revision 2. A new audit finds the content of revision 1 again. If `channels` is only beta,
+    revision 1 is reused. If `channels` includes alpha, that content is published as revision 3.
     """
     identifier = names.document_id(brand.id, draft.version, draft.flavor)
     file_names = names.openvex(identifier), names.csaf(identifier)

@@ -102,6 +102,7 @@ def _check_packages(root: Path, brand: Brand, *, built: bool) -> list[str]:
 
 
 def _check_dpkg(brand: Brand, *, built: bool) -> list[str]:
+    """Report if BUILD and the lock disagree on whether dpkg installs the brand's packages."""
     if uses_dpkg(brand) == built:
         return []
     return [f"BUILD does not match {FILE}: set dpkg={not built} in brand_image()"]
@@ -254,6 +255,7 @@ def exposed_files(brand: Brand) -> list[str]:
     os.umask(umask)
     if umask & stat.S_IROTH or not (brand.directory / "brand.toml").stat().st_mode & stat.S_IROTH:
         return []
+    # Each file, with its overlay and its path in the image. Editors' temporary files are skipped.
     files = [
         (overlay, path, path.relative_to(overlay).as_posix())
         for overlay in _overlays(brand)

@@ -51,8 +51,8 @@ git push origin "HEAD:refs/heads/$BRANCH"\
 """
 """Merges what others have pushed during a package update, and pushes.
 
-If they have changed holds.toml, the update may have moved a package that is now held at its old
-version, so the job fails instead.
+holds.toml lists the packages that must stay at their versions. If someone has changed it meanwhile,
+the job fails without a push, because the update may have moved a package that is now held.
 """
 FINISH_HOTFIX = """\
 default="refs/remotes/origin/$DEFAULT_BRANCH"
@@ -111,7 +111,7 @@ if [ -e "$report/.start" ]; then
   keep "${{XDG_CACHE_HOME:-$HOME/.cache}}/strake/named/strake/log" build
 fi
 """
-"""Copies the logs and test results that are newer than `START_REPORT` into the report."""
+"""Copies into the report the logs and test results that were written after `START_REPORT` ran."""
 START_REPORT = f"mkdir -p {REPORT} && touch {REPORT}/.start"
 _REMOTE_TOKEN = """\
 if [ -n "${STRAKE_REMOTE_TOKEN:-}" ]; then

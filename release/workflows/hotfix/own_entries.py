@@ -27,8 +27,9 @@ _Entry = dict[str, Any]
 def take(tree: WorkTree, source: str, path: Path, table: str, log: Callable[[str], None]) -> None:
     """Write the file at `path` as the commit `source` has it, plus the branch's own entries.
 
-    `table` is "hold" or "decision", and an entry is one `[[table]]`. If the branch has no entries
-    of its own and `source` lacks the file, an existing file is emptied.
+    `source` is the main branch, and the hotfix branch is checked out. `table` is "hold" or
+    "decision", and an entry is one `[[table]]`. If the hotfix branch has no entries of its own and
+    `source` lacks the file, an existing file is emptied.
 
     Raises:
         HotfixError: a file is invalid, or the two branches have different decisions about the same
@@ -48,6 +49,7 @@ def take(tree: WorkTree, source: str, path: Path, table: str, log: Callable[[str
             log(f"keeping this branch's own {table} on {_label(entry)}")
             text += f"\n[[{table}]]\n"
             text += "".join(f"{key} = {_value(value)}\n" for key, value in entry.items())
+        # Leave the file alone if only its comments or its layout would change.
         if _parse(text, path) != _parse(_text(tree, "HEAD", path), path):
             settings.rewrite(tree.root / path, text)
     elif tree.has_path(source, path):
@@ -59,8 +61,8 @@ def take(tree: WorkTree, source: str, path: Path, table: str, log: Callable[[str
 def _added(tree: WorkTree, source: str, path: Path, table: str) -> list[_Entry]:
     """Return the entries of HEAD that a person has added since it branched off `source`.
 
-    Entries that came with a commit of the subject `CARRY_SUBJECT` are not included, because
-    `hotfix` itself has copied those from the main branch.
+    An earlier run of `hotfix` may have copied entries from the main branch, in a commit with the
+    subject `CARRY_SUBJECT`. Those are not the branch's own, and are left out.
     """
     edits = [edit.id for edit in tree.log(f"{source}..HEAD", path) if edit.subject != CARRY_SUBJECT]
 
