@@ -17,6 +17,7 @@ from services.config.predict.setup import ProvisionedMachine
 
 FSTAB = "/etc/fstab"
 _NO_DRIVER = ("", "auto", "none", "bind", "swap")
+"""Types that name no file system driver, so there is none to look for."""
 _NETWORK = ("nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs")
 _UNSTABLE = re.compile(r"/dev/(?:[sv]d[a-z]+\d*|nvme\d+n\d+(?:p\d+)?|md\d+|dm-\d+)")
 """The kernel gives these names in the order in which it finds the disks."""
@@ -60,18 +61,24 @@ def _type_problem(kind: str, what: str, options: str, setup: ProvisionedMachine)
     `what` and `options` are the mount's source and options. In doubt, the result is "": if
     /proc/filesystems cannot be read, or if the type has a systemd specifier such as %i.
     """
-    if kind in ("", "auto"):  # mount(8) recognizes network shares by their form
-        kind = "cifs" if what.startswith("//") else "nfs" if re.match(r"[\w.-]+:/", what) else kind
+    if kind in ("", "auto"):  # mount(8) recognizes network shares by their form.
+        if what.startswith("//"):  # //server/share
+            kind = "cifs"
+        elif re.match(r"[\w.-]+:/", what):  # server:/export
+            kind = "nfs"
     known = set(setup.machine.text("/proc/filesystems").split()) - {"nodev"}
-    if known and kind not in known:
+    if not known:
+        return ""
+    if kind not in known:
         known |= _modules(setup)
     if kind in ("nfs", "nfs4") and kind in known:
         return _nfs_problem(kind, options, setup)
-    if not known or kind in _NO_DRIVER or known & set(kind.split(",")) or "%" in kind:
+    has_driver = not known.isdisjoint(kind.split(","))  # "ext4,xfs" means either of the two.
+    if has_driver or kind in _NO_DRIVER or "%" in kind:
         return ""
+    # The kernel lacks the type. A helper can still mount it through FUSE: for "fuse.sshfs", that is
+    # mount.fuse.sshfs or mount.fuse. The types in `_NETWORK` need the kernel's driver in any case.
     helpers = (f"/usr/sbin/mount.{name}" for name in (kind, kind.partition(".")[0]))
-    # The kernel lacks the type. A helper such as mount.sshfs can still mount it through FUSE, but
-    # the types in `_NETWORK` need the kernel's driver in any case.
     if kind not in _NETWORK and not all(map(setup.lacks, helpers)):
         return ""
     if kind.startswith("fuse."):

@@ -98,6 +98,7 @@ def address(text: str, mask: str = "") -> str:
     if "%" in host:
         raise ValueError(f"{host!r} is not a plain IP address")
     if not length.isdecimal():
+        # A netmask such as 255.255.255.0 must be ones followed by zeros, in the address's family.
         bits = f"{ipaddress.ip_address(length):b}"
         if "01" in bits or len(bits) != ip.max_prefixlen:
             raise ValueError(f"{length!r} is not a netmask for {ip}")
@@ -111,14 +112,19 @@ def plain_address(text: str) -> str:
 
 
 def route(target: str, gateway: str = "", metric: str = "", *, mask: str = "") -> Route:
-    """Return a route. `target` may be "default". The gateways 0.0.0.0 and :: mean none.
+    """Return a route. The gateways 0.0.0.0 and :: mean that the route has no gateway.
+
+    The target "default" or "0/0" becomes ::/0 with an IPv6 gateway, and otherwise 0.0.0.0/0. An
+    IPv4 network may have an IPv6 gateway, but not the other way round.
 
     Raises:
         ValueError: an address is invalid.
     """
     via = ipaddress.ip_address(plain_address(gateway)) if gateway else None
     if target in ("default", "0/0"):
-        target, mask = DEFAULT_DESTINATIONS[via is not None and via.version == 6], ""
+        all_ipv4, all_ipv6 = DEFAULT_DESTINATIONS
+        target = all_ipv6 if via is not None and via.version == 6 else all_ipv4
+        mask = ""
     elif target in ("0.0.0.0", "::"):
         mask = mask or "0"
     network = ipaddress.ip_network(address(target, mask), strict=False)
@@ -154,10 +160,12 @@ def assign_macs(links: Iterable[Link], macs: Sequence[str]) -> Iterator[Link]:
     udev gives the interfaces other names, such as ens3. `macs` are their addresses, in the kernel's
     order, so eth1 gets `macs[1]`, and `eth*` gets them all.
 
-    A config may also set an interface's MAC address to one that the machine already has. The config
-    then means the interface with that address, whatever name it uses.
+    One case comes before that. Suppose that a config gives eth0 the MAC address 52:54:00:00:00:02,
+    and the machine's second interface has that address already. The link then selects that second
+    interface, whatever its name in the config.
     """
     for link in links:
+        # `name` selects the interface only if the link has neither a pattern nor a driver.
         pattern = link.name_pattern or ("" if link.driver else link.name)
         found = [mac for index, mac in enumerate(macs) if fnmatchcase(f"eth{index}", pattern)]
         own_mac = link.options.get("Link.MACAddress", "")

@@ -4,6 +4,9 @@ A record has the current and the previous version of the deployment, and says wh
 containers and data. Each of those hosts has a copy, so the command works from any machine. This
 module also merges such copies, and finds the record that a deployment file belongs to.
 
+A *component* is an entry of a deployment file, such as web, and its *instances* are its containers,
+such as web-1 and web-2. A *run* is one execution of `gear deploy`.
+
 A machine is always given by its machine ID. For example, after the volume pgdata has moved from
 machine A to B, `current_hosts` has (B, "pgdata"), and `copies` has (A, "pgdata").
 """
@@ -107,7 +110,10 @@ class Record:
     warned: frozenset[str] = frozenset()
     """Checksums of the warnings about the file that have been given, so that none is repeated."""
     due_jobs: frozenset[str] = frozenset()
-    """The release steps of `current` that a run has not reached, because a container was slow."""
+    """The release steps of `current`, such as a migration, that the next run must make up for.
+
+    A run leaves such steps if it ends early because a container is slow to become healthy.
+    """
 
     @property
     def deployed(self) -> Description:
@@ -180,6 +186,7 @@ def to_json(record: Record) -> dict[str, Any]:
 
 
 def _format(record: Record) -> int:
+    """Return the lowest format that can express the record. `newer_fields` need format 2."""
     if any(map(file_format.level_3_fields, record.descriptions)):
         return 3
     return 2 if any(map(file_format.newer_fields, record.descriptions)) else 1
@@ -228,7 +235,7 @@ def newest(copies: Mapping[str, Record]) -> Record:
     live_ids = {copy.id for machine, copy in copies.items() if copy.is_on(machine)}
     relevant = (copy for copy in copies.values() if copy.id in live_ids or not live_ids)
     latest, *others = sorted(relevant, key=lambda record: -record.serial)
-    if not live_ids:
+    if not live_ids:  # All of them have been removed, so they cannot conflict.
         others = [other for other in others if other.id == latest.id]
     if any(other.id != latest.id for other in others):
         message = f"these hosts have different deployments that are both called {latest.name}"
@@ -264,8 +271,9 @@ def find_name(
         for record in stored
         if components & _stored_components(record)
     }
-    # Several deployments may share a component with the file. One that is named after the file
-    # comes first, then one that still has containers, and then one that has left data.
+    # Several deployments may share a component with the file. The first choice is one that is named
+    # after the file, such as app or app.2 for app.json. The second is one that still has
+    # containers, and the third is one that has left data. Among equals, the lowest name wins.
     named_alike = [
         name for name in related if re.fullmatch(rf"{re.escape(file_name)}(\.\d+)?", name)
     ]
@@ -273,7 +281,8 @@ def find_name(
     with_data = [name for name in related if related[name].current_hosts]
     if name := min(named_alike or living or with_data, default=""):
         if name in alive:
-            check_same(wanted, related[name], origin, is_only=bool(named_alike) or len(living) == 1)
+            is_unambiguous = bool(named_alike) or len(living) == 1
+            check_same(wanted, related[name], origin, is_only=is_unambiguous)
         return name
     taken = {record.name for record in stored}
     numbered = (file_name if number == 1 else f"{file_name}.{number}" for number in count(1))
@@ -320,7 +329,7 @@ def component_names(description: Description) -> set[str]:
 
 def _stored_components(record: Record) -> set[str]:
     """Return a record's components, including those of an unfinished run or before a removal."""
-    claimed = {name.rpartition("-")[0] for _, name in record.claims}
+    claimed = {name.rpartition("-")[0] for _, name in record.claims}  # web for the instance web-1
     return component_names(record.deployed) | claimed | record.former
 
 

@@ -9,6 +9,8 @@ back, and 1.26 runs again. The same happens if it is not healthy in time, unless
 It may then be migrating a database, so it keeps running, its record is saved, and the error is
 `Slow`.
 
+A *first start* is the start of a container that was not running before the change, new or not.
+
 Two steps can come before the restart. A *release step* is the user's command, such as a migration,
 in a temporary container. A *canary* is a temporary copy of the new version, which serves the
 connections of a socket-activated container during the restart.
@@ -69,8 +71,15 @@ class Change:
     restart: bool = False
     """Whether to restart a running container even if nothing differs."""
     check_health: bool = True
+    """Whether to wait until the container is healthy.
+
+    It is False for `gear start`, and for `gear restart` unless the container is socket-activated.
+    """
     watch: bool = False
-    """Whether a first start without a health check must also keep running for a moment."""
+    """Whether a first start is awaited even if the container has no health check.
+
+    The container must then listen on a port, or keep running for `health.SETTLE_S`.
+    """
     release: bool = False
     """Whether the release step runs first."""
     no_wait: bool = False
@@ -125,7 +134,8 @@ class Change:
             error.message = f"{new.name} {outcome if old else 'was not installed'}: {error.message}"
             raise
         if cause := self._wait_ended_by:
-            # The hint's way back is a rollback only if that leads to the version that was replaced.
+            # The error says how to give up on the new version. It suggests `gear rollback`
+            # only if that would bring back the version that has just been replaced.
             verb = "rollback" if old and self.record.previous == old else "stop"
             raise health.left_running(new.name, cause, f"gear {verb} {new.name}", self.progress)
         return started
@@ -152,8 +162,8 @@ class Change:
         """Write the units and start what has to run. Return whether anything was started.
 
         Args:
-            replaces: whether a running version must be restarted.
             diversion: keeps connections away from the container until the caller closes it.
+            replaces: whether a running version must be restarted.
         """
         old, new = self.old, self.new
         required_ports = self._required_ports() if replaces else set()
@@ -166,30 +176,42 @@ class Change:
             replaces = self._release() or replaces
         if old and replaces and self._keeps_sockets(old):
             self._hand_over(old, required_ports, diversion)
-            # The new version is not watched for `SETTLE_S` if its ports show that it is ready.
-            # Either connections are waiting for it, or the canary has shown that it keeps running.
-            settle_s = 0 if required_ports else settle_s
+            # A new version that listens on its ports is not watched for `SETTLE_S` as well. Without
+            # a canary, that would keep clients waiting. With one, the canary has already shown that
+            # the new version keeps running.
+            if required_ports:
+                settle_s = 0
         else:
             self._write_units()
-        # Without a check to run, a socket-activated container waits for its first connection.
-        must_be_checked = self.check_health and (new.has_health_check or self.watch)
-        starts = new.started and not self._was_up and (must_be_checked or not new.socket_activated)
-        if starts and self.in_background:
-            self._launched = True
-            systemd.begin_restart(new.service)
-        elif replaces or starts:
-            self._launched = True
-            with guards.stopping(old or new, self.progress):
-                health.launch(new, may_exit=self.no_wait)
-            if self.check_health and (replaces or must_be_checked) and not self.no_wait:
-                self.progress(f"Waiting for {new.name} to become healthy")
-                self._await_health(required_ports, settle_s)
-        elif old and old.links != new.links:
-            links.attach(new.podman_name, new.links)
+        self._start_service(required_ports, settle_s, replaces=replaces)
         listeners = sockets.socket_names(new) if new.started else []
         if listeners:
             systemd.start(*listeners)
         return self._launched or any(unit not in self._was_up for unit in listeners)
+
+    def _start_service(self, ports: Collection[int], settle_s: float, *, replaces: bool) -> None:
+        """Start or restart the service if that is needed. Otherwise, only update its links.
+
+        A socket-activated container normally starts at its first connection. It is started here
+        only if it replaces a running version, or if its health must be checked.
+        """
+        old, new = self.old, self.new
+        checks_first_start = self.check_health and (new.has_health_check or self.watch)
+        awaits_connection = new.socket_activated and not checks_first_start
+        makes_first_start = new.started and not self._was_up and not awaits_connection
+        if makes_first_start and self.in_background:
+            self._launched = True
+            systemd.begin_restart(new.service)
+        elif replaces or makes_first_start:
+            self._launched = True
+            with guards.stopping(old or new, self.progress):  # Warns if the stop needed SIGKILL.
+                health.launch(new, may_exit=self.no_wait)
+            must_be_healthy = checks_first_start or (replaces and self.check_health)
+            if must_be_healthy and not self.no_wait:
+                self.progress(f"Waiting for {new.name} to become healthy")
+                self._await_health(ports, settle_s)
+        elif old and old.links != new.links:
+            links.attach(new.podman_name, new.links)
 
     def _await_health(self, ports: Collection[int], settle: float) -> None:
         """Wait for the new version. If it is late and can write data, note that and do not raise.
@@ -341,9 +363,9 @@ def save_variables(
         if container.environment_id == identifier and container.name != besides:
             before = inventory.variable_files(container.name)
             files = units.variable_files(container, variables)
-            # The unit file lists the variables that have line breaks, so it is written too. But if
-            # it shows an unfinished change, it is left alone, so that this change can still be
-            # detected.
+            # A variable whose value has a line break is named in the unit file, so that file is
+            # written too. The exception is a unit file that differs from the record, as after a
+            # power cut. Rewriting it would hide that the container's last change is unfinished.
             files[quadlet.path(container.name)] = quadlet.text(container, variables)
             if is_unfinished(container, stored):
                 del files[quadlet.path(container.name)]

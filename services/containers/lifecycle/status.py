@@ -140,12 +140,12 @@ def _unsaved_files(container: Container) -> list[str]:
     mounted += (secret.path for secret in container.settings.secrets)
     mounted += (option.partition(":")[0] for option in container.settings.tmpfs)
     mounted.append(container.settings.working_directory)
-    # That includes the mount points and their parents, which hold nothing that could be lost.
+    # podman also lists mount points, and the parents of added files. Those are no data to lose.
     directories = {
         str(parent) for path in (*added, *mounted) for parent in PurePosixPath(path).parents
     }
     leaves = filterfalse(_DISPOSABLE.search, added.difference(directories, mounted))
-    # Only empty directories are left among the files. Leave those out too.
+    # An added directory that is empty is no parent, so it is still in `leaves`. Leave it out too.
     root = paths.real(PurePosixPath(f"/proc/{network.process_of(container.name)}/root"))
     return sorted(path for path in leaves if not os.path.isdir(f"{root}{path}"))
 

@@ -25,9 +25,9 @@ def commands(network: Network, attachment: Attachment | None = None) -> list[lis
     """Return the commands to run before a container joins a network. They may be repeated."""
     if not attachment:
         return [creation(network, network.subnets), ["nft", _firewall(_bridge(network.name))]]
-    # If the user has made the network on a bridge such as br0, that bridge may lead to the local
-    # network, which the rules would cut off. So only a bridge whose name begins with `podman` gets
-    # the rules. For any other, they are written for the name that gear would have chosen.
+    # The user may have made the network on a bridge such as br0, which leads to the local network.
+    # The rules would cut that off. So for a bridge that is not podman's, they are written for the
+    # name that gear would have chosen. No interface has that name, and the rules have no effect.
     bridge = attachment.bridge if attachment.bridge.startswith("podman") else _bridge(network.name)
     isolate = ["sh", str(network_support.SCRIPT), "isolate", bridge, _firewall(bridge, strict=True)]
     return [creation(network, attachment.subnets, bridge), isolate]
@@ -85,9 +85,12 @@ def run_options(container: Container) -> Iterator[str]:
 def _firewall(bridge: str, *, strict: bool = False) -> str:
     """Return the nftables commands that keep other networks from connecting to a bridge's network.
 
-    Published ports and traffic within the bridge are allowed. Without `strict`, every established
-    connection may go on, even one that came in while the rules were missing. With `strict`, only
-    replies are accepted for being part of a connection, which cuts such a connection off.
+    Published ports and traffic within the bridge are allowed.
+
+    `strict` matters if the rules were missing for a moment, as after `nft flush ruleset`, and
+    another network has opened a connection to a container meanwhile. Without `strict`, that
+    connection goes on, because it is established. With `strict`, it is cut off: only packets in a
+    connection's reply direction are let through, and the other network's packets are not replies.
     """
     chain = f"{_TABLE} {bridge}"
     replies = ("ct direction reply accept", "ct state related accept")

@@ -59,6 +59,7 @@ def run(args: Namespace, client: Client) -> int:
     try:
         container = _container(client, target)
     except NotFound as error:
+        # A Compose service with `profiles` gets no container unless one of them is active.
         hint = "if it is a service with `profiles`, deploy it, which also runs it"
         raise NotFound(
             error.message, hint, command="COMPOSE_PROFILES=PROFILE gear deploy"

@@ -123,6 +123,7 @@ class Storage:
         if file and fields.keys().isdisjoint(("uid", "gid", "mode")):
             source = file.file.neighbours.path(file.text())
             if os.path.isfile(source):
+                # This call only reports the other keys: `name` and `labels` get a warning.
                 declared[name].fields(("file",), ("name", "labels"))
                 self._add(str(source), path, read_only=True)
                 self.mounted_files.append(MountedFile(str(source), path, is_secret=True))
@@ -151,10 +152,14 @@ class Storage:
     def _add_options(
         self, value: Value, target: str, options: Collection[str], *, is_bind: bool
     ) -> None:
-        """Add a mount's options. One that does not apply to this kind of mount is dropped.
+        """Add a mount's options, as far as they apply to this kind of mount.
 
-        A bind mount keeps its propagation, and a named volume keeps `nocopy`. `z` is never passed
-        on.
+        - A bind mount keeps its propagation, such as `rslave`. A named volume keeps `nocopy`.
+        - Compose's `z` is accepted and dropped, so it changes no SELinux label.
+        - Compose's `Z` on a bind mount becomes podman's `z`, the label that all containers share.
+          The files need a new label, because they may still have the private label of a container
+          that Compose has run. But podman's `Z` would let `gear run` label them for its own
+          temporary container, and lock the service out.
         """
         for option in sorted(set(options).difference(_WITHOUT_EFFECT)):
             if option not in ("z", "Z", "nocopy", *_PROPAGATION):
@@ -163,10 +168,6 @@ class Storage:
                     "use ro, z, Z, nocopy, or a propagation such as rslave",
                 )
             elif option == "Z" and is_bind:
-                # `Z` asks for an SELinux label that only one container may use, and gear turns it
-                # into the shared label `z`. The files must be relabelled, because they may still
-                # have the private label of a container that Compose has run. But with `Z`, a `gear
-                # run` would relabel them for its own container, and lock the service out.
                 self.mount_options.append(f"{normal_path(target)}:z")
             elif option in (_PROPAGATION if is_bind else ("nocopy",)):
                 self.mount_options.append(f"{normal_path(target)}:{option}")
@@ -249,7 +250,8 @@ class Storage:
         path = str(files.path(source)) if is_in_project else source
         is_project_file = is_in_project and os.path.isfile(path)
         is_small = is_project_file and 0 < os.path.getsize(path) <= _MAX_CARRIED_BYTES
-        if read_only and is_small and re.fullmatch(r"/[\w./@+-]+", target):
+        has_plain_target = re.fullmatch(r"/[\w./@+-]+", target)
+        if read_only and is_small and has_plain_target:  # Another host gets a copy of the file.
             self.mounted_files.append(MountedFile(path, normal_path(target)))
         exists_in_project = is_in_project and os.path.exists(path)
         if create and not exists_in_project and not path.endswith(".sock"):
@@ -264,5 +266,5 @@ class Storage:
         text = ":".join(filter(None, (source, target, "ro" if read_only else "")))
         if "," in text:
             raise Invalid(f"the volume {text!r} has a comma")
-        parse_volumes([text])
+        parse_volumes([text])  # Raises an error if gear cannot use the volume.
         self.volumes.append(text)
