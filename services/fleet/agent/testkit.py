@@ -13,6 +13,8 @@ ME = FleetMachine("a" * 32, "10.0.0.1")
 
 @dataclass
 class LeaseRecord:
+    """In memory, what the agent stores across its restarts. `lease` is when its lease expires."""
+
     lease: float = 0.0
     registry: dict[str, Any] = field(default_factory=dict)
 

@@ -209,28 +209,31 @@ class UnitRoutes:
     async def _query_machine(self, request: Request, query: UnitQuery) -> HttpResponse:
         """Relay a request for a unit's journal or status to a machine that has the unit.
 
-        That is the machine in `machineID`, or else the unit's own. A global unit has none of its
-        own, so it needs the parameter. The header `fleet-note` has the journal's cursor, or the
-        exit status of `systemctl status`.
+        That is the machine in the parameter `machineID`, or else the one that the unit is scheduled
+        to. A global unit runs on many machines, so it needs the parameter. The response's header
+        `fleet-note` has the journal's cursor, or the exit status of `systemctl status`.
         """
         name, machine = query.unit, request.query.get("machineID", [""])[0]
         scheduled = await self._require_unit(name)
-        request.caller.require_own(machine or scheduled.machine, "read the journal of")
+        target = machine or scheduled.machine
+        # If the caller is a worker machine, it may ask only about itself.
+        request.caller.require_own(target, "read the journal of")
         states = await self._cluster.states(name)
         machine_ids = [state.machine for state in states]
         for state in states:
-            # The machine has refused the unit, as it does if it has its own unit of that name.
-            is_foreign = state.outcome is Outcome.REFUSED and state.load == "error"
-            if is_foreign and state.machine == (machine or scheduled.machine):
-                raise RequestError(409, state.cause)  # The output would be another unit's.
-        if (machine or scheduled.machine) not in machine_ids:
+            # If the machine has a local unit of the same name, it refuses fleet's. The journal and
+            # the status would then be those of the local unit.
+            has_local_unit = state.outcome is Outcome.REFUSED and state.load == "error"
+            if has_local_unit and state.machine == target:
+                raise RequestError(409, state.cause)
+        if target not in machine_ids:
             hint = (
                 f"set machineID to one of {', '.join(sorted(machine_ids))}"
                 if machine_ids
                 else "start it"
             )
             raise RequestError(409, f"unit is not on {machine or 'a single machine'} ({hint})")
-        result = await self._cluster.query_machine(machine or scheduled.machine, query)
+        result = await self._cluster.query_machine(target, query)
         headers = (
             ("content-type", "text/plain; charset=utf-8"),
             ("x-content-type-options", "nosniff"),

@@ -36,7 +36,7 @@ def read(name: str) -> bytes:
     except OSError as error:
         raise FleetError(f"{label(name)}: cannot be read: {error.strerror}") from error
     if len(data) > MAX_CONFIG_BYTES:
-        message, hint = too_large(1)
+        message, hint = too_large(count=1)
         raise FleetError(f"{label(name)}: {message}", hint)
     return data
 

@@ -39,6 +39,8 @@ def advance(scheduler: Scheduler, host: MachineRecord, drain: Drain) -> DrainRep
         for job in [cluster.jobs[name] for name in sorted(host.jobs)]:
             if job.unit.name not in found and not job.unit.requirements.is_global:
                 found |= {unit.name: unit for unit in draining.advance(job)}
+    # A machine may keep running a unit that the registry lacks, as after etcd was restored from an
+    # older backup. The engine cannot move such a unit.
     for name in host.machine.kept:
         reason = "the machine keeps it against the registry: see `fleetctl recover`"
         found[name] = RemainingUnit(name, Progress.STAYING, reason)
@@ -110,9 +112,14 @@ class _Draining:
     def _reason_to_wait(self, move: Move) -> str:
         """Return why a planned move cannot begin yet, or "" if it can.
 
-        Siblings move one at a time, so a unit waits for a sibling that is moving or being updated.
-        If the move takes the unit down, it also waits for a sibling that is still starting. A unit
-        that is down anyway and stops first waits for no sibling.
+        A unit in `move.starting_first` starts on the target before it stops here. One in
+        `move.stopping_first` stops here first, and so is down for a moment. Take `web@2`:
+
+        - It waits while `web@1` is moving or being updated, because siblings move one at a time.
+        - If it stops first, it also waits while `web@1` is still starting, so that both are not
+          down at once.
+        - If it stops first and is not healthy anyway, its move takes nothing down, so it waits for
+          no sibling.
         """
         for job in move.group:
             if job.is_serving(self._host) or job in move.starting_first:
@@ -120,9 +127,9 @@ class _Draining:
                 if sibling := moves.awaited_sibling(self._cluster, job, until_up=stops_first):
                     return f"it waits until {sibling.unit.name} is up"
         for timer, job in moves.timer_jobs(move.group):
-            # A current agent lets the unit that a timer has started finish before it stops it,
-            # and reports the timer's `last_run`. Without `last_run`, the agent may be an older
-            # one, which would kill that unit. So the move waits until the run has ended.
+            # Suppose that backup.service is running, started by backup.timer. A current agent
+            # lets the service finish before it stops it, but an older agent kills it. Only a
+            # current agent reports the timer's `last_run`, so without that, the move waits.
             timer_state = timer.states.get(self._host.machine.id)
             may_kill = timer_state is not None and not timer_state.last_run
             if may_kill and job.is_running_on(self._host) and not self._drain.force:
@@ -132,10 +139,10 @@ class _Draining:
     def _without_target(self, group: list[Job], reason: str) -> list[RemainingUnit]:
         """Report on a group that no other machine can take, or stop it if the drain is forced."""
         for job in group:
-            # Before giving up, wait for a sibling on another machine in two cases. If the sibling
-            # is moving or being updated, that may free capacity for this group. If the sibling is
-            # starting, and this unit is the last healthy instance, the service would be down once
-            # this machine stops.
+            # Before giving up on `web@2`, wait for `web@1` on another machine in two cases:
+            # - `web@1` is moving or being updated, which may free capacity for `web@2`.
+            # - `web@1` is starting, and `web@2` is the last healthy instance. The service would be
+            #   down if this machine stopped now.
             is_last = self._cluster.is_last_healthy_copy(job, self._host)
             sibling = moves.awaited_sibling(self._cluster, job, until_up=is_last)
             if sibling and self._host.machine.id not in sibling.assignments:
@@ -145,6 +152,7 @@ class _Draining:
         return [self._force(job, reason) for job in group]
 
     def _force(self, job: Job, reason: str) -> RemainingUnit:
+        """Stop a unit here without a replacement. If it was healthy, note the interruption."""
         if job.is_serving(self._host):
             self._host.interruptions[job.unit.name] = reason
         self._scheduler.unassign(job, self._host, REASON)
@@ -177,6 +185,7 @@ class _Draining:
                 reason += f": {cause}"
             return RemainingUnit(name, Progress.MOVING, reason)
         reason = f"the new copy of {moves.describe(name, failure)}"
+        # The new copy has failed. The old copy stays if it is healthy, unless the drain is forced.
         if self._drain.force or not job.is_serving(self._host):
             return self._force(job, reason)
         return RemainingUnit(name, Progress.STAYING, reason)

@@ -79,10 +79,9 @@ class ClusterState:
         """Maps a unit name to the units that list it literally in `Conflicts=` or `Replaces=`."""
         self._by_short_id: dict[str, str] = {}
         self._classes: dict[object, SchedulingClass] = {}
-        """The shared scheduling classes, by the tuple of their fields.
-
-        A class is also a key here. Its value is the copy of that class that avoids full disks.
-        """
+        """The shared scheduling classes, by the tuple of their fields."""
+        self._avoiding_full_disks: dict[SchedulingClass, SchedulingClass] = {}
+        """Maps a scheduling class to its copy that no host with a full disk fits."""
 
     # Units
 
@@ -225,6 +224,7 @@ class ClusterState:
         name = job.unit.name
         if not job.unit.requirements.replaces:
             return ""
+        # The units that name this one in `Conflicts=` or `Replaces=`, literally or with a glob.
         users = self._exact.get(name, set()).union(*map(self._patterns.users, job.matched))
         for other in sorted(users - {name}):
             candidate = self.jobs[other]
@@ -402,6 +402,11 @@ class ClusterState:
             (users.add if sign > 0 else users.discard)(host.index)
 
     def _count_constraints(self, host: MachineRecord, job: Job, sign: int) -> None:
+        """Add or subtract a unit in the host's counters for conflicts, templates and `Spread=`.
+
+        For `web@1` with `Conflicts=db*`, `host.named` counts `db*`. If any unit has
+        `Conflicts=web@*`, then `job.matched` has that glob, and `host.matched` counts it.
+        """
         requirements = job.unit.requirements
         for pattern in job.matched:
             count(host.matched, pattern, sign)
@@ -436,9 +441,9 @@ class ClusterState:
         own_class = self.scheduling_class(job)
         if self._full_disks:
             # Search first with a copy of the class that no host with a full disk fits.
-            if own_class not in self._classes:
-                self._classes[own_class] = replace(own_class, avoids_full_disks=True)
-            key: Key = (self._classes[own_class], ports, requirements.spread)
+            if own_class not in self._avoiding_full_disks:
+                self._avoiding_full_disks[own_class] = replace(own_class, avoids_full_disks=True)
+            key: Key = (self._avoiding_full_disks[own_class], ports, requirements.spread)
             if best := self._index.best_host(key, spread_template, excluded, avoided_template):
                 return best
         key = (own_class, ports, requirements.spread)
@@ -460,8 +465,10 @@ class ClusterState:
     def excluded_hosts(self, job: Job) -> tuple[frozenset[int], frozenset[int]]:
         """Return the indexes of the hosts excluded for this job, and the job's common ports.
 
-        A host is excluded by an exact-name conflict or by a port collision. Common ports are in use
-        on too many hosts to list them, so the machine index filters on those ports instead.
+        A host is excluded if it has a unit that conflicts with the job by exact name, or if one of
+        the job's ports is in use there. A *common* port, such as 80, is in use on more than
+        `COMMON_PORT_THRESHOLD` hosts. Those hosts are not listed. The port is returned instead, and
+        the machine index leaves them out.
         """
         others, ports = self.conflicting_jobs(job), job.unit.requirements.resources.ports
         if not others and not ports:

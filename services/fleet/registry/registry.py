@@ -3,6 +3,10 @@
 The *registry* is fleet's state in etcd. Most methods build a `Change`, which is a transaction, and
 commit it. Its `Guard`s are the conditions under which it applies. A change of an existing unit or
 machine is a compare-and-swap, which is repeated if another writer was faster.
+
+A unit is stored at `units/NAME`, and its state on one machine at `states/MACHINE/NAME`. What a live
+machine says about itself is at `machines/MACHINE`. An operator's overrides for that machine, such
+as metadata or a cordon, are at `changed/MACHINE`.
 """
 
 from __future__ import annotations
@@ -122,9 +126,10 @@ class Registry:
     async def stop(self, name: str, request: float) -> bool:
         """Set a unit's desired state to `LOADED`, and request that it is stopped.
 
-        The request also stops a unit that fleet has not started, such as the job of a timer.
-        `request` is a Unix time, which is stored as the unit's `restarted` and must be later than
-        the present value. Return False if the unit does not exist.
+        The desired state alone is not always enough. A service that a timer has started is already
+        `LOADED`, and runs all the same. So the Unix time `request` is stored in the unit's field
+        `restarted`, and the machine stops a `LOADED` unit whenever that field rises. `request` must
+        therefore be later than the present value. Return False if the unit does not exist.
         """
         return await self._change(
             name,
@@ -220,8 +225,9 @@ class Registry:
             item = next((entry for entry in items if entry.key == key), None)
             fields = changes.load(item.value) if item and item.value else {}
             fields["metadata"] = {**fields.get("metadata", {}), **metadata}
-            # Uncordoning ends a drain. An older release uncordons without removing the drain, so
-            # such a leftover is removed too, or a new cordon would revive it.
+            # Uncordoning ends a drain. An older release of fleet uncordons without removing the
+            # drain. So a drain on a machine that is not cordoned is removed too, because the next
+            # cordon would otherwise bring it back.
             if cordoned is False or not fields.get("cordoned"):
                 fields.pop("drain", None)
             if cordoned is not None:

@@ -2,7 +2,8 @@
 
 The proof is a secret that the client derives from its private key, and sends when it renews its
 certificate. The cluster stores the secret's hash. Unlike a certificate, the proof does not expire.
-Unlike a signature, it can be checked without `cryptography`, for which a member starts a process.
+It is also cheaper to check than a signature, which needs the library `cryptography`: a member of
+the cluster loads that library only in a child process.
 
 A stolen proof gives the thief only a certificate for the registered public key, and that
 certificate is useless without the private key.

@@ -26,9 +26,10 @@ async def add(member: Member, request: Request) -> HttpResponse:
 
     etcd knows a certificate only by its name. Suppose that alice was revoked, and is added again
     with a new key while her old certificate has not expired: the old certificate would work again.
-    So a name is refused while a certificate for another key is valid under it. `root` is the
-    exception, because it cannot choose another name. For `root`, the response reports
-    `earlierCertificateValid`.
+    So the name alice is refused until that certificate is no longer valid.
+
+    `root` is the exception, because the administrator cannot switch to another name. Its new key is
+    accepted, and `earlierCertificateValid` in the response says that the old one still works.
     """
     name, fields, now = request.name, request.json(), time.time()
     role, proof_hash = fields.get("role"), str(fields.get("proofDigest"))

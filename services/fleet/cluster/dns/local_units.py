@@ -95,14 +95,23 @@ class LocalUnits:
         await self._checks.cancel()
 
     def amend(self, unit: Unit, state: UnitState) -> UnitState:
-        """Return a state with the unit's current health, address and ports."""
+        """Return a state with the unit's current health, address and ports.
+
+        The address is that of the unit's container in the container network. Without such a
+        container it is "", and DNS then answers with the machine's address.
+
+        A service whose program has exited (`RemainAfterExit=`) is different: with the address "",
+        it gets no DNS records. That is right for a plain oneshot unit, but not after `docker run
+        -d`. So if such a service has a container or a health check, "" is replaced by the machine's
+        address.
+        """
         if not (endpoints.can_have_name(unit.name) and endpoints.is_up(state)):
             self.forget(unit.name)
             return replace(state, health=Health.OK, address="", ports=())
         run = self._run_of(unit, state)
         containers = list(self._containers_of(unit.name, run))
-        is_detached = state.sub == "exited"  # As after `docker run -d` with `RemainAfterExit=`.
-        if not containers and not is_detached and self._awaits_container(run):
+        has_exited = state.sub == "exited"
+        if not containers and not has_exited and self._awaits_container(run):
             self._stop_check(run)
             return replace(state, health=Health.STARTING, address="", ports=())
         machine = self._machine_address() if containers or run.settings.check else ""
@@ -111,10 +120,7 @@ class LocalUnits:
         if run.settings.check:
             self._keep_checking(unit.name, run, address or machine)
             healths.append(run.checked)
-        # An empty address usually stands for the machine's. But a unit whose program has exited
-        # gets DNS records only with an explicit address. `machine` is empty unless the unit has a
-        # container or a health check, so a plain oneshot unit gets no records.
-        if is_detached:
+        if has_exited:
             address = address or machine
         health = min(healths, key=_WORST_FIRST.index, default=Health.OK)
         return replace(state, health=health, address=address, ports=ports)
@@ -142,22 +148,24 @@ class LocalUnits:
 
     def _containers_of(self, name: str, run: _Run) -> Iterator[Container]:
         """Yield a unit's running containers. Finding one ends the run's wait for a container."""
-        running = self.containers.running.values()
-        for found in running:
+        for found in self.containers.running.values():
             is_named = found.unit == name or found.name in run.container_names
             if is_named and found.uid in (0, run.uid):
                 run.wait_until = 0.0
-                # With `--network container:OTHER`, the container has the addresses of OTHER.
-                joined = found.network.partition("container:")[2]
-                other = next(
-                    (
-                        candidate
-                        for candidate in running
-                        if joined in (candidate.id, candidate.name) and not candidate.uid
-                    ),
-                    found,
-                )
-                yield replace(found, addresses=other.addresses, network=other.network)
+                owner = self._network_owner(found)
+                yield replace(found, addresses=owner.addresses, network=owner.network)
+
+    def _network_owner(self, container: Container) -> Container:
+        """Return the container whose addresses `container` has.
+
+        With `--network container:OTHER`, that is OTHER, if root runs it. Otherwise it is
+        `container` itself.
+        """
+        joined = container.network.partition("container:")[2]
+        for candidate in self.containers.running.values():
+            if joined in (candidate.id, candidate.name) and not candidate.uid:
+                return candidate
+        return container
 
     def _awaits_container(self, run: _Run) -> bool:
         """Return whether a unit without a running container still counts as starting.

@@ -53,7 +53,7 @@ async def _run(given: Options) -> tuple[socket.socket, list[str]]:
         await (await started).ready.wait()
         sd_notify("READY=1\nSTATUS=flanneld follows the leases")
         while (connection := handover.connect()) is None:
-            # A fleetd that starts sends a datagram.
+            # fleetd is not running. When it starts, it sends a datagram to the socket `knocks`.
             await loop.sock_recv(knocks, 1)
         return connection
 
@@ -80,9 +80,9 @@ def _start(argv: Sequence[str]) -> None:
         raise StrakeError("flanneld is already running", command="systemctl status flanneld")
     Path("/proc/self/comm").write_text("flanneld")
     if handover.RESUMED not in os.environ:
-        # This is a real start of the service, and not a return from fleetd. Without `settled`, the
-        # subnet is checked against the config again. Without `stopped`, the next boot restores the
-        # network.
+        # This is a real start of the service, and not a return from fleetd. Two marker files of the
+        # previous run are removed. `settled` would let the machine keep a subnet that a new config
+        # excludes. `stopped` would keep the next boot from restoring the network.
         PATHS.settled.unlink(missing_ok=True)
         PATHS.stopped.unlink(missing_ok=True)
         for note in notes:

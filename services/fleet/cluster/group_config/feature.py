@@ -17,14 +17,15 @@ class Configs:
     def __init__(self, host: FeatureHost) -> None:
         self._host = host
         self.routes: Sequence[Route] = ()
-        # A machine without an identity is in an open cluster, where every machine serves the API.
-        # In a secure cluster only members do, and only there can workers' claims of groups be
-        # denied.
+        # A machine without an identity is in a cluster without TLS, where every machine serves the
+        # API for configs. In a secure cluster, only the members serve it, and not the workers.
         if host.identity is None or host.identity.is_member:
             from services.fleet.cluster.group_config.readers import ungranted
             from services.fleet.cluster.group_config.routes import ConfigApi
 
             self.routes = ConfigApi(host.registry, partial(ungranted, host)).routes
+        # A worker that reports `role=db` about itself *claims* that group, and with it the group's
+        # config. Only a secure cluster can forbid that. These routes show and change the setting.
         if host.identity and host.identity.is_member:
             from services.fleet.cluster.group_config import claims
 

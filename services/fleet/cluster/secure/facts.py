@@ -1,4 +1,9 @@
-"""What the machines report before the procedure changes anything. Both records travel as JSON."""
+"""What the machines report before `fleetctl secure` changes anything. Both records travel as JSON.
+
+`fleetctl secure` gives a running cluster TLS and authentication. It may be run again after an
+interruption, so the facts also show how far an earlier attempt has got. A *member* is a machine
+that runs etcd, and the other machines are *workers*.
+"""
 
 from __future__ import annotations
 
@@ -16,11 +21,11 @@ class SecuringError(StrakeError):
 class MachineFacts:
     machine_id: str
     origin: str = ""
-    """The fingerprint of the CA with which the machine became part of a secure cluster, or ""."""
+    """The fingerprint of the CA from which the machine has its certificates, or "" without any."""
     runs_fleet: bool = True
     runs_engine: bool = True
     obstacle: str = ""
-    """Why this machine's etcd cannot be given a member's settings, or ""."""
+    """Why this machine's etcd cannot be given the settings of a secure cluster, or ""."""
     is_closed: bool = False
     """Whether its etcd runs with the final settings, and so requires certificates."""
     etcd_id: str = ""
@@ -33,10 +38,14 @@ class ClusterFacts:
     machines: Mapping[str, str]
     """The address of each machine that fleet lists, by machine ID."""
     has_auth: bool = False
+    """Whether etcd's authentication is enabled."""
     learners: Sequence[str] = ()
     absent: Sequence[str] = ()
     """The IDs of the machines that were once in the cluster, but are not now."""
     held: Mapping[str, str] = field(default_factory=dict)
     """By machine ID, one of the units of each machine that is down but still owns units."""
     prefixes: Sequence[str] = ()
-    """The prefixes of applications' keys that no grant lets workers use yet."""
+    """The top-level directories of applications' etcd keys, such as /app/, that have no grant yet.
+
+    Once the cluster is secure, workers can use such a directory only after it has been granted.
+    """

@@ -177,7 +177,7 @@ def render(plan: Plan, authority: ClusterCa, now: float) -> tuple[dict[str, str]
         admin_public_key=public_key,
         admin_proof=proof.digest(key.encode()),
         admin_expires=int(pki.describe(certificate).not_after),
-        bound_groups=True,
+        bound_groups=True,  # A worker cannot get a group's config by reporting its own metadata.
     )
     seed = MemberSeed(
         name=plan.name,

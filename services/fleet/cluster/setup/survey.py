@@ -52,9 +52,10 @@ def take(hosts: Iterable[str], paths: Paths) -> Survey:
         answers = list(zip(servers, current, known, fleets, strict=True))
     quorum: tuple[Etcd, list[Member]] | None = None
     views, blank, without_etcd, refusals, running = {}, [], [], {}, []
+    # `members` and `view` are each a list of members, or an error. `view` is an empty list if the
+    # host has no data yet. `fleet_error` is None if fleetd has responded.
     for etcd, members, view, fleet_error in answers:
-        # An empty list comes from a host that has no data, where etcd has not started yet.
-        if any(answer and not isinstance(answer, UnreachableError) for answer in (members, view)):
+        if _shows_etcd(members) or _shows_etcd(view):
             running.append(etcd.host)
         if isinstance(members, list):
             quorum = quorum or (etcd, members)
@@ -68,6 +69,15 @@ def take(hosts: Iterable[str], paths: Paths) -> Survey:
             if isinstance(answer, CertificateError):
                 refusals[etcd.host] = answer
     return Survey(quorum, views, tuple(blank), tuple(without_etcd), refusals, tuple(running))
+
+
+def _shows_etcd(answer: list[Member] | MembershipError) -> bool:
+    """Return whether an answer shows that etcd runs on the host.
+
+    A list of members does, and so does an error such as a failed TLS handshake. An empty list does
+    not: it comes from a host that has no data, where etcd has not started yet.
+    """
+    return bool(answer) and not isinstance(answer, UnreachableError)
 
 
 def _outcome(call: Callable[[], _T]) -> _T | MembershipError:

@@ -6,7 +6,8 @@ A job sends one line of JSON, and gets one line back:
                                  cannot be read, a message takes the place of the values
     {"keys": []}                 tests that etcd is reachable. `is_member` in the response says
                                  whether a healthy etcd runs on this machine
-    {"keys": [], "paths": true}  also tests the network paths that a config must not cut
+    {"keys": [], "paths": true}  also tests the connections that the cluster needs, such as those to
+                                 a member's ports, which a config's firewall rules might block
 
 If etcd cannot be reached, the response has only `error`.
 """
@@ -81,4 +82,4 @@ async def _read(host: FeatureHost, names: Sequence[str]) -> Json:
             if response.get("more")
             else {key: ranges.decode(v) for key, v in values.items() if ranges.covers(name, key)}
         )
-    return {"keys": found, "is_member": False}
+    return {"keys": found, "is_member": False}  # Only `_probe` finds out whether this is a member.
