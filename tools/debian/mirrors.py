@@ -8,10 +8,12 @@ A package comes from the first of these sources that delivers it:
 3. Debian's public mirrors: the default one, then the archive of old releases.
 4. Debian's snapshot archive.
 
-Some settings mean that the host is offline, and end the list after the user's mirrors: a
-content-addressed mirror alone, a Debian mirror that is a directory, or any mirror together with
-`STRAKE_DEBIAN_SNAPSHOT=off`. There is one exception: if the Debian mirror is a directory, and
-`STRAKE_DEBIAN_SNAPSHOT` is set to a URL, that snapshot archive is still tried.
+Some settings mean that the host is offline, and cut that list short:
+
+- With only a content-addressed mirror, no other source is tried.
+- With `STRAKE_DEBIAN_SNAPSHOT=off` and any mirror, only the user's mirrors are tried.
+- With a Debian mirror that is a directory, 2 and 3 are left out. The snapshot archive is tried only
+  if the user has set `STRAKE_DEBIAN_SNAPSHOT` to its URL.
 
 `STRAKE_MIRROR` is the path or URL of a directory created by `./strake mirror sync`. It has each
 package at `sha256/ab/abcdef...`.
@@ -124,9 +126,10 @@ def choose(
     users_mirrors = _named(store, env)
     if users_mirrors is None:
         return _without_setting(store, snapshot_setting, etc_apt)
-    if snapshot_setting == settings.OFF or users_mirrors.debian is None:
+    is_content_only = users_mirrors.debian is None
+    if snapshot_setting == settings.OFF or is_content_only:
         return users_mirrors
-    if users_mirrors.is_offline:
+    if users_mirrors.is_offline:  # The Debian mirror is a directory.
         return replace(users_mirrors, snapshot=snapshot_setting)
     found = dict.fromkeys([*users_mirrors.mirrors, *_of_host(etc_apt)])
     return MirrorSelection(

@@ -94,8 +94,9 @@ class DevelopmentMachine:
             failed = restarts.still_failed(digests, running, _scripts(sources, now), graph)
             self._restart(sorted({*failed, *also}), {})
             return
-        # The paths that the image has after the push. In `changes`, None marks a deleted path.
-        tree = {path for path in {*baseline.rows, *digests} if wanted.changes.get(path, True)}
+        # `tree` has the paths that the machine has after the push. `baseline.rows` are the image's.
+        deleted = {path for path, change in wanted.changes.items() if change is None}
+        tree = {*baseline.rows, *digests} - deleted
         actions = restarts.decide(changed, tree, running, _scripts(sources, now), graph)
         etc_merge_output = self.session.call(
             "layer:apply",
@@ -167,9 +168,8 @@ class DevelopmentMachine:
             return
         after, is_healthy = self._reboot(facts)
         has_booted = after.root_hash == uki["root_hash"] and is_healthy
-        if (
-            replaced
-        ):  # The machine deletes the old builds, or after a failed boot goes back to them.
+        if replaced:
+            # The machine deletes the old builds, or goes back to them if the boot has failed.
             self.session.call(
                 "image:settle_extensions", version=uki["release"], has_booted=has_booted
             )
@@ -185,9 +185,8 @@ class DevelopmentMachine:
             self.say(f"{self.session.name} is not modified")
             return
         if facts.is_development:
-            if (
-                facts.pushed
-            ):  # Remove the pushed files first: they may have broken the update agent.
+            # Remove the pushed files first: they may have broken the update agent.
+            if facts.pushed:
                 self.session.call("layer:apply", entries=[], digests={}, stop=[], commands=[])
             self.say(f"updating {self.session.name} from its channel")
             self.say(printable(self.session.call("image:update")))
@@ -201,9 +200,8 @@ class DevelopmentMachine:
     def _reboot(self, before: Facts) -> tuple[Facts, bool]:
         """Reboot, and return the machine's facts and whether it is healthy.
 
-        If the machine boots another image, and that is unhealthy, it reboots again by itself, and
-        in the end falls back to the image that it ran `before`. This method waits through those
-        boots.
+        If a new image is unhealthy, the machine reboots again by itself, and in the end falls back
+        to the image that it ran `before`. This method waits through all of those boots.
         """
         self.say(f"rebooting {self.session.name}")
         with suppress(Disconnected):

@@ -8,11 +8,13 @@ The `recorder` holds the `State` during an operation, and publishes the status. 
 to it, through which `follower` asks what to install. The server *governs* a staged version that it
 has granted, and may then *hold* the reboot.
 
-If the owner has set no channel, a new machine's channel is *open*: its first check chooses the most
-stable channel that has carried its release. For example, an alpha image of 400.0.0 follows stable
-if 400.0.0 was promoted there. A lagging mirror may not show that promotion yet, and the machine
-would wrongly take the next alpha release. So before it takes such a release, the machine waits for
-metadata that was signed after its first check.
+If the owner has set no channel, a new machine's channel is *open*: a check chooses the most stable
+channel that has carried the running release. For example, an alpha image of 400.0.0 follows stable
+if 400.0.0 was promoted there.
+
+A lagging mirror may not show that promotion yet. The machine would then choose alpha, and wrongly
+install alpha's 401.0.0. So if the choice is not stable and would lead to an update, the machine
+waits for metadata that was signed after its first check. Older metadata is called *stale* below.
 """
 
 from __future__ import annotations
@@ -105,8 +107,9 @@ class Engine:
         """Update now, in the way that update_engine's AttemptUpdate does.
 
         Scripts call AttemptUpdate and then poll the status, and take IDLE to mean that there is no
-        update. So the recorder has been announcing CHECKING_FOR_UPDATE since the call. Here that
-        status is really published, and the announcement ends.
+        update. But this method may run a while after the call. Until then, `attempt_announced`
+        makes the recorder answer CHECKING_FOR_UPDATE in place of IDLE. That flag is cleared here,
+        once CHECKING_FOR_UPDATE is the real status.
         """
         try:
             self.recorder.report(Operation.CHECKING_FOR_UPDATE)
@@ -150,8 +153,9 @@ class Engine:
     ) -> Outcome:
         """Stage the release that the channel or the update server offers, or the requested version.
 
-        A downgrade is pinned, so that the next check does not undo it. An existing pin moves to the
-        requested version. A given channel is remembered for later checks.
+        If `requested` is older than the running version, the machine is pinned to it, so that the
+        next check does not undo the downgrade. If the machine has a pin already, that pin moves to
+        `requested`. A given `channel` is remembered for later checks.
         """
         with self._operation(channel) as installer:
             settings = self._env.settings()
@@ -215,6 +219,7 @@ class Engine:
                 self.recorder.change(rolled_back_to=outcome.staged)
             self._take_over()
             outcome = self._record_staged(installer, outcome)
+            # A development image only shares its version with a release, which has not failed.
             rejected = set() if installer.is_development else {installer.running}
             self.recorder.change(failed=self.recorder.state.failed | rejected, pin=None)
         return outcome
@@ -237,9 +242,11 @@ class Engine:
     def _remember_channel(self, settings: Settings, given: str) -> None:
         """Store in the state which channel later checks follow.
 
-        If `followed` is empty, it gets the configured channel. `given` is the value of
-        `--channel`, or "". It is stored as an override of the settings. If it is the channel that
-        the machine would follow anyway, any earlier override is removed instead.
+        `state.followed` is the channel of the first check, and is set here if it is still empty.
+
+        `given` is the value of `--channel`, or "". It goes into `state.channel`, which overrides
+        the settings. For example, on a machine that is configured for stable, `--channel beta`
+        stores beta. A later `--channel stable` removes that override, so the settings decide again.
         """
         configured = settings.effective_channel(replace(self.recorder.state, channel=""))
         self.recorder.change(followed=self.recorder.state.followed or configured)
@@ -267,14 +274,15 @@ class Engine:
             return state, None
         chosen = installer.first_channel(self._request(settings, state, None, "", origin))
         now = self._env.now().replace(microsecond=0)
-        since = min(state.first_chosen or now, now)
+        first_check = min(state.first_chosen or now, now)
         state = replace(
-            state, followed=chosen.name, chosen_for=installer.running, first_chosen=since
+            state, followed=chosen.name, chosen_for=installer.running, first_chosen=first_check
         )
-        # `since` is the time of the machine's first check, and `as_of` is when the metadata was
-        # signed. `as_of` is None if a promotion that the metadata lacks would change nothing.
-        oldest = since if periodic else since - _FRESH_METADATA
-        if chosen.as_of is None or chosen.as_of >= oldest or state.pin:
+        # `as_of` is when the metadata was signed. It is None if the metadata's age does not matter,
+        # as when stable was chosen, or when the chosen channel has no update.
+        oldest_accepted = first_check if periodic else first_check - _FRESH_METADATA
+        is_stale = chosen.as_of is not None and chosen.as_of < oldest_accepted
+        if not is_stale or state.pin:  # With a pin, the channel does not decide what is installed.
             return state, None
         return state, UpdateError(
             f"waiting for metadata that is newer than this machine: {installer.running} may have "
@@ -303,9 +311,9 @@ class Engine:
         For example, the machine runs 400.0.0, and 401.0.0 was staged and then cancelled. The
         inactive slot now has 401.0.0, so a "rollback" would be an update.
 
-        If the cancelled release is older than the running one, the rollback is allowed, with one
-        exception. The owner may demand that rebuilders, who are independent parties, have
-        reproduced each release. A rollback cannot check that, so it is then refused too.
+        If the cancelled release is older, such as 399.0.0, the rollback is normally allowed. But
+        the owner may demand that independent rebuilders have reproduced each release that the
+        machine runs. A rollback cannot check that for 399.0.0, so with this demand it is refused.
         """
         state = self.recorder.state
         if not state.history or state.history[-1].result is not Result.DROPPED:

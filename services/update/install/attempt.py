@@ -190,6 +190,7 @@ def _check_channel(
 
         missing_rebuilds = partial(rebuilt.missing, machine, request, session)
         # `request.grant` is the update server's decision, if the machine has an update server.
+        # `wanted` is the particular version to install, or None to take what the channel offers.
         wanted = requested or state.pin or (request.grant.version if request.grant else None)
         offered = session.channel(request.channel, machine.version, wanted)
 
@@ -203,6 +204,7 @@ def _check_channel(
             # These two reasons cancel only an update. A staged rollback stays.
             if staged > machine.version and (is_withdrawn or obstacle(staged) is not None):
                 return True
+            # If the owner demands rebuilders, a staged release that lacks them is cancelled.
             if not source.demand.applies:
                 return False
             offer = session.channel(request.channel, machine.version, staged).offer(staged)

@@ -3,16 +3,19 @@
 `Batch.run` locks the groups and then the machines that the requests name, and loads their state. It
 applies each request to that state in memory, with `lifecycle.handle`, and writes what changed.
 
-A `Participant` is the record of one machine in one version's rollout. An update's outcome counts in
-the group that granted the update. If a machine has since moved from the group `test` to `prod`, the
-batch needs the lock of `test` too. It raises `MoreGroupsError`, and the caller starts again.
-
-The number of statements depends on the groups in a batch. It depends neither on the number of
+The number of SQL statements depends on the groups in a batch. It depends neither on the number of
 requests nor on the size of the groups.
 
-An update also belongs to a rollout. A machine's `target` is the version that it installs, and
-`granted_for` is the version of that rollout. They differ if 403.0.0 requires 402.0.0 first. A
-group's *earlier* rollouts are those that were replaced, but go on for some of its machines.
+An update's outcome is counted in the group that granted the update, which is the machine's
+`granted_by`. If a machine has since moved from the group `test` to `prod`, the batch needs the lock
+of `test` too. It raises `MoreGroupsError`, and the caller starts again.
+
+Within that group, the outcome is counted in a rollout. A `Participant` is the record of one machine
+in one version's rollout. Suppose that the group rolls out 403.0.0, which requires 402.0.0 first.
+The machine's `target` is then 402.0.0, and its `granted_for` is 403.0.0.
+
+A group's *earlier* rollouts are those that a newer one has replaced, but that go on for the
+machines which cannot have the newer version.
 """
 
 from __future__ import annotations
@@ -267,9 +270,15 @@ class Batch:
     ) -> None:
         """Load the rollouts and the participants that handling the requests may read or change.
 
-        Each request is a machine's stored record, or None for a new one, with its report. The
-        versions that matter are those that a machine is pinned to, reports an event about, was
-        ordered to install, is updating to, or could be offered in place of the current rollout's.
+        Each request is a machine's stored record, or None for a new machine, with its report.
+        Rollouts and participants are loaded by version, for these versions:
+
+        - those that a report names in its pin or in an event;
+        - the one that an operator has ordered for a machine;
+        - the `target` and `granted_for` of an update that a request may end;
+        - the `fallbacks`, which a machine gets if it cannot have the current rollout's version;
+        - the one that a machine ran until now, if an earlier rollout of it goes on, together with
+          the one that the machine reports now.
 
         Raises:
             MoreGroupsError: a machine's group, or the one that granted its update, is not locked.
@@ -289,7 +298,6 @@ class Batch:
         running.update(known.version for known, _ in requests if known)
         for group in locked:
             versions.update(*(fallbacks(group.state, version) for version in running))
-            # The earlier rollout of the version that a machine runs may still count that machine.
             for known, report in requests:
                 if known and known.version in group.group.earlier:
                     versions.update((known.version, report.version))
@@ -315,8 +323,8 @@ class Batch:
             return locked
         state, key = locked.state, (report.app_id, report.machine_id)
         known = self._machines.get(key) or self._stored.get(key)
-        # A move needs the credential of the old group too. Otherwise anyone who knows a machine's
-        # ID could take it out of a protected group.
+        # A request that names another group than before moves the machine. It needs the credential
+        # of the old group too, or anyone who knows a machine's ID could take it out of that group.
         old_group = self._state(report.app_id, known.group_id) if known else None
         if not (_may_act(submission, state) and _may_act(submission, old_group)):
             return Refusal.NO_CREDENTIAL

@@ -74,7 +74,11 @@ class Reason(enum.StrEnum):
     CANCELLED = "cancelled"
     STAGE = "stage"
     UNPROVEN = "unproven"
-    """The machine's variant is behind the others or on hold, or its update barrier is untested."""
+    """The machine waits for other machines of its variant to show that an update works.
+
+    For example, the rollout is in its last stage, but arm64 is still in an earlier one, or is on
+    hold. Or another arm64 machine is trying the update barrier first.
+    """
     PERCENT = "percent"
     FAILED = "failed"
     ROLLED_BACK = "rolled-back"

@@ -41,7 +41,8 @@ def suspension(state: GroupState, rollout: Rollout) -> Obstacle | None:
             f"{version} is above the group's highest version",
             "raise it with `group update --max-version`",
         )
-    if wait := halts.wait(group, version, version):
+    # The group has stopped or cancelled an earlier rollout of this version.
+    if wait := halts.wait(group, wanted=version, step=version):
         return Obstacle(wait.text, "run `rollout reset` to allow the version again")
     return None
 
@@ -76,9 +77,11 @@ def missing_files(
 def restriction(state: GroupState, rollout: Rollout, percent: float) -> Obstacle | None:
     """Return what keeps some of the first `percent` of the machines from booting the version.
 
-    For example, a stage of 50 % cannot fill while the group limits updates to 20 %. A limit of 0 %
-    is an obstacle even for a stage of 0 %, which has the canaries. Call this only for a version
-    that has no `suspension`. The result is None if nothing is in the way.
+    A rollout widens in *stages*, and `percent` is the share of the group that its stage covers. For
+    example, a stage of 50 % cannot fill while the group limits updates to 20 %. A stage of 0 %
+    still updates its canaries, which are named machines, so a limit of 0 % is always an obstacle.
+
+    The result is None if nothing is in the way. Call this only for a version without `suspension`.
     """
     policy, catalog = state.group.policy, state.catalog
     if policy.percent < percent or not policy.percent:
@@ -103,9 +106,10 @@ def restriction(state: GroupState, rollout: Rollout, percent: float) -> Obstacle
 def backlog(found: Evidence) -> str:
     """Return what the machines that a ramp has reached are queuing for, or "" if they are not.
 
-    A ramp does not grow meanwhile, because the queued machines would later all update at once. Any
-    machine that waits for one of the group's limits makes a queue. Machines that put off their own
-    reboot make one only if they outnumber those that have updated.
+    A ramp stops growing while there is a queue, because the queued machines would later all update
+    at once. One machine that waits for a limit of the group, such as the number of concurrent
+    updates, is enough for a queue. Machines that put off their own reboot are a queue only if they
+    outnumber those that have updated: 6 against 5 are, but 5 against 5 are not.
     """
     if found.queued:
         return "the group's limits"

@@ -113,8 +113,9 @@ class Mirror:
         if contents.missing:
             names = sorted({version for _, version in contents.missing}, key=version_key)
             warnings.append(f"no machine is offered {', '.join(names[-5:])}: files are missing")
-        # A release that lacks some variants is listed as (channel, version, variant).
-        if partial := {key[1] for key in contents.served if len(key) > 2}:
+        # `served` has (channel, version) for a complete release. For a release that lacks some
+        # flavors or architectures, it has (channel, version, variant) for each one that is there.
+        if partial := {version for _, version, *variant in contents.served if variant}:
             names = sorted(partial, key=version_key)
             warnings.append(f"some flavors or architectures of {', '.join(names[-5:])} lack files")
         if await self._is_behind():
@@ -210,9 +211,9 @@ async def _store_packages(
     for version in sorted({*known.packages, *contents.packages}):
         old, new = known.packages.get(version), contents.packages.get(version)
         if new and not new.name:
-            # The release is withdrawn from all channels, so the repository no longer names its
-            # file. What the database knows of the package is kept, with the new offers.
-            new = replace(old or replace(new, created_at=now), offers=new.offers)
+            # The release is withdrawn from all channels, so the repository no longer has its file's
+            # name or digests. The stored package keeps those, and only its offers are updated.
+            new = replace(old, offers=new.offers) if old else replace(new, created_at=now)
         if new == old:
             continue
         changed = True
@@ -253,9 +254,10 @@ async def _add_channels(
         *(name for package in known.packages.values() for name in package.offers),
     }
     new = [name for name in contents.channels if name not in seen]
-    # After a restore, a channel may look new only because it is younger than the backup. Its group
-    # may have had a stopped rollout that is now forgotten, so the group is created paused. That
-    # ends after the first reading that has all channels.
+    # After the database was restored from a backup, a channel may look new only because it is
+    # younger than that backup. Its group may have had a stopped rollout that is now forgotten, so
+    # the group is created paused. Once a reading has covered all channels, with none `left_out` as
+    # invalid, later channels are really new, and their groups are no longer paused.
     restored = (await restore_history.load(conn)).pause_new_groups
     for name in new:
         channel = Channel(OS_APP_ID, name, source=name)
