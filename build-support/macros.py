@@ -271,8 +271,8 @@ def parts_sbom(brand, version="release:version", extensions=(), drivers=(), with
 def package_files(debs):
     """Return the target with a brand's own .deb files in a list, or an empty list.
 
-    `debs` are the package sets of a step. A set whose name ends in `added-packages` is one that
-    dpkg installs, and only such a set can contain the brand's own files.
+    `debs` are the package sets of a step. Most sets are only unpacked, but dpkg installs a set
+    whose name ends in `added-packages`. Only that set can contain the brand's own .deb files.
     """
     is_installed = any(address.endswith("added-packages") for address in debs)
     return [":package-files"] if is_installed else []
@@ -477,8 +477,8 @@ def tree_step(name, base, outputs, inputs=(), params=None, brand=":brand"):
             "os/selinux:policy",
             *inputs,
         ],
-        # A cut adds signatures to this file twice. As an input, it would rebuild the tree each
-        # time.
+        # `./strake cut` adds Secure Boot signatures to this file between its builds. If the file
+        # were an input, each addition would rebuild the tree.
         exclude_inputs=["brand/keys/secure-boot.json"],
         params=params,
         outputs=sorted({*outputs, *LAYER_OUTPUTS} - {"root.tar"}),
@@ -509,9 +509,10 @@ def payload_step(name, machine, services=IMAGE_SERVICES):
 def container_steps(base, containerfile, images, inputs=(), without=()):
     """Define a brand's container builds. Return the inputs and parameters for its tree step.
 
-    The result extends the given `inputs`. Its parameters are `without`, the parts that the brand
-    removes, and `images`, which maps each carried image to the name of the target that builds it.
-    The directory images/agent gives {"agent": "image-agent"}, and the address `./app:agent` gives
+    The returned inputs are the given `inputs`, followed by the container builds. There are up to
+    two parameters. `without` has the parts that the brand removes. `images` maps each container
+    image that the release carries to the name of the target that builds it. The directory
+    images/agent gives {"agent": "image-agent"}, and the address `./app:agent` gives
     {"agent": "agent"}.
     """
     params = {"without": list(without)} if without else {}
@@ -520,16 +521,19 @@ def container_steps(base, containerfile, images, inputs=(), without=()):
         tree_step("base-tree", base, ["root.tar"], inputs, {**params, "unchecked": True})
     inputs, carried = list(inputs), {}
     for image in images:
-        if ":" not in image:  # a directory in images/, and not a target's address
-            folder = f"images/{image}"
+        if ":" in image:
+            address = image
+        else:  # a directory in images/, which needs a target
+            address, folder = f":image-{image}", f"images/{image}"
             container_image(  # noqa: F821
                 name=f"image-{image}",
                 context=folder,
                 sources=[f"{folder}/**"],
                 tag=f"localhost/{image}:latest",
             )
-        inputs.append(image if ":" in image else f":image-{image}")
-        carried[image.rpartition(":")[2]] = inputs[-1].rpartition(":")[2]
+        inputs.append(address)
+        image_name, target_name = image.rpartition(":")[2], address.rpartition(":")[2]
+        carried[image_name] = target_name
     if images:
         inputs.append("os/image:carried")
     if containerfile:

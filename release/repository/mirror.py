@@ -1,15 +1,15 @@
-"""Copy a repository to a web server or a backup, so that the copy is whole at every moment.
+"""Copy a repository to a web server or a backup, so that the copy is consistent at every moment.
 
 1. New target files are sent. No metadata refers to them yet.
 2. Metadata and pages are staged, and moved into place if nobody else has changed the destination.
 3. The timestamp is replaced, which makes the new state visible to machines.
 4. The files that the source no longer has are removed.
 
-The copy is refused if the destination has something that the source lacks: another repository, a
-newer state of this one, newer keys, or a signed test result or rebuilder's statement.
+A file is *live* if clients can reach it from the current timestamp. A *statement* is a signed test
+result, or a rebuilder's signed report. No TUF metadata lists statements.
 
-A *statement* is such a signed result or report. No TUF metadata lists it. A file is *live* if
-clients can reach it from the current timestamp.
+The copy is refused if the destination has something that the source lacks: another repository, a
+newer state of this one, newer keys, or a statement.
 """
 
 from __future__ import annotations
@@ -101,19 +101,21 @@ def copy_repository(
         merge: for a restore, whose destination is the repository itself. The destination may then
             have statements that the source lacks, and the source's damaged files are skipped. The
             caller must add those statements to their index again, and repair the skipped files.
-        marks: for the path of each web page, the text that shows it to be generated. A generated
-            page never replaces a page without that text, which the server's owner has written.
+        marks: for the path of each generated web page, a text that such a page contains. If the
+            destination's index.html lacks that text, the server's owner has written it, and the
+            generated index.html does not replace it.
 
     Raises:
         RefusedError: the destination has another repository, or a later state of this one.
         RepositoryError: the source is damaged, or the transfer failed.
     """
-    places = sorted((f"{source.directory.resolve()}/", f"{destination}/"))
-    if places[1].startswith(places[0]):
+    outer, inner = sorted((f"{source.directory.resolve()}/", f"{destination}/"))
+    if inner.startswith(outer):
         raise RefusedError(f"{destination} and {source.directory} overlap", "choose another path")
     present = destination.sizes()
     live = set(live_files(state)) - {TIMESTAMP_PATH}
-    # The source may lack a live file if the destination has it, or if the caller repairs it.
+    # A live file that is missing in the source is an error, unless the destination has that file.
+    # In a restore, it is never an error, because the caller repairs such files afterwards.
     dispensable = live if merge else present
     wanted = {
         name: size
@@ -128,11 +130,11 @@ def copy_repository(
     for name, mark in (marks or {}).items():
         is_generated = name in wanted and mark.encode() in (source.directory / name).read_bytes()
         if is_generated and name in present and mark.encode() not in destination.read(name):
-            del wanted[name]  # The destination has a page that its owner has written.
+            del wanted[name]  # Keep the page that the server's owner has written.
     same_size = {name: size for name, size in wanted.items() if present.get(name) == size}
     unchanged = list(_unchanged(source, destination, same_size, checksum=checksum))
     to_send = {name: wanted[name] for name in sorted(wanted.keys() - set(unchanged))}
-    damaged = live - wanted.keys()
+    damaged = live - wanted.keys()  # So far, the live files that the source lacks.
     for name in _damaged_to_skip(source, to_send, present, live, merge=merge):
         # A target that no metadata references is garbage, and not worth a report.
         if name in live or not name.startswith("targets/"):
@@ -237,11 +239,13 @@ def _refusal(source: Store, destination: ShellDirectory, problem: str) -> Refuse
 def _require_no_loss(
     source: Store, destination: ShellDirectory, present: Set[str], wanted: Set[str]
 ) -> None:
-    """Raise RefusedError if the copy would overwrite or hide files that no snapshot lists.
+    """Raise RefusedError if the destination has files that matter, and that the source lacks.
 
-    A destination that is not yet a repository or a copy must be empty, except for dot files that
-    the copy does not replace. Any other destination must have no root and no statement that the
-    source lacks.
+    `present` are the destination's files, and `wanted` are the source's files to copy.
+
+    A new destination has neither a timestamp nor the file `COPY`, which marks a copy. It must be
+    empty, except for dot files that the source does not have, such as .htaccess. An existing copy
+    must have no root metadata (such as 3.root.json) and no statement that the source lacks.
     """
     if present.isdisjoint((TIMESTAMP_PATH, COPY)):
         if foreign := [name for name in present if name in wanted or not name.startswith(".")]:
@@ -273,15 +277,18 @@ def _conflicts(
     theirs = json.loads(timestamp)["signed"]
     name = f"{theirs['meta']['snapshot.json']['version']}.snapshot.json"
     digest = theirs["meta"]["snapshot.json"].get("hashes", {}).get("sha256")
-    data = source.read(name) or b""  # The destination's file may be damaged.
+    # The destination's snapshot file may be damaged. So the source's file of that name is used, if
+    # it has the digest that the destination's timestamp names.
+    data = source.read(name) or b""
     if hashlib.sha256(data).hexdigest() != digest:
         data = destination.read(f"metadata/{name}")
     snapshot, ours = json.loads(data)["signed"], state.snapshot.signed
     same_root = destination.read("metadata/1.root.json") == source.read("1.root.json")
     if not same_root or snapshot.get(IDENTITY) != ours.unrecognized_fields.get(IDENTITY):
         yield "has another repository"
-    # A restore from a backup with timestamp 51 may continue at 2000000. A destination at 57 then
-    # has a lower number than the source, but has changes that the source has never had.
+    # Suppose that the source was restored from a backup with timestamp version 51. A restore skips
+    # ahead, say to version 2000000. A destination at version 57 then has a lower number than the
+    # source, but it has the changes 52 to 57, which the source has never had.
     restored_from, restored_to = ours.unrecognized_fields.get(RESTORED, (0, 0))
     if (
         theirs["version"] > state.timestamp.signed.version
@@ -338,6 +345,10 @@ def _send(
     """
 
     def content_of(name: str) -> object:
+        """Return a key that files share only if they have the same content.
+
+        That is the digest in the file's name, or on a disk, the inode of a file outside targets/.
+        """
         if name.startswith("targets/") or source.is_bucket:
             return digest_in(name.rpartition("/")[2]) or name
         status = (source.directory / name).stat()

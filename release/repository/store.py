@@ -51,12 +51,15 @@ from services.lib.trust.fetch import open_file
 from tools.workspace import cache_dir
 
 MOVED_HERE = ".moved"
-"""Lists the digests of the timestamps that a move has written here, or was about to write."""
+"""The file that shows that a repository was moved here from another directory or bucket.
+
+It lists the digests of the timestamps that the move has written, or was about to write.
+"""
 MOVED_TO = ".moved-to"
 """Names the place to which this repository has moved."""
 
 _LOCK_TIMEOUT_S = 1800
-"""A promotion holds the lock while it generates its deltas."""
+"""The wait for the lock is this long because a promotion holds it while it generates deltas."""
 _LOCK_POLL_S = 0.2
 _LOCK = ".lock"
 _PART = ".part-"
@@ -171,7 +174,11 @@ class Store:
         self.set_permissions(path)
 
     def set_permissions(self, path: Path) -> None:
-        """Make a new file or directory world-readable, and group-writable if the repository is."""
+        """Make a new file or directory world-readable, and group-writable if the repository is.
+
+        In a group-writable repository, the file is first given the repository's group. If this user
+        may not do that, the file keeps another group, and is not made writable for that group.
+        """
         top, status = self.directory.stat(), path.stat()
         if top.st_mode & stat.S_IWGRP and status.st_gid != top.st_gid:
             with suppress(PermissionError):
@@ -417,16 +424,21 @@ class DirectoryTransaction(Transaction):
             self._write(path, data)
 
     def write_metadata(self, name: str, data: bytes) -> bool:
-        """Write a version of a role, and return True, which means that the name was free for us.
+        """Write a version of a role, such as 7.snapshot.json. The result is always True.
 
-        We have the lock, so a file of that name can only be the leftover of a crash, and is
+        False would mean that another publisher has taken the name, which can happen in a bucket.
+        Here we have the lock, so a file of that name can only be the leftover of a crash, and is
         replaced.
         """
         self._write(self._prepare(self._store.metadata / name), data)
         return True
 
     def publish(self, timestamp: bytes, roots: Mapping[str, bytes]) -> None:
-        """Sync all writes, and then rename the timestamp."""
+        """Sync all writes, write the new root metadata, and then rename the timestamp.
+
+        `roots` has the content of each new root by its file name. Clients look for the next root by
+        name, and see it at once, so the roots are written as late as possible.
+        """
         path = self._store.metadata / TIMESTAMP
         part = self._part(path)
         write_synced(part, timestamp)

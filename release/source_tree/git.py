@@ -76,7 +76,8 @@ class Change:
 def reverts(newest_first: Sequence[Change]) -> dict[str, set[str]]:
     """Map each revert in a list to the commits of the list that it undoes.
 
-    A revert that was reverted itself undoes nothing.
+    If B reverts A, the result is {B: {A}}. If C then reverts B, B no longer undoes anything, and
+    the result is {C: {B}}.
     """
     listed = {commit.id for commit in newest_first}
     found: dict[str, set[str]] = {}

@@ -94,8 +94,8 @@ def changes(base: Mapping[str, Node], stage: Stage, log: Callable[[str], None]) 
     if files := sorted(p for p in temporary if stage.tree[p].kind is not Kind.DIRECTORY):
         log(f"leave out {len(files)} temporary files, such as /{_as_written(files[0])}")
     hidden = {path for path in added - temporary if _is_in(path, _MOUNTED_OVER)}
-    # The error lists only files and empty directories, not their parents. The `directories` that
-    # every machine creates anyway are no error.
+    # For /var/lib/app/data, the error lists only that path, and not its parent /var/lib/app. An
+    # empty directory that every machine creates anyway, such as /var/lib, is no error.
     leaves = hidden - {path.rpartition("/")[0] for path in added}
     if lost := sorted(leaves - set(directories())):
         raise _hidden_error(stage, lost)

@@ -120,9 +120,13 @@ def _install(
 ) -> Installed:
     """Install the brand's packages in a scratch root below `work`, and return the layer.
 
-    `shipped` are the packages that the brand adds to the image, and dpkg installs only those. The
-    packages that they and dpkg need besides are `present`: unpacked beforehand, and registered as
-    installed.
+    `shipped` are the packages that the brand adds to the image, and dpkg installs only those. Their
+    dependencies and dpkg's own tools are `present`: they are unpacked beforehand, and entered in
+    dpkg's database as installed.
+
+    `settings` has rules for particular Debian packages. For example, a `first_boot` rule is for a
+    package whose script creates something that must differ between machines. Those files are left
+    out of the layer, and a unit creates them on the machine.
     """
     source = spec.inputs["install"]
     settings = rules.load(source)
@@ -143,8 +147,9 @@ def _install(
     early = merge.merge(packages.read(set(tools) & set(shipped), work / "debs"), {})
     (selected,) = (path for name, path in spec.inputs.items() if name.endswith(script_inputs.INPUT))
     inputs = script_inputs.load(selected)
-    # A file that a script reads, such as /etc/locale.gen, must be in place before dpkg runs. The
-    # other script inputs are for triggers, and `root.trigger` has them added after the packages.
+    # Some of the overlay's files are read by a package's script, such as /etc/locale.gen. Those
+    # must be in place before dpkg runs. The others, such as fonts, are for dpkg's triggers.
+    # `root.trigger` arranges that they are added after the packages, and that the triggers run.
     apply.overlay(before, [node for path, node in inputs.files.items() if path in settings.reads])
     root = ScratchRoot(work, spec.epoch)
     if spec.params.get("vary"):
@@ -207,6 +212,7 @@ def _configure_base(tree: dict[str, Node], spec: StepSpec) -> str:
         *from_directory(source / "overlay", "overlay"),
         # Exit status 101 tells the packages' scripts not to start their services.
         file("usr/sbin/policy-rc.d", b"#!/bin/sh\nexit 101\n", "", 0o755),
+        # The sandbox cannot set file capabilities, so this setcap only records them.
         file(
             "usr/sbin/setcap",
             (spec.inputs["install"] / "scratch/bin/setcap").read_bytes(),

@@ -145,7 +145,11 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
 
 
 def _print_lacking(lacking: Sequence[Lack]) -> None:
-    """Print the fixes that each release is known to lack, and why some could not be compared."""
+    """Print the fixes that each release is known to lack, and why some could not be compared.
+
+    A `Lack` compares the current releases of two channels. For example, beta's 401.0.0 (`channel`
+    and `version`) lacks a fix of stable's hotfix 400.2.0 (`of_channel` and `of_version`).
+    """
     for lack in lacking:
         if lack.known:
             click.echo(
@@ -167,8 +171,9 @@ def _print_releases(
         for name, offer in currents:
             click.echo(f"{offer.version} in {name} is for {' and '.join(offer.architecture_names)}")
     for (name, version), record in passed.items():
-        # A record has a policy if the channel required checks. Otherwise it only lists results.
-        # EXEMPT channels (alpha) never require any.
+        # `record` has the results of the release's checks, and its `policy` is set if the channel
+        # required checks. The EXEMPT channels (alpha) never require checks, so a release without a
+        # record is not worth a line there.
         if record and record.policy:
             click.echo(f"{version} entered {name} with: {record.summary()}")
         elif record:
@@ -496,9 +501,10 @@ def refresh(
     # A release's role, such as stable-400.0.0, is reported under its channel.
     signers = dict.fromkeys(name.partition("-")[0] for name in signed)
     say(f"signed {', '.join(signers)}; {role} expires {time_left(expires, now())}")
-    # The refresh has skipped every channel whose key is missing here. That is an error for the
-    # channel of --channel. Without the option, it is an error for any channel that has expired and
-    # is still supported. This comes last, so that machines get the new timestamp in any case.
+    # The refresh has silently skipped every channel whose key is not on this host. With `--channel
+    # beta`, the command now fails if beta's key is missing, whatever the state of other channels.
+    # Without the option, it fails if a channel without its key has expired and is still supported.
+    # The check comes last, so that machines get the new timestamp in any case.
     for name in [channel] if channel else _expired_in_support(brand, state):
         try:
             repo.keys.require_threshold(name)
@@ -550,7 +556,10 @@ def _upkeep_warnings(repo: Repository, state: State) -> Iterator[str]:
 
 
 def _earliest_expiry(repo: Repository, state: State, brand: str) -> tuple[str, datetime.datetime]:
-    """Return the metadata that machines will refuse first, and when."""
+    """Return the metadata that machines will refuse first, and when.
+
+    A channel whose support has ended is left out, because its metadata is allowed to expire.
+    """
     expiry = {
         "the timestamp": state.timestamp.signed.expires,
         "the snapshot": state.snapshot.signed.expires,

@@ -88,9 +88,10 @@ class Unpacker:
     ) -> Iterator[ExtractedFile]:
         """Yield every file in `data`, recursing into nested archives and compressed streams.
 
-        A tar, cpio or EROFS container is not itself yielded. Its raw bytes may have only a part of
-        a path, such as `strake` without `usr/lib/`, which the caller's scan would report by
-        mistake. The members of tar and cpio archives are yielded with their full paths.
+        The caller scans these files for another brand's name, which is allowed in certain paths,
+        such as usr/lib/strake. The raw bytes of a tar, cpio or EROFS container may have `strake`
+        apart from `usr/lib/`, and the scan would report that by mistake. So these containers are
+        not yielded themselves. The members of tar and cpio archives are, with their full paths.
 
         Set `complete` to False if `data` is only the start of a file. Truncation and reaching the
         limit are then expected, and are not recorded in `skipped`.
@@ -114,9 +115,9 @@ class Unpacker:
         for magic, kind in _UNSUPPORTED.items():
             if data.startswith(magic):
                 self._skip(location, f"{kind} is not supported")
-        if data[_EROFS[0]] == _EROFS[1]:
+        if _has_magic(data, *_EROFS):
             self._skip(location, "EROFS is not supported")
-        if data[_TAR[0]] == _TAR[1]:
+        if _has_magic(data, *_TAR):
             yield from self._tar(location, data, complete=complete)
         elif data.startswith(_CPIO):
             yield from self._cpio(location, data)
@@ -223,7 +224,12 @@ def _is_container(data: bytes) -> bool:
 
 
 def _has_directories(data: bytes) -> bool:
-    return data.startswith(_CPIO) or any(data[offset] == magic for offset, magic in (_TAR, _EROFS))
+    """Return whether `data` is a cpio archive, a tar archive or an EROFS image."""
+    return data.startswith(_CPIO) or _has_magic(data, *_TAR) or _has_magic(data, *_EROFS)
+
+
+def _has_magic(data: bytes, position: slice, magic: bytes) -> bool:
+    return data[position] == magic
 
 
 def _is_zip(data: bytes) -> bool:

@@ -33,7 +33,7 @@ class Kind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Regression:
-    """One loss. The field names are JSON keys.
+    """One thing that the update would take away. The field names are JSON keys.
 
     Attributes:
         name: the source package, the ID of the vulnerability or the commit.
@@ -51,7 +51,11 @@ class Regression:
 
 
 def older_packages(old: Contents, new: Contents) -> list[Regression]:
-    """Return each source package of which `new` has a lower version than `old`."""
+    """Return each source package of which `new` has a lower version than `old`.
+
+    The binary packages of one source, such as libssl3 and openssl, give a single regression.
+    """
+    # The lost CVE fixes, by (source package, version in `old`, version in `new`).
     found: dict[tuple[str, str, str], set[str]] = {}
     for part in old.packages.keys() & new.packages.keys():
         before, after = old.packages[part], new.packages[part]
@@ -61,7 +65,8 @@ def older_packages(old: Contents, new: Contents) -> list[Regression]:
                 if compare(now["version"], was["version"]) < 0:
                     key = was.get("source", name), was["version"], now["version"]
                     fixes = found.setdefault(key, set())
-                    fixes.update(fixed_cves(now, was) if "changes" in was else ())
+                    has_changelog = "changes" in was
+                    fixes.update(fixed_cves(now, was) if has_changelog else ())
     return [_older_package(*key, sorted(fixes)) for key, fixes in sorted(found.items())]
 
 
@@ -82,7 +87,9 @@ def reopened(
         for flavor in by_flavor.keys() & old.assessments.keys() & new.assessments.keys():
             earlier_assessment = by_flavor[flavor]
             for name in earlier_assessment.by_id.keys() & new.assessments[flavor].by_id.keys():
-                if old.assessments[flavor].is_free_of(name, earlier_assessment.as_of):
+                # An assessment from before the CVE was published cannot list it. So `is_free_of`
+                # needs a time at which the CVE was known.
+                if old.assessments[flavor].is_free_of(name, known_at=earlier_assessment.as_of):
                     found[name] = new.assessments[flavor].by_id[name][0].package
     return [
         Regression(Kind.VULNERABILITY, name, f"{name} in {package} would be open again")
@@ -91,7 +98,7 @@ def reopened(
 
 
 def listing(found: Sequence[Regression]) -> str:
-    """Return indented lines, each after a line break."""
+    """Return one indented line for each regression, to append to a message that ends in a colon."""
     return "".join(f"\n  {printable(line)}" for line in _lines(found))
 
 

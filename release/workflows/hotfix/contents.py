@@ -153,13 +153,15 @@ def _packages(
 ) -> dict[str, dict[str, Package]]:
     """Return the packages of each image, extension and toolbox, by a key that is stable.
 
-    An image's key is the kind of its package list. Extensions share one kind, so their key is the
-    end of the file name, after the version. Either key is the same in two releases.
+    The keys must be the same in two releases, so that these can be compared. For an image, the key
+    is the artifact kind of its package list, such as `packages`. The SBOMs of all extensions have
+    the same kind. So for an extension or the toolbox, the key is the part of the SBOM's file name
+    that follows the release's version.
     """
     found = {}
     for artifact in manifest.artifacts:
-        # A file that cannot be parsed is not damaged, since the release has signed it as it is. It
-        # has some other format, and is skipped.
+        # `locate` checks a published file against its signed digest. So a file that cannot be
+        # parsed here is not damaged, but has a format that this code does not know. It is skipped.
         with suppress(ValueError, LookupError, TypeError, lzma.LZMAError):
             if _IMAGE_LIST.fullmatch(artifact.kind):
                 data = locate(artifact).read_bytes()

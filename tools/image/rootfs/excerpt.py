@@ -42,6 +42,7 @@ def write(
         installed: the files that the brand's packages have added or changed.
         read: the files and directories from which the build derives other files.
     """
+    # A hard link's target may be outside the excerpt, so the link is stored as a copy of the file.
     nodes = {
         path: replace(tree[node.target], path=path) if node.kind is Kind.HARDLINK else node
         for path, node in tree.items()
