@@ -7,8 +7,8 @@ count of 1. The steps are KEEP for db-1, UPDATE for web-1, and DELETE for web-2.
 The *record* is what gear has stored about the last deployment. It tells which containers belong to
 the deployment, and which variables and links the user has added by hand, which are kept.
 
-A machine's `level` is the version of its gear's API. A host below level 3 is not sent the fields
-that it would refuse.
+A machine's `level` is the version of its gear's API. A host with an older gear, below level 3, is
+not sent the fields that it would refuse, such as the start order (`after`) and `AllowShared`.
 
 An instance's `on` is its machine ID, and its *holder* is the machine that has its container now. A
 *job* is a release step, such as a migration: it runs once, and is not installed.
@@ -86,7 +86,11 @@ class Step:
     overrides: Collection[str] = ()
     """The flags with which the user overrides refusals, such as `--allow-empty`."""
     keeps_image: bool = False
-    """Whether the image is asked for by its ID, because its tag names one that was rejected."""
+    """Whether the container keeps its image, which is then asked for by ID and not by tag.
+
+    For example, a newly pulled app:latest has failed, and was undone. The tag on the host still
+    names the failed image, and the next deployment must not try that image again.
+    """
 
     @property
     def name(self) -> str:
@@ -131,10 +135,12 @@ class Step:
     def body(self, exact: bool) -> dict[str, Any]:
         """Return the request that installs or runs the container. `exact` names its image by ID."""
         body = request(self.upcoming, self.variables, exact or self.keeps_image)
-        # `CreatePaths` are directories that the host creates if they are missing. A host below
-        # level 3 cannot report whether the user has copied a directory for a move. So in a move it
-        # creates none, and a missing directory is an error instead of an empty start.
-        if self.create_paths and (self.machine.level >= 3 or not self.source):
+        # `CreatePaths` are directories that the host creates if they are missing. When a container
+        # with /srv/db moves, the user must copy that directory. A host below level 3 cannot report
+        # whether it is there, so it is not asked to create it. A forgotten /srv/db is then an
+        # error, and the container does not start with an empty one.
+        is_move_to_old_host = self.machine.level < 3 and bool(self.source)
+        if self.create_paths and not is_move_to_old_host:
             body["CreatePaths"] = list(self.create_paths)
         for flag, name in (("--allow-shared", "AllowShared"), ("--allow-empty", "AllowEmpty")):
             if flag in self.overrides and self.machine.level >= 3:
@@ -165,7 +171,10 @@ def request(container: Container, variables: Variables, exact: bool) -> dict[str
 
 
 def ports_of(description: Description, instance: Instance) -> tuple[Port, ...]:
-    """Return an instance's ports, with the external ones that were chosen for it."""
+    """Return an instance's ports, with the external ones that were chosen for it.
+
+    gear chooses external ports only for the component's `mapped_ports`, which are TCP ports.
+    """
     component = description.components[instance.component]
     chosen = {port.internal: port.external for port in instance.ports}
     mapped = component.mapped_ports
@@ -389,7 +398,8 @@ def lost_variables(found: Sequence[Step], record: Record) -> Iterator[str]:
     staying = {step.name for step in found if step.action is not Action.DELETE}
     for instance in record.deployed.instances:
         if old := instance.on in machines and machines[instance.on].containers.get(instance.id):
-            added = old.variables.keys() - _definition_of(record, instance.id)[1].keys()
+            _, deployed_variables = _definition_of(record, instance.id)
+            added = old.variables.keys() - deployed_variables.keys()
             for step in created:
                 is_related = step.component == instance.component or instance.id not in staying
                 if is_related and (names := sorted(added - step.variables.keys())):
@@ -429,7 +439,8 @@ def _holder(step: Step, holders: Sequence[SurveyedHost], record: Record) -> Surv
     """Return the machine with an instance's container and data, or None if the instance is new.
 
     `holders` are the machines that have a container of this name. After an unfinished move, there
-    are two. The one on which it runs wins, and then the one that the record names.
+    are two. The machine on which the container runs is chosen. If it runs on both or on neither,
+    the machine that the record names is chosen.
     """
     recorded = {instance.on for instance in record.deployed.instances if instance.id == step.name}
 
@@ -455,8 +466,10 @@ def _compared(step: Step, holder: SurveyedHost | None, network: Network) -> Step
         old = replace(old, after=new.after)
     reasons = [label for key, label in _SETTINGS.items() if getattr(old, key) != getattr(new, key)]
     if old.image != new.image or old.image_id != new.image_id:
-        names = (old.image, new.image)
-        before, after = names if len(set(names)) == 2 else (old.image_id[:12], new.image_id[:12])
+        if old.image != new.image:
+            before, after = old.image, new.image
+        else:  # The tag has moved. `after` is empty if the new image has yet to be pulled.
+            before, after = old.image_id[:12], new.image_id[:12]
         reasons.insert(0, f"image {before} -> {after or new.image}")
     reasons += settings.differences(old.settings, new.settings)
     # An older gear left a container's addresses to podman. One update makes them stable.
@@ -482,20 +495,24 @@ def _with_additions(step: Step, holder: SurveyedHost, network: Network) -> Step:
     """Keep the variables and links that were set with `gear set-env` and `gear link`.
 
     Those are what the installed container has beyond what the deployment gave it. A link is
-    identified by its first two fields, the local address and port.
+    identified by its local address and port.
     """
     old, variables, *_ = holder.containers[step.name]
     deployed, deployed_variables = _definition_of(network.record, step.name)
     own_addresses = {
-        link[:2] for version in (step.container, deployed) if version for link in version.links
+        (link.from_host, link.from_port)
+        for version in (step.container, deployed)
+        if version
+        for link in version.links
     }
-    added = (link for link in old.links if link[:2] not in own_addresses)
+    added = (link for link in old.links if (link.from_host, link.from_port) not in own_addresses)
+    # `followed` corrects a link's target if this deployment moves either of its ends.
     kept_links = (network.followed(link, holder.id, step.machine.id) for link in added)
-    # If the last run has ended early at a slow container, the containers after it still have the
-    # variables of the previous version. Those must not be mistaken for additions by the user.
-    previous_variables = _definition_of(
-        replace(network.record, current=network.record.previous), step.name
-    )[1]
+    # Suppose that version 2 of the file drops DEBUG=1, and its deployment ends early because db is
+    # slow. web then still has DEBUG=1 from version 1. That is no addition by the user, so the
+    # variables of the previous version are not kept either.
+    previous_record = replace(network.record, current=network.record.previous)
+    _, previous_variables = _definition_of(previous_record, step.name)
     added_variables = variables.items() - previous_variables.items()
     kept = {
         name: value for name, value in sorted(added_variables) if name not in deployed_variables

@@ -12,8 +12,9 @@ The request lists containers by their role, which says how strictly each is chec
 - `Interrupted`: the user has pressed Ctrl-C. It is not awaited, and the only question is whether it
   may be stopped now.
 
-An unhealthy container makes the command undo the deployment. But one that still runs and can write
-data may be migrating a database. For that one, the error is `Slow`, and nothing is undone.
+An unhealthy container makes `gear deploy` undo the deployment. But a `Started` or `Needed`
+container that is only late, still runs and can write data may be migrating a database. The error is
+then `Slow`, and nothing is undone.
 
 For example, after db-1 has been replaced, the command sends `{"Started": ["db-1"]}`. It then sends
 `{"Affected": ["web-1"]}` for the container that links to db-1.
@@ -88,7 +89,11 @@ def verify(request: Request) -> Response:
 
 
 def _require_stoppable(name: str, progress: Progress) -> None:
-    """Raise Slow if a container, or the temporary copy of its new version, may be migrating."""
+    """Raise Slow if a container may be migrating, or if its canary runs.
+
+    The *canary* is a temporary container with the new version, which answers requests while the
+    container itself is replaced.
+    """
     # After Ctrl-C in the client, the API server goes on with the change that it has begun. Taking
     # the lock waits for the end of that change.
     with store.locked(progress):
@@ -114,7 +119,12 @@ def _may_be_migrating(container: Container) -> bool:
 
 
 def _problems(container: Container, role: str, *, is_unattended: bool) -> list[str]:
-    """Return the warnings about a container that has passed the wait for its role."""
+    """Return the warnings about a container that has passed the wait for its role.
+
+    A container that looks like a job gets a warning if it has not exited. A `Started` or `Needed`
+    container gets no other. One that is `Affected` or among the `Others` must still be running, and
+    its links must work. Only the `Others` were not awaited, so their health check runs here.
+    """
     is_job = is_unattended and container.may_finish and container.settings.restart == "no"
     if is_job and not health.listens(container):
         return ["it still runs, so its result is unknown, and it starts at every boot"]
@@ -130,10 +140,14 @@ def _problems(container: Container, role: str, *, is_unattended: bool) -> list[s
 def _has_succeeded(container: Container, deadline: float) -> bool:
     """Wait for a container that may be meant to exit, and return whether it has succeeded.
 
-    With the restart policy `no`, the wait lasts until the deadline. With `on-failure`, the
-    container may just as well be a worker that runs for ever, so the wait ends once it has run for
-    `health.SETTLE_S`. But if it fails and systemd restarts it, it gets until the deadline too. The
-    wait always ends when the container listens on a port, because it is then a server.
+    The result is True if the container exits with status 0. It is False if the container fails for
+    good, or if the wait ends first:
+
+    - With the restart policy `no`, the wait lasts until the deadline.
+    - With `on-failure`, the container may just as well be a worker that runs for ever. The wait
+      ends once it has run for `health.SETTLE_S`. But after a failure and a restart by systemd, the
+      wait lasts until the deadline.
+    - The wait always ends when the container listens on a port, because it is then a server.
     """
     limit = deadline
     if container.settings.restart != "no":
@@ -148,7 +162,12 @@ def _has_succeeded(container: Container, deadline: float) -> bool:
 
 
 def _await(container: Container, timeout: float, role: str, *, is_unattended: bool) -> bool:
-    """Wait until a container is healthy or has finished, and return whether it has finished."""
+    """Wait until a container is healthy or has finished, and return whether it has finished.
+
+    `timeout` is in seconds, and 0 means the container's own. If the container exits, Unhealthy is
+    raised at once. The exception is a container that is `Affected` or `Unattended`, and that
+    systemd restarts: the wait for it begins again, until the time is up.
+    """
     # `await_job` waits for systemd's own start job, which may still be queued.
     if is_unattended:
         systemd.await_job(container.service)
@@ -194,4 +213,4 @@ def _await_ports(container: Container, *, is_needed: bool) -> None:
             return
         time.sleep(_INTERVAL_S)
         if network.process_of(container.name) != pid:
-            raise health.exited(container, time.time() - elapsed - 1)
+            raise health.exited(container, since=time.time() - elapsed - 1)

@@ -37,7 +37,7 @@ def attached(wanted: Container, old: Container | None, others: Sequence[Containe
             continue  # Another driver or a DHCP server owns the addresses.
         old_attachment = old.attachment(network.name) if old else None
         # If the old version runs in this network with the same settings, no other container can
-        # have its addresses. podman then need not be asked who has which address.
+        # have the old version's addresses. podman then need not be asked who has which address.
         is_kept = bool(
             old
             and old_attachment
@@ -64,7 +64,8 @@ def choose(name: str, subnet: Subnet, preferred: Sequence[str], taken: Collectio
 
     The search for a new one starts at an address that is computed from the name. So a container
     that is deleted and installed again normally gets the same address. In 10.89.0.0/24, the search
-    starts between .128 and .254, goes up to .254, and then down from its start.
+    starts between .128 and .254. From .200, it goes up to .254, and then down from .199 to .1. If
+    the subnet has a `dynamic_range`, only that range is searched, in the same way.
     """
     prefix = ip_network(subnet.prefix)
     pool = ip_network(subnet.dynamic_range or subnet.prefix)
@@ -110,15 +111,18 @@ def check(
 
     Args:
         installed: the container's present version, whose ports are not checked again.
-        peers: the containers whose addresses it may take over.
+        others: the host's other containers.
+        peers: the present containers of its deployment. `container` may ask for an address that
+            one of them has now, as when the file swaps the fixed addresses of two services.
     """
     known = installed.ports if installed else ()
     ipv6_ports = [port for port in container.ports if ":" in port.address and port not in known]
     wanted = container.settings.networks
-    if not ipv6_ports and not any(
+    has_network_settings = any(
         network.ipv6 or network.subnets or network.mtu or network.addresses for network in wanted
-    ):
-        return
+    )
+    if not ipv6_ports and not has_network_settings:
+        return  # Nothing can conflict, so podman need not be asked.
     existing = host_network.podman_networks()
     for network in wanted:
         if found := existing.get(network.name):

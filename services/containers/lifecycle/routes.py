@@ -60,7 +60,8 @@ def restart_together(request: Request) -> Response:
     """Restart running containers in one step.
 
     The response maps the name of each container that runs again to the JSON and the text that
-    `restart` would have returned for it. The client has to restart the missing ones singly.
+    `restart` would have returned for it. This is only a fast path, and may leave out some or all of
+    the containers. The client then calls `restart` for each of those, which also reports any error.
     """
     names = known_fields(request.json(), "the request", Containers=list).get("Containers", ())
     restarted = group_restart.restart(list(map(str, names)), request.progress) if names else []
@@ -111,7 +112,8 @@ def purge(request: Request) -> Response:
         for name in inventory.volumes_by_owner() if volumes else ():
             operations.delete(name, request.progress, volumes=True)
         if (deployments := paths.real(paths.DEPLOYMENTS)).exists():
-            # Afterwards, `podman prune` may remove what only these records have needed.
+            # gear protects the images and volumes that a deployment's record needs from `podman
+            # prune`. `maintained` ends that protection once the records are gone.
             with holds.maintained(request.progress):
                 files.remove_tree(deployments)
         if (directories := paths.real(paths.DIRECTORIES)).exists():
@@ -132,7 +134,11 @@ def set_environment(request: Request) -> Response:
 
 
 def _overrides(request: Request) -> frozenset[str]:
-    """Return the flags with which the user starts a container despite a check of its data."""
+    """Return the flags `--allow-shared` and `--allow-empty`, as far as the request sets them.
+
+    Without the first, gear refuses to start a container if another copy of the same server writes
+    to its data. Without the second, it refuses an empty mount whose earlier place still has files.
+    """
     shared, empty = request.flag("shared"), request.flag("empty")
     return data_rules.given_flags(allow_shared=shared, allow_empty=empty)
 

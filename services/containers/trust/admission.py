@@ -75,8 +75,8 @@ def resolve(image: str, image_id: str, stored_names: Sequence[str]) -> str:
     """Return the qualified name that podman means by a short name, an ID or gear's own tag.
 
     `image_id` and `stored_names` describe the stored image that podman finds for `image`, and are
-    empty if it finds none. For example, `web` means Docker Hub's image, unless the stored image
-    lacks that name and has one like `localhost/web:latest`.
+    empty if it finds none. For example, `web` normally gives docker.io/library/web:latest. But if
+    podman finds an image that is stored only as localhost/web:latest, the result is that name.
     """
     if is_by_id(image, image_id, stored_names):
         if not stored_names:

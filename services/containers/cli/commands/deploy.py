@@ -119,7 +119,8 @@ def change_project(
 ) -> None:
     """Remove a project, or deploy its stored version with new images, without its file.
 
-    `document` is the JSON record that the project's host stores about it.
+    `document` is the JSON record that the project's host stores about it. Of `args`, only `volumes`
+    and `json` are read. With `json`, the text goes to stderr, which leaves stdout to the caller.
     """
     stored = record.from_json(document)
     hosts = [] if project.host.is_local else [project.host]
@@ -220,9 +221,9 @@ def _request(args: Namespace, client: Client) -> tuple[DeployRequest, source.Sou
     name = args.name and check_name(args.name, "deployment name")
     file = _read(args, name)
     if file.written_name and _is_deployed(client, hosts, file.written_name):
-        # A Compose file with `name: My.Shop` is the project myshop. But an earlier release of gear
-        # deployed it as My.Shop. If the hosts have such a deployment, it keeps that name, because
-        # the names of its volumes start with it.
+        # A Compose file with `name: My.Shop` is the project myshop, and its `written_name` is
+        # My.Shop. An earlier release of gear deployed the file under that written name. Such a
+        # deployment stays My.Shop, because the names of its volumes start with My.Shop.
         file = _read(args, file.written_name)
     rollback_words = ["gear", "deploy", "--rollback", shown_location(args.source), *args.hosts]
     if args.fleet:

@@ -6,7 +6,9 @@ parser checks both formats. For example, `mem_limit: 512m` becomes `Memory`, and
 
 `_KNOWN` lists the keys that are translated, and `_HARMLESS` those that are ignored with a warning.
 Any other key is refused, unless it starts with `x-`. A `Value` is a part of the YAML with its file
-and line. An error in a `collected` block is noted with that line, and reading goes on.
+and line. An error in a `collected` block is noted with that line, and reading goes on. A `located`
+block only adds the line to the error. `value.fields(known, harmless)` returns the `known` keys of a
+mapping, warns of the `harmless` ones, and refuses all others.
 """
 
 from __future__ import annotations
@@ -261,7 +263,11 @@ def image_of(name: str, value: Value, fields: _Fields, project: Project) -> str:
 def component(
     name: str, value: Value, fields: _Fields, project: Project, **derived_fields: object
 ) -> Component:
-    """Return a service's component. `derived_fields` are those that depend on other services."""
+    """Return a service's component.
+
+    `derived_fields` are the fields that the caller has worked out from the whole project, such as
+    `Image` and `DependsOn`. `Once` among them says that the service is a job, which runs and exits.
+    """
     translated: dict[str, Any] = {"SystemdSlice": UNLIMITED_SLICE, **derived_fields}
 
     def put(new: Mapping[str, object], place: Value) -> None:
@@ -289,7 +295,7 @@ def component(
                 given_name.warn(
                     "several containers cannot have this name, except in their networks"
                 )
-            elif not derived_fields["Once"]:  # A job runs in a temporary container.
+            elif not derived_fields["Once"]:  # A job's container is temporary, and gets no name.
                 translated["Labels"] = [*translated.get("Labels", ()), label]
     ports = _ports(fields, translated.get("NetworkMode", ""))
     with fields.get("ports", value).collected():
@@ -381,15 +387,15 @@ def _deploy(value: Value) -> Iterator[tuple[str, object, Value]]:
     if replicas := fields.get("replicas"):
         yield "Count", replicas.integer(), replicas
     if policy := fields.get("restart_policy"):
-        for condition in policy.fields(
-            ("condition",), ("delay", "max_attempts", "window")
-        ).values():
+        ignored = ("delay", "max_attempts", "window")
+        for condition in policy.fields(("condition",), harmless=ignored).values():
             yield "Restart", _restart(condition), condition
     resources = (
         fields["resources"].fields(("limits", "reservations")) if "resources" in fields else {}
     )
     if "reservations" in resources:
-        resources["reservations"].fields((), ("cpus", "memory"))
+        # Reservations are not translated. This call only warns of them.
+        resources["reservations"].fields((), harmless=("cpus", "memory"))
     limits = (
         resources["limits"].fields(("cpus", "memory"), ("pids",)) if "limits" in resources else {}
     )
@@ -479,8 +485,9 @@ def _with_known_values(value: Value) -> dict[str, str]:
     A bare name such as `TZ` gets its value from the shell or the project's `.env`. If neither has
     it, it is left out.
 
-    An included file has a `.env` of its own. As in Compose, that is consulted only for an
-    `environment` that is written as a list (`- TZ`), and not for a mapping (`TZ:`) or for `args`.
+    A file that the project includes has a `.env` of its own. As in Compose, an `environment` that
+    is written as a list (`- TZ`) looks there too, through `file.variables`. A mapping (`TZ:`) and a
+    build's `args` see only the project's variables, which are `document.variables`.
     """
     uses_included_env = value.is_list and value.path.endswith(".environment")
     pairs = {}
@@ -540,6 +547,7 @@ def _build(value: Value) -> Build:
     if "://" in context or context.startswith("git@"):
         raise place.error("gear builds only from a directory", "build the URL with `gear build`")
     with place.located():
+        # A context is relative to the file that names it. The default is the project's directory.
         files = place.file.neighbours if context else place.file.project_files
         directory = files.path(context or ".")
     names = [file] if file else ["Dockerfile", "Containerfile"]
