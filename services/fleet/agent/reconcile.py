@@ -12,8 +12,10 @@ An assignment's `restarted` is the time of the last request to restart or stop t
 `since` 100 and `restarted` 101 has a restart to do.
 
 While a machine cannot confirm that its assignments are current, it neither starts nor releases
-units. It stops `CutOff.STOP` units early enough that they have exited when its lease expires,
-because another machine may then start them.
+units. Once its lease in etcd has expired, another machine may start its units. What the machine
+does about that is each unit's `CutOff` policy. A `STOP` unit is stopped early enough to have exited
+by then. A `KEEP` unit keeps running, and so may run twice. A `STAY` unit keeps running too, but no
+other machine starts it.
 
 A planned change does not cut a timer's run short. If backup.timer moves while its *job*,
 backup.service, is running, the timer is stopped at once. But both are released only when the run
@@ -66,9 +68,10 @@ class LocalUnit:
     cut_off: CutOff
     """The policy from the installed unit file."""
     stop_request: float = 0.0
-    """The assignment's `restarted` when the unit was loaded: the last request that is carried out.
+    """The time of the last request to stop the unit that the agent has carried out.
 
-    It is negative during a stop, so that a stop which fails is planned again.
+    `Load` copies it from the assignment's `restarted`. A later `restarted` is therefore a new
+    request. The value is negative during a stop, so that a stop which fails is planned again.
     """
     contents: str = ""
     job: str = ""
@@ -155,7 +158,8 @@ def reconcile(
         busy: the units that have steps in progress.
         session: the state of the lease and the watch.
         now: the current time, on the same clock as `session.expires`.
-        kept: the units to leave alone, because the registry is not known to be right about them.
+        kept: the units to leave alone, because the registry may be wrong about them. For example,
+            etcd was restored from a backup that is older than these units.
         lingering: the busy units whose steps began with `Linger`.
     """
     plan = Plan()
@@ -225,12 +229,14 @@ def _held_by_timers(
     for name, timer in local.items():
         if not timer.job or name not in assigned:
             continue
+        # `graceful` is set only on the assignment of a unit that is leaving in a planned move.
         is_leaving, job = assigned[name].assignment.graceful, assigned.get(timer.job)
         is_finishing = timer.is_triggered or reported.get(name) != timer.state
         if is_leaving and _is_stopped(timer) and is_finishing:
             held.add(name)
         if job is None or timer.job not in local:
             continue
+        # The hash is that of the unit file. It is empty in the assignment of a unit that leaves.
         is_replaced = job.assignment.hash not in ("", local[timer.job].state.hash)
         follows_timer = job.assignment.graceful and is_leaving
         if follows_timer or (timer.is_triggered and (job.assignment.graceful or is_replaced)):
@@ -256,9 +262,9 @@ def _steps_to_release(assignment: Assignment, local: LocalUnit) -> list[Step]:
 def _should_linger(assigned: AssignedUnit, local: LocalUnit) -> bool:
     """Return whether a unit that is about to stop or restart has clients that can go elsewhere.
 
-    That is assumed in every planned move. Otherwise it takes a unit that has other copies under the
-    same DNS name, meaning a template's instance or a global unit, and that is healthy and has
-    ports. A timer never lingers.
+    Only an active unit with `CutOff.KEEP` lingers, and never a timer. Such a unit always lingers in
+    a planned move. Outside of a move, it must be healthy, have ports, and share its DNS name with
+    other copies, as web@1.service does with web@2.service, or as a global unit does.
     """
     state = local.state
     if state.active != "active" or local.job:

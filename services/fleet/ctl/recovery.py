@@ -10,10 +10,13 @@ No command changes anything until it has checked that no working cluster would l
 A *seed* has the cluster's settings, its members' addresses and its CA with the key. It comes from
 the backup, from this member's own files, or from a member's config.
 
-`restoring.look_around` asks some hosts about their etcd. In its result, `quorum` is a member that
-has a quorum together with its member list, or None. `running` has the hosts where any etcd
-responds, `views` those where it accepts this cluster's CA, and `without_etcd` those that run only
-fleetd. `refusals` has the errors of failed TLS handshakes.
+`restoring.look_around` asks some hosts about their etcd, and returns these fields:
+
+    quorum         the pair (a member that has a quorum, its list of members), or None
+    running        the hosts on which any etcd responds
+    views          the hosts on which etcd responds and accepts this cluster's CA
+    without_etcd   the hosts on which only fleetd responds
+    refusals       the errors of failed TLS handshakes
 """
 
 from __future__ import annotations
@@ -214,9 +217,9 @@ def rejoin(flags: Arguments) -> int:
         if address in voters and restoring.look_around(seed, [LOOPBACK], address).quorum:
             say(f"This machine is a working member of the cluster {seed.name} already")
             return 0
-        running = restoring.look_around(seed, voters, address).views
-        # `running` leaves out this machine. The others must be a majority by themselves.
-        if len(running) <= len(voters) // 2:
+        # `look_around` skips this machine. Of three voters, both others must therefore respond.
+        other_voters_up = restoring.look_around(seed, voters, address).views
+        if len(other_voters_up) <= len(voters) // 2:
             raise BackupError(
                 "the cluster may need this machine's vote, because other members are down",
                 "start them, or check that this machine can reach their port 2380",
@@ -294,7 +297,11 @@ def _require_no_running_member(seed: MemberSeed, hosts: Sequence[str], address: 
 
 
 def _require_lost_quorum(seed: MemberSeed, address: str, force: bool) -> tuple[str, ...]:
-    """Refuse to recover a cluster that works, or could. Return the other members that run."""
+    """Refuse to recover a cluster that has its quorum. Return the other members that are up.
+
+    Without `force`, also refuse if a majority of the members' machines is up, such as this machine
+    and one other out of three. Starting their etcd would then restore the quorum without any loss.
+    """
     others = [host for host in seed.members if not interfaces.is_own(host)]
     for attempt in range(_QUORUM_CHECKS):
         time.sleep(_QUORUM_PAUSE_S if attempt else 0)
@@ -307,7 +314,8 @@ def _require_lost_quorum(seed: MemberSeed, address: str, force: bool) -> tuple[s
     alive = tuple(
         host for host in dict.fromkeys((*seen.running, *seen.without_etcd)) if host in others
     )
-    if alive and 1 + len(alive) > len(seed.members) // 2 and not force:
+    is_majority_up = bool(alive) and 1 + len(alive) > len(seed.members) // 2
+    if is_majority_up and not force:
         raise BackupError(
             f"most members are up: {', '.join(alive)} and this one",
             "start their etcd and repair the network, which loses no write; or pass --force",
@@ -316,10 +324,13 @@ def _require_lost_quorum(seed: MemberSeed, address: str, force: bool) -> tuple[s
 
 
 def _advise(restored: RestoredCluster, address: str, grace: str) -> None:
-    # These workers know only the addresses of the lost members.
+    """Print what the operator must still do. `address` is that of the new cluster's only member."""
+    # The `stranded` workers know only the addresses of the lost members.
     if restored.stranded:
         say(f"Within {grace}, or their units move, run this on {', '.join(restored.stranded)}:")
         say(f"    sudo fleetctl member refresh {address}")
+    # If the old cluster had no member at this address, the administrators' fleetctl does not know
+    # the address either.
     if address not in restored.trust.members:
         say(f"With your own credentials, run: fleetctl member refresh {address}")
     say("`fleetctl recover` lists the units that keep running although the data lacks them")

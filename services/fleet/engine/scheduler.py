@@ -4,6 +4,11 @@ A `Job` is the engine's record of a unit. An *assignment* tells one machine to l
 During a move, two machines have one, and the *holder* is the one that owns the unit. A *goal* is a
 drain, an update or a rebalancing that an operator has asked for.
 
+A unit's `CutOff` policy says what happens when its machine loses contact with etcd. With `KEEP`,
+the unit keeps running, and a second copy may start elsewhere. With `STOP`, the machine stops the
+unit before it is rescheduled. With `STAY`, the unit keeps running and is not rescheduled. A unit
+with `STOP` or `STAY` is *exclusive*: it must never run twice.
+
 The rules, in order of priority:
 
 1. A healthy unit is not moved, unless a goal or its own requirements demand it. A new leader that
@@ -16,11 +21,11 @@ The rules, in order of priority:
    returns before then keeps running the unit without interruption.
 4. Units with `MachineOf=` follow the unit that they name. Together they are a *group*.
 5. A new version of a unit starts on another feasible machine, and the old version runs until the
-   new one is healthy. Pinned units, and *exclusive* ones, which must not run twice, are updated in
-   place.
+   new one is healthy. Pinned units and exclusive units are updated in place.
 6. A unit with `After=` is only loaded until its dependencies have started or failed. Once it has
    been launched, its dependencies no longer affect it.
 7. If a machine has kept a unit running while the registry was lost, the unit is placed there.
+   `cluster.keepers` has that machine for each such unit.
 
 For example, `web.service` runs on A, and a `UnitSet` brings a new version. That gives a `Placement`
 on B, which becomes the holder. B reports the unit as active with a `StateSet`, which sets a timer.
@@ -171,11 +176,14 @@ class Scheduler:
     def retry_pending_on(self, host: MachineRecord) -> None:
         """Try to place pending units now that `host` has capacity.
 
-        A unit that could not be placed waits in a queue of `cluster.pending`. A queue's key is
-        either a string, which names the machine or the unit that is waited for, or it describes the
-        units' requirements. Units with the same requirements share a queue, so once one of them
-        does not fit, the rest of its queue is skipped. The exception is a unit that is kept off
-        certain machines by its own name or ports, because the next unit may not be.
+        A unit that could not be placed waits in a queue of `cluster.pending`. If the queue's key is
+        a string, the units wait for the machine or the unit that it names. Only the queue that
+        names `host` is tried here.
+
+        Any other key describes the requirements that the queue's units share. If web@1 still finds
+        no machine, web@2 will find none either, so the rest of the queue is skipped. That does not
+        follow if a conflict or a port excludes web@1 from certain machines (`excluded_hosts`).
+        Other machines may be excluded for web@2, so it is tried too.
         """
         cluster = self.cluster
         if not host.alive or host.machine.cordoned:
@@ -307,11 +315,14 @@ class Scheduler:
             # An update may bring requirements that neither this machine nor any other meets. That
             # update will be rolled back, so the old version is left running here.
             is_updating = is_outdated and job.unit.name in self.cluster.updating
-            if not (is_updating and isinstance(moves.plan(self.cluster, job, host), str)):
+            # In place of a move, `moves.plan` returns a string that says why there is none.
+            will_roll_back = is_updating and isinstance(moves.plan(self.cluster, job, host), str)
+            if not will_roll_back:
                 self.evict(job, host, reason)
             return
-        if assignment != self.assignment_for(job, machine_id)[0]:
-            self.assign(job, host, job.reason or "it is already running there", host)
+        wanted, _ = self.assignment_for(job, machine_id)
+        if assignment != wanted:
+            self.assign(job, host, job.reason or "it is already running there", previous=host)
         if len(job.assignments) > 1:
             self.end_overlap(job, host)
 
@@ -348,7 +359,7 @@ class Scheduler:
 
         When an update is rolled back, the previous machine may still run the requested version. The
         unit then simply goes back there. Return False if the unit has to be updated in place: it
-        must not run twice, is not running, is moving already, or cannot move.
+        is exclusive, is among the `keepers`, is not running, is moving already, or cannot move.
         """
         target, state = job.assignment, job.states.get(host.machine.id)
         stays_launched = target.desired is assignment.desired is JobState.LAUNCHED
@@ -418,8 +429,9 @@ class Scheduler:
         reason = f"it runs on {host.machine.id[:SHORT_ID_LENGTH]}"
         for member in group:
             self.cluster.clear_deadline(member.unit.name)
-            # Forget earlier failures only after a successful move. Without a live old copy, the
-            # unit has come back from a failed one, and must not be tried on that machine again.
+            # This also runs after a move from A to B has failed, and the unit has gone back to A.
+            # B has then been told to release the unit, so it is not among the `old_hosts`. The
+            # failure on B must be remembered, so that the unit is not sent there again.
             if moves.old_hosts(self.cluster, member):
                 member.failed_moves.clear()
             for other in self.cluster.hosts_of(member):
@@ -431,8 +443,9 @@ class Scheduler:
     ) -> None:
         """Decide whether a group whose new copies on `host` are not all healthy goes back.
 
-        While the group has two versions, nothing is decided here, because the update does its own
-        rollback. Otherwise, for a new copy that is not healthy:
+        If the new copies have another version than the old ones, the move belongs to an update. The
+        update does its own rollback, so nothing is decided here. In any other move, for a new copy
+        that is not healthy:
 
         - If it has failed and its old copy is healthy, the group goes back.
         - If it has failed and its old copy is down too, the move waits, because either may recover.
@@ -549,11 +562,12 @@ class Scheduler:
             return "the machine does not match its MachineMetadata="
         for name in requirements.machine_of:
             peer = self.cluster.jobs.get(name)
-            # A peer that is moving away still counts as here while its old copy runs, because its
-            # move may fail. That keeps this unit here only if `host` is this unit's holder. To be
-            # placed on `host`, this unit needs a peer whose holder is `host`.
+            # Suppose that this unit has `MachineOf=web`, and web is moving from A to B, so that it
+            # runs on both. If this unit's holder is A, it may stay there for now, because the move
+            # of web may still fail. But it can be newly placed only on B, the holder of web.
             is_here = peer and peer.holder and peer.should_be_scheduled and peer.is_wanted_on(host)
-            if not (is_here and (job.holder is host or self.current_host(name) is host)):
+            may_use_host = job.holder is host or self.current_host(name) is host
+            if not (is_here and may_use_host):
                 return f"{name} is no longer on this machine"
         return ""
 
@@ -605,6 +619,7 @@ class Scheduler:
                 return
         best = cluster.best_host(job)
         if best is None:
+            # Units with the same requirements share a queue; see `retry_pending_on`.
             excluded, ports = cluster.excluded_hosts(job)
             cluster.set_pending(job, (cluster.scheduling_class(job), ports, bool(excluded)))
             return

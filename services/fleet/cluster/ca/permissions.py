@@ -1,7 +1,8 @@
 """What a worker may do in etcd. Members are root there, and nobody else has any access.
 
-A worker's user has the role `worker` with the `shared` permissions, and a role with its `own`. It
-asks a member for every other change; see `services.fleet.registry.delegation`.
+A worker's etcd user has two roles. The role `worker` has the permissions of `shared`, and a role
+for this one machine has those of `own`. For every other change, the worker asks a member; see
+`services.fleet.registry.delegation`.
 """
 
 from __future__ import annotations
@@ -30,7 +31,8 @@ _OWN_READS = (
     "config/status/{}",
     "config/live/{}",
 )
-"""Like `_SHARED_READS`, these are prefixes below the registry's. `{}` is the machine ID."""
+"""`{}` is the machine ID. Here and in `_SHARED_READS`, each name is a prefix of keys, and is
+appended to the prefix of fleet's registry."""
 _OWN_WRITES = (
     "machines/{}",
     "states/{}/",
@@ -71,9 +73,9 @@ def shared(prefix: str) -> list[Permission]:
 
 def own(prefix: str, machine_id: str) -> list[Permission]:
     """Return the permissions that only the worker `machine_id` has."""
-    # A writable directory, such as `states/ID/`, is left out of the reads, because its READWRITE
-    # permission has the same range. A writable single key, such as `seen/ID`, keeps its READ
-    # permission, which also covers the longer keys that start with it.
+    # etcd stores one permission per range of keys. `states/ID/` is the same range in both lists,
+    # so it gets only READWRITE. `seen/ID` is a prefix for reading but a single key for writing, so
+    # it gets both permissions.
     reads, writes = (
         [prefix + name.format(machine_id) for name in names] for names in (_OWN_READS, _OWN_WRITES)
     )

@@ -26,8 +26,10 @@ async def create(member: Member, request: Request) -> HttpResponse:
     fields, now = request.json(), time.time()
     ttl, limit = wire.count(fields, "ttl", DEFAULT_TTL_S), wire.count(fields, "uses", 0)
     metadata, network = _metadata(fields), await admission.has_network(member)
+    # `attempts` reads the records again for each try. The token names the CA and the members, so
+    # the commit fails if `TRUST`, the record of those, has changed since it was read.
     async for state in member.attempts():
-        rotation.require_none(state)
+        rotation.require_none(state)  # No token is made while the CA is being rotated.
         new = token.generate(state.trust.issuer, state.trust.members)
         stored = JoinToken(new.hash, now, now + ttl if ttl else 0.0, metadata, limit)
         values = {records.TOKENS + new.id: stored}

@@ -50,12 +50,19 @@ async def change(registry: Store, request: Request) -> HttpResponse:
 
 def _describe(snapshot: Snapshot) -> Json:
     """Return whether claims are allowed, and each claim of a group that has a config."""
+    # A revision without a digest is one that has removed the group's config.
+    with_config = [
+        group
+        for group, history in sorted(snapshot.histories.items())
+        if (current := history.current) and current.digest
+    ]
+    # A machine claims a group if it is in the group now, but would not be in it with only the
+    # `granted` metadata, which comes from its token or from an administrator.
     claims = [
         {"id": node.id, "primaryIP": node.status.address, "group": group}
         for node in snapshot.nodes().values()
-        for group, stored in sorted(snapshot.histories.items())
-        if (current := stored.current) and current.digest and node.belongs_to(group)
-        # With `granted`, only the metadata from its token or an administrator counts.
-        if not replace(node, granted=snapshot.granted(node.id)).belongs_to(group)
+        for group in with_config
+        if node.belongs_to(group)
+        and not replace(node, granted=snapshot.granted(node.id)).belongs_to(group)
     ]
     return {"allowed": not snapshot.binds_groups, "claims": claims}

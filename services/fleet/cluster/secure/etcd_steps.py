@@ -32,23 +32,27 @@ _TOKEN_LIFETIME_S = 6 * 3600
 
 
 class EtcdSteps:
-    """`prefix` is the registry's."""
+    """The steps, for one etcd client. `prefix` is the prefix of fleet's own keys in etcd."""
 
     def __init__(self, etcd: GatewayClient, prefix: str) -> None:
         self._etcd, self._prefix = etcd, prefix
         self._store, self._auth = GatewayStore(etcd, prefix), EtcdAuth(etcd)
 
     async def describe(self) -> dict[str, Any]:
-        """Return the `ClusterFacts`. If etcd keeps this client out, they have only its members."""
+        """Return the `ClusterFacts`.
+
+        If authentication is on and etcd refuses this client, only etcd's members are reported.
+        """
         members = (await self._etcd.call("cluster/member/list", {"linearizable": True}))["members"]
         hosts = {member["ID"]: urlsplit(member["peerURLs"][0]).hostname or "" for member in members}
         learners = [member["ID"] for member in members if member.get("isLearner")]
         if await self._has_auth() is None:
             return asdict(ClusterFacts(hosts, {}, has_auth=True, learners=learners))
         live, holders = await self._read("machines/"), await self._read("holder/")
-        # A grant lets workers use the keys with some prefix. `BOOTSTRAPPED` exists once an attempt
-        # to secure the cluster has set it up. Before that, anybody may have created grants, and
-        # `clear_reserved` will remove them, so they are not counted.
+        # A *grant* lets workers use the keys with some prefix, such as /app/. `prefixes` reports
+        # the applications' prefixes that have no grant yet. The key `BOOTSTRAPPED` shows that an
+        # earlier run of `fleetctl secure` has set up the roles. Without that key, anybody may have
+        # created the grants. They are ignored then, because `clear_reserved` will remove them.
         has_begun = await self._store.get([records.BOOTSTRAPPED])
         granted = tuple(await grants.listed(self._auth)) if has_begun else ()
         prefixes = await self._application_prefixes()
@@ -57,6 +61,8 @@ class EtcdSteps:
             machines={name: _address(value) for name, value in live.items()},
             has_auth=bool(await self._has_auth()),
             learners=learners,
+            # `seen/` has the machines that have been in the cluster, and `holder/` the machine of
+            # each unit. `held` names one unit for each machine that is down but still has units.
             absent=sorted((await self._read("seen/")).keys() - live.keys()),
             held={holder: unit for unit, holder in holders.items() if holder not in live},
             prefixes=[prefix for prefix in prefixes if not prefix.startswith(granted)],
@@ -64,7 +70,10 @@ class EtcdSteps:
         return asdict(facts)
 
     async def clear_reserved(self) -> dict[str, Any]:
-        """Remove what would give rights in the secure cluster. Anybody may have put it there."""
+        """Delete the users, roles and keys that would give rights once authentication is on.
+
+        Until then, anybody can write to etcd, and could have created them to keep access.
+        """
         removed = []
         for kind, field, names in (("user", "name", "users"), ("role", "role", "roles")):
             for name in (await self._etcd.call(f"auth/{kind}/list", {})).get(names, ()):
@@ -72,6 +81,7 @@ class EtcdSteps:
                 if is_shared or name.startswith((MACHINE_PREFIX, USER_PREFIX)):
                     await self._etcd.call(f"auth/{kind}/delete", {field: name})
                     removed.append(f"the {kind} {name}")
+        # Only the key range of this permission is used. It covers the records of the cluster's CA.
         own = permissions.under("WRITE", self._prefix + records.PREFIX)
         deleted = await self._etcd.call("kv/deleterange", _range(own.key, own.range_end))
         if "deleted" in deleted:
@@ -141,6 +151,7 @@ def _top_directory(key: bytes, own: list[bytes]) -> bytes:
 
 
 def _is_above(directory: bytes, own: list[bytes]) -> bool:
+    """Return whether one of `own` is below a directory, as /a/b/ is below /a/."""
     return any(prefix.startswith(directory) and prefix != directory for prefix in own)
 
 

@@ -45,7 +45,8 @@ def member_config(
 ) -> str:
     """Return the config for all members. `network` is whether it starts flanneld."""
     note = "Keep this file secret: it contains the key of the cluster's CA."
-    # etcd2.service is an alias, which goes with the section `coreos.etcd2` that owners may add.
+    # etcd2.service is an alias of etcd.service. The cloud-config uses that name, to match the
+    # section `coreos.etcd2`, which owners may add to it.
     services = ("etcd" if butane else "etcd2", "fleet")
     return _config(note, MEMBER_FILE, seed.encode(), services, ssh_keys, network, butane)
 

@@ -30,11 +30,13 @@ class Withdrawn(StrakeError):
 
 
 def promote(own: Identity, machine_id: str, now: float) -> Identity:
-    """Give a worker the state of a member that has yet to enter etcd."""
+    """Turn a worker into a member, except that it has yet to join etcd's cluster."""
     seed, paths = MemberSeed.decode(_accept(own, machine_id)["seed"]), own.paths
     system.set_aside_etcd_data()
     address = member.own_address(seed.subnet, seed.members)
     promoted = replace(member.prepare(seed, address, machine_id, now, paths), metadata=own.metadata)
+    # The first marker says that the machine's provisioning config no longer describes its role.
+    # `Stage.AGAIN` says that the cluster knows the machine already, so fleetd runs during the join.
     markers.OVERRIDES_SEED.set(paths)
     markers.JOINING.set(paths, Stage.AGAIN)
     system.enable("etcd.service")

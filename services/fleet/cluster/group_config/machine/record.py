@@ -21,13 +21,20 @@ _MAX_NOTES = 50
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """The stored state. While a target is applied, `status.metadata` is that from before it."""
+    """The stored state.
+
+    While a target is being applied, `status.metadata` has the machine's fleet metadata from before
+    that target. `end` compares it with the metadata afterwards, to see what the layers changed.
+    """
 
     status: Status = field(default_factory=Status)
     pending: tuple[Layer, ...] = ()
     """The layers of the target that is being applied."""
     shadowed: Mapping[str, str] = field(default_factory=dict)
-    """The original values of the metadata keys that layers have changed."""
+    """The original values of the metadata keys that layers have changed.
+
+    If a layer changes `role` from web to db and adds `disk=ssd`, it is {"role": "web", "disk": ""}.
+    """
     recent: tuple[tuple[str, ...], ...] = ()
     """The digests of the last few sets of layers, whose texts are kept for a revert."""
 
