@@ -64,7 +64,11 @@ _PASSED_OVER = "never started: the machine booted something else"
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """The data behind `strakectl status`. `errors` are for files that could not be read."""
+    """The data behind `strakectl status`. `errors` are for files that could not be read.
+
+    `state` is what the agent remembers, such as the staged release, the pin and the history.
+    `status` is the operation that it is carrying out now, such as a download.
+    """
 
     version: str
     settings: Settings
@@ -143,27 +147,27 @@ def read_snapshot(active_units: frozenset[str] = frozenset()) -> Snapshot:
     except StrakeError as error:
         errors.append(error)
     current = status.load_status()
-    # If no operation is recorded, an update that was staged in this boot may still await its
-    # reboot.
+    # `Status()` means that no operation is recorded. `resting_status` then returns "staged, reboot
+    # required" if an update was staged in this boot, and otherwise "idle".
     if current == Status():
         current = status.resting_status(state, boot_id())
     pending = reboot_schedule.report(config, state, utc_now())
     notes = (*system_disk.notes(), *_etc_notes(), *image_policy.engine_warnings())
     extensions = extension_report.read()
     return Snapshot(
-        running(),
-        config,
-        state,
-        current,
-        pending,
-        tuple(errors),
-        extensions,
-        notes,
-        origin.accepted(),
-        server_state.load(),
-        flavors.running(),
-        support.end(),
-        development.modification(),
+        version=running(),
+        settings=config,
+        state=state,
+        status=current,
+        reboot=pending,
+        errors=tuple(errors),
+        extensions=extensions,
+        machine_notes=notes,
+        expired=origin.accepted(),
+        server_state=server_state.load(),
+        flavor=flavors.running(),
+        support_end=support.end(),
+        modified=development.modification(),
     )
 
 
@@ -285,6 +289,7 @@ def _lines(snapshot: Snapshot, now: datetime.datetime) -> Iterator[tuple[str, st
         names = ", ".join(rebuilder.name for rebuilder in demand.rebuilders)
         yield "rebuilders", f"{demand.required} required, of: {names}"
     yield from snapshot.reboot.lines()
+    # The lines about a pending reboot may have shown the window already.
     if snapshot.settings.window is not None and not snapshot.reboot.window:
         yield "window", str(snapshot.settings.window)
     yield "pin", f"{state.pin} (remove with: strakectl unpin)" if state.pin else ""
@@ -328,7 +333,8 @@ def _retry_after(state: State, now: datetime.datetime) -> datetime.datetime | No
 
     It applies if the last attempt failed, and the time is in the future.
     """
-    return state.retry_after if state.last_error and (state.retry_after or now) > now else None
+    is_in_future = state.retry_after is not None and state.retry_after > now
+    return state.retry_after if state.last_error and is_in_future else None
 
 
 def _channel(snapshot: Snapshot) -> str:

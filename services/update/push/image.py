@@ -86,7 +86,11 @@ def install(read: Read, name: str, runs: Runs) -> None:
 
 
 def stage(machine: BootDisk, kernel: Path, name: str, runs: Runs, sent: Iterator[bytes]) -> None:
-    """Do the work of `install` on the disk."""
+    """Do the work of `install` on the disk. `sent` yields the blocks that the host sends.
+
+    `slots.next_step` returns the next change that makes a release boot next, such as writing its
+    slot or renaming a UKI, and `machine.apply` carries that change out.
+    """
     with kernel.open("rb") as image:
         line = uki.command_line(image)
     verity, version = VerityParams.from_command_line(line), disk.version_of(line)
@@ -97,6 +101,7 @@ def stage(machine: BootDisk, kernel: Path, name: str, runs: Runs, sent: Iterator
             device.writelines(_blocks(runs, running, sent))
         device.flush()
         os.fsync(device.fileno())
+        # Drop the cached pages, so that the verification reads what the disk really has.
         os.posix_fadvise(device.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
         for _ in hashtree.verified(device, verity):
             pass
@@ -107,12 +112,13 @@ def stage(machine: BootDisk, kernel: Path, name: str, runs: Runs, sent: Iterator
 
     entries = machine.read_disk_state().entries
     if len(entries) == 1 and entries[0].boot_unconfirmed:
-        # No slot is written while the running image is not marked good. But the only image of a
-        # machine has nothing to fall back to, and if it is unhealthy, it would block pushes
-        # forever. So it is marked good here, by removing its boot counter.
+        # The machine has only one image, and that is not marked good, perhaps because a health
+        # check fails. `next_step` writes no slot in that state, so the developer could never push
+        # a fix. There is no other image to fall back to, so nothing is lost by marking this one
+        # good, which means removing the boot counter from its file name.
         machine.apply(slots.Rename(entries[0].file, f"{entries[0].stem}.efi"), kernel, write)
     # Selecting the running image takes back whatever is staged. Then the new one is staged.
-    select(slots.SlotRelease(machine.version, machine.running.partition, ""))
+    select(slots.SlotRelease(machine.version, machine.running.partition, name=""))
     serial = max(
         (int(match[1]) for entry in entries if (match := _SERIAL.search(entry.stem))), default=0
     )
@@ -148,8 +154,9 @@ def put_extensions(read: Read, version: str, digests: Mapping[str, str]) -> list
     """Store the pushed image's extensions, and return the names of those that have changed.
 
     `digests` has the SHA-256 of each extension by name, and the host offers each as `NAME.raw`. The
-    store has one directory for each version, so the running image may use the same one. A build
-    that is overwritten is therefore kept as `NAME.replaced`, for `settle_extensions`.
+    store has one directory for each version. If the pushed image has the running image's version,
+    its docker extension overwrites the one in use. The old file is kept as `docker.replaced`, so
+    that `settle_extensions` can put it back if the pushed image does not boot.
     """
     store, release, changed = ExtensionStore(ExtensionHost()), parse_version(version), []
     with store.locked():

@@ -71,7 +71,8 @@ def _fragments(host: SettingsHost) -> list[str]:
     """Return the paths of the fragments, in the order in which they are read.
 
     Raises SettingsError for a file that Zincati would overlook, because it is directly in
-    /etc/zincati or does not end in .toml. The owner may believe that it limits updates.
+    /etc/zincati or does not end in .toml. The owner may believe that the file limits updates. A
+    backup file or a README (`is_set_aside`) is no error.
     """
     paths = {name: f"{top}/{name}" for top in _DIRECTORIES for name in host.names(top)}
     beside = (f"/etc/zincati/{name}" for name in host.names("/etc/zincati") if name != "config.d")
@@ -101,8 +102,8 @@ def _parse(text: str, path: str) -> tuple[dict[str, Any], list[tuple[str, str]]]
         values["group"] = identity.string("group", toml.ANY, "")
         values["node_uuid"] = identity.string("node_uuid", toml.ANY, "")
         values["rollout_wariness"] = _wariness(identity, tomllib.loads(text))
-        # The arguments of `integer` are the key, the minimum and the default.
-        values["steady_interval_secs"] = timing.integer("steady_interval_secs", 1, 0) or ""
+        interval = timing.integer("steady_interval_secs", minimum=1, default=0)
+        values["steady_interval_secs"] = interval or ""
         windows = [
             (f"{day} {window.string('start_time')}", f"{window.integer('length_minutes', 1)}m")
             for window in periodic.table_array("window")

@@ -14,8 +14,9 @@ machine's silence nor as a stage's soak time.
 Every replica runs a ticker. Each change is made under the group's lock, from what is stored, so it
 does not matter which replica makes it.
 
-A group's *earlier* rollouts are those that were replaced and go on. `GroupCount` is a cheap count
-of the whole group by version, while a `Snapshot` needs a query over its machines.
+If the rollout of 402.0.0 replaces that of 401.0.0, the old one goes on for the machines that the
+new one has not reached. It is then one of the group's *earlier* rollouts. `GroupCount` is a cheap
+count of the whole group by version, while a `Snapshot` needs a query over its machines.
 """
 
 from __future__ import annotations
@@ -91,7 +92,9 @@ class Ticker:
         """The number of machines at PostgreSQL's last ANALYZE."""
         self._rewound = False
         """Whether stored times in the future have been corrected since the clock last went back."""
-        self._started = self._awake_since = self._clock()
+        self._started = self._clock()
+        self._awake_since = self._started
+        """When the last outage or jump of the clock ended, or else when the replica started."""
         self._last_round = self._started
         """When the last tick began."""
         self._ticked = self._started
@@ -111,8 +114,10 @@ class Ticker:
     def steady_since(self) -> float:
         """Return when the clock last jumped or this replica last stalled, or 0 if neither has.
 
-        Unlike `listening_since`, this ignores the start of the replica. A machine's test of an
-        update barrier must soak from this time on, and a restart of the server does not reset that.
+        One machine tests an update barrier before the others get it, and must run the release for a
+        soak time. A jump of the clock would make that time seem to be over, so it counts only from
+        the time returned here. A restart of the server should not begin the soak again. So unlike
+        `listening_since`, this returns 0 for a replica that has run steadily since its start.
         """
         since = self.listening_since
         return 0.0 if since == self._started else since
@@ -124,9 +129,10 @@ class Ticker:
             _log.warning("the clock has gone back by %d s", back)
             self._rewound, self._silence_checked, self._recent = False, {}, {}
         self._ticked = self._clock()
-        # A rollout's soak advances by the time since its stored `ticked_at`. But a tick that
-        # changes nothing is not stored, so that time can be long ago. `since` limits the advance to
-        # the time since the previous tick began, and leaves out any outage.
+        # A rollout's soak advances by the time since its stored `ticked_at`, but only ticks that
+        # change something are stored. After a pause of an hour, `ticked_at` may be an hour old, and
+        # that hour is no soak time. So time counts only from `since`: the start of the previous
+        # tick, or the end of an outage if that is later.
         since = max(self._awake_since, min(self._last_round, self._ticked))
         self._last_round = self._ticked
         try:
@@ -168,8 +174,8 @@ class Ticker:
             whole = evidence.of_group(candidate, counts)
             if candidate.state in _COUNTED or evidence.is_wanted(candidate, whole):
                 counted.append((whole, await self._snapshot(unlocked, candidate, whole)))
-        busy = any(count.state in lifecycle.MAY_FALL_SILENT for count in counts)
-        silent_since = self._silent_since(group) if busy else None
+        has_updating_machines = any(count.state in lifecycle.MAY_FALL_SILENT for count in counts)
+        silent_since = self._silent_since(group) if has_updating_machines else None
         before = unlocked.rollout, dict(unlocked.earlier)
         self._advance(unlocked, counted, counts, self._clock(), since)
         has_changed = (unlocked.rollout, unlocked.earlier) != before
@@ -197,8 +203,9 @@ class Ticker:
         silent = await machines.lock_unseen(
             conn, key, lifecycle.MAY_FALL_SILENT, unseen_since, _MAX_SILENT
         )
-        goals = {machine.granted_for for machine in silent}
-        await load_participants(conn, [locked], [machine.id for machine in silent], goals)
+        # Load each machine's record in the rollout of the version that it was updating to.
+        versions = {machine.granted_for for machine in silent}
+        await load_participants(conn, [locked], [machine.id for machine in silent], versions)
         changes = [lifecycle.fall_silent(locked.state, machine, now) for machine in silent]
         await machines.save(conn, zip(silent, (change.machine for change in changes), strict=True))
         await save_timelines(conn, changes)
@@ -228,8 +235,9 @@ class Ticker:
         """Return a count of a rollout's machines, which may be reused from an earlier tick.
 
         The slower a count is, the longer it is reused: one that took 0.3 s is kept for 10 s, so
-        that counting takes `_COUNTING_SHARE` of the time. The earlier rollouts of a group divide
-        one such share among them. A count is not reused once its rollout has entered another stage.
+        that counting takes `_COUNTING_SHARE` of the time. If a group has three earlier rollouts,
+        each of their counts is kept three times as long, and at least for `_EARLIER_INTERVAL`. A
+        count is not reused once its rollout has entered another stage.
         """
         known, now, started = self._recent.get(rollout.id), self._clock(), time.monotonic()
         if not (known and now < known.due and widening.can_use(known.snapshot, rollout)):

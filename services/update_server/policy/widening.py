@@ -5,7 +5,8 @@ leaves a stage when all of this holds:
 
 1. Enough of its machines have updated.
 2. The stage's soak time has passed since then.
-3. As many machines are *proofs*: they were heard from after running the version for that long.
+3. The same number of machines are *proofs*: each was heard from after it had run the version for
+   the soak time.
 
 For example, a stage of ten machines needs nine, and soaks for an hour. The ninth updates at 10:00.
 The next stage begins at 11:00, or later, once nine have checked in an hour after their own update.
@@ -17,7 +18,10 @@ each variant: its proofs, and how many more machines its stage lets update.
 
 Throughout, `stage_state` is how far one variant has come, and `whole` counts the whole group. An
 `Alike` stands for machines with the same facts. A variant is *on hold* while too many of its
-updates have failed. A *substitute* takes the place of a machine that does not update.
+updates have failed. A stage has one *place* for each machine of its share, and a *grant*, the
+permission to update, takes a place. A *substitute* is a machine outside the share that gets the
+place of a machine that does not update. A plan may name *canaries*, which are the only machines of
+a first stage of 0 %.
 """
 
 from __future__ import annotations
@@ -70,6 +74,7 @@ def tick(
     rollout = _with_holds(replace(rollout, unmatched=snapshot.unmatched), machines)
     verdicts = {}
     for variant, stage_state in rollout.by_variant.items():
+        # A snapshot that is not complete has only the failed machines, and allows no verdict.
         if snapshot.is_complete and stage_state.percent < 100 and variant in machines:
             verdicts[variant] = evidence.judge(rollout, stage_state, machines[variant], now)
     members, updated = whole.members, whole.updated
@@ -85,9 +90,11 @@ def tick(
             rollout = replace(rollout, barriers=_barriers(state, rollout, snapshot, now))
         rollout = _finish(rollout, whole, now)
     else:
+        # The rollout is paused or stopped, or the group must not give out the version. `since` is
+        # when a stage began to wait for its machines, and that wait starts again afterwards.
         idle = {
-            v: replace(stage_state, since=None, substitutes=0)
-            for v, stage_state in rollout.by_variant.items()
+            variant: replace(stage_state, since=None, substitutes=0)
+            for variant, stage_state in rollout.by_variant.items()
         }
         rollout = replace(rollout, by_variant=idle)
     return _with_times(old, rollout, now)
@@ -137,8 +144,14 @@ def _by_variant(state: GroupState, rollout: Rollout, snapshot: Snapshot) -> dict
 
 
 def _with_holds(rollout: Rollout, machines: dict[str, list[Alike]]) -> Rollout:
-    """Give each variant a record of its own, with its present hold."""
-    largest_first = sorted(machines, key=lambda v: (-sum(a.machines for a in machines[v]), v))
+    """Give each variant a `stage_state` of its own, which says whether the variant is on hold.
+
+    Machines can send any text as their architecture, so the number of variants is limited. Those
+    that the rollout knows already come first: the ones in `by_variant`, and the `cleared` ones,
+    which have left their first stage. New variants follow, by their number of machines.
+    """
+    sizes = {name: sum(alike.machines for alike in alikes) for name, alikes in machines.items()}
+    largest_first = sorted(sizes, key=lambda name: (-sizes[name], name))
     variants = dict.fromkeys([*rollout.by_variant, *(rollout.cleared or ()), *largest_first])
     by_variant = {}
     for variant in list(variants)[: stages.MAX_VARIANTS]:
@@ -160,8 +173,10 @@ def _widen(
     by_variant = dict(rollout.by_variant)
     for variant, verdict in verdicts.items():
         stage_state, stage_evidence = by_variant[variant], verdict.evidence
-        # A suspended stage cannot pass. An idle one, for example in a group that holds its reboots,
-        # takes no substitutes, and the time does not count as time that it has waited for machines.
+        # A *suspended* stage cannot pass, for example because the variant's files are missing. A
+        # stage is *idle* if it is suspended, or if the group keeps its machines from updating, for
+        # example by holding their reboots. The machines are then not to blame for the delay, so
+        # the stage takes no substitutes, and its wait for the machines (`since`) starts again.
         is_suspended = _cannot_start(state, rollout, variant, verdicts)
         is_idle = is_suspended or obstacles.restriction(state, rollout, stage_state.percent)
         # The count may be some seconds old, and each grant since then has taken a place.
@@ -170,10 +185,13 @@ def _widen(
         stage_state = replace(
             stage_state,
             since=None if is_idle else stage_state.since or now,
+            # None means that all machines of the share may update, and stays None.
             places=verdict.places and max(verdict.places - granted_since_count, 0),
             substitutes=0 if is_idle else max(verdict.substitutes - granted_since_count, 0),
             retries=max(verdict.retries - granted_since_count, 0),
         )
+        # A stage is `stuck` while too many of its updated machines are silent or have rolled back.
+        # The last stage needs no proofs, because no further stage follows it.
         may_go_on = not (is_suspended or stage_state.hold or stage_evidence.stuck)
         if may_go_on and stages.needs_proofs(rollout.plan, stage_state):
             if not rollout.plan.ramp:
@@ -204,16 +222,20 @@ def _cannot_start(
     state: GroupState, rollout: Rollout, variant: str, verdicts: dict[str, Verdict]
 ) -> bool:
     """Return whether a variant's stage may neither take substitutes nor pass."""
+    # `lacks_canaries` means that the plan names a canary that matches no machine of the group.
     if rollouts.lacks_canaries(rollout) or obstacles.missing_files(state, rollout, [variant]):
         return True
     if rollout.stage == 0 and not verdicts[variant].has_canaries:
-        # No named canary is active for this variant, so other machines would stand in. They must
-        # not while another variant has active canaries. Nor must they in a replaced rollout that is
-        # still in its canaries' stage without any success: its canaries have gone on to the newer
-        # release, and no other machine should be the first to try this one.
+        # This variant has no active canary, so an ordinary machine would be the first to update.
+        # That must not happen in two cases:
+        #
+        # - Another variant has canaries. If all of them are x86-64, arm64 waits for their result.
+        # - A newer rollout has replaced this one before any canary had updated. The canaries now
+        #   take the newer release, so they will never test this one.
+        others_have_canaries = any(verdict.has_canaries for verdict in verdicts.values())
         is_replaced = rollout.ended_at is not None
-        have_left = is_replaced and not rollout.percent and not rollout.succeeded
-        if have_left or any(verdict.has_canaries for verdict in verdicts.values()):
+        canaries_have_left = is_replaced and not rollout.percent and not rollout.succeeded
+        if others_have_canaries or canaries_have_left:
             return True
     source = state.catalog.source(state.group.channel)
     is_built = architecture.has_build(state.catalog, source, rollout.version, variant)
@@ -231,7 +253,8 @@ def _soak(
     # The seconds since the last tick count only if enough machines had updated at that tick too.
     if before and before.updated >= before.needed:
         stage_state = replace(stage_state, elapsed=min(stage_state.elapsed + seconds, stage.soak))
-    # If another variant is in a later stage, an operator has already confirmed this stage.
+    # A stage with `confirm` needs an operator's confirmation. `rollout.stage` is the stage of the
+    # variant that has come furthest. If that is a later one, the confirmation was given already.
     is_confirmed = not stage.confirm or rollout.stage > stage_state.stage
     if stage_state.elapsed < stage.soak or found.proofs < found.needed or not is_confirmed:
         return stage_state
@@ -239,7 +262,11 @@ def _soak(
 
 
 def _climb(ramp: Ramp, stage_state: VariantStage, found: Evidence, seconds: float) -> VariantStage:
-    """Let a ramp's share grow, if it has a proof and no machines are queuing."""
+    """Let a ramp's share grow, if it has a proof and no machines are queuing.
+
+    Machines queue, for example, for the group's limit on concurrent updates. If the share grew
+    meanwhile, they would all update at once later.
+    """
     if obstacles.backlog(found) or not found.proofs:
         return stage_state
     elapsed = stage_state.elapsed + seconds
@@ -253,8 +280,9 @@ def _barriers(
 
     An *update barrier* is a release that cannot be skipped. One machine, the trial's `pilot`, goes
     through it first. The test has passed when that machine is a proof for the rollout's version.
-    The soak counts only since the server's clock last jumped (`steady_since`). If the machine has
-    failed, left the group or given up the update, its test is dropped, so that another may try.
+    The soak counts only since the server's clock last jumped (`steady_since`). If the machine could
+    not install the update, has left the group or has given up, its test is dropped, so that another
+    machine may try. The test of a machine that has rolled back or is missing stays.
     """
     testers = {alike.tester: alike for alike in snapshot.machines if alike.tester}
     soak = max(stages.longest_soak(rollout), stages.settings(rollout.plan, 0).soak)
@@ -265,7 +293,9 @@ def _barriers(
         elif (tester := testers.get(trial.pilot)) and tester.variant == trial.variant:
             part = evidence.part_of(rollout, tester, soak, waited=tester.age)
             is_passed = part is Part.PROOF and now - state.steady_since >= soak
-            if part not in (Part.EXPECTED, Part.SPARE, Part.UNABLE, Part.EXEMPT):
+            # With one of these parts, the machine is not on its way through the barrier any more.
+            has_given_up = part in (Part.EXPECTED, Part.SPARE, Part.UNABLE, Part.EXEMPT)
+            if not has_given_up:
                 trials.append(replace(trial, passed=is_passed, missing=part is Part.MISSING))
     return tuple(trials)
 
@@ -274,13 +304,15 @@ def _finish(rollout: Rollout, whole: GroupCount, now: float) -> Rollout:
     """Finish a rollout at 100 % once all machines have tried, and enough have succeeded."""
     if rollout.state is not RolloutState.RUNNING or rollout.percent < 100 or rollouts.held(rollout):
         return rollout
-    all_tried = (
-        not rollout.stuck and whole.versions and whole.updated + whole.failed >= whole.members
-    )
+    has_machines = bool(whole.versions)
+    all_tried = not rollout.stuck and has_machines and whole.updated + whole.failed >= whole.members
     all_failed = (whole.failed or rollout.failed) and not whole.updated
     success_percent = stages.settings(rollout.plan, rollout.stage).success_percent
-    # A group that has had machines counts as at least one, so it does not finish by losing them.
-    is_enough = 100 * whole.updated >= success_percent * max(whole.members, rollout.had_members)
+    # Suppose that the only machine that needed the version is deleted, and a pinned one remains.
+    # With 0 of 0 updated, the rollout would finish. So a rollout that has ever had a member is
+    # measured against at least one machine.
+    expected = max(whole.members, 1 if rollout.had_members else 0)
+    is_enough = 100 * whole.updated >= success_percent * expected
     if not all_tried or all_failed or not is_enough:
         return rollout
     return replace(rollout, state=RolloutState.FINISHED, ended_at=now, ticked_at=now)

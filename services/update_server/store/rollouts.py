@@ -3,6 +3,8 @@
 A rollout takes one version to a group of machines. The group's *current* rollout is its latest one.
 `Group.earlier` lists the versions whose rollouts were replaced, and go on for the machines that the
 current one has not reached. A rollout's *participants* are its records of each machine's outcome.
+When a rollout stops or is cancelled, its version is *halted* in the group: no machine gets the
+version until an operator allows it again.
 """
 
 from __future__ import annotations
@@ -102,9 +104,10 @@ async def create(
 async def follow(conn: AsyncConnection, state: GroupState, now: float) -> None:
     """Start a rollout if a group follows its channel, and the channel has moved to another version.
 
-    The caller must have locked the group. The current rollout stays if it has that version already,
-    or if it is a downgrade and that version is halted. A rollout of a version that the group has
-    had before takes over the earlier counts.
+    The caller must have locked the group. Suppose that the channel has moved to 402.0.0. No rollout
+    starts if the current one is of 402.0.0 already. Nor does one start if the current rollout is a
+    downgrade and 402.0.0 is halted, as it is after a downgrade from that version. If the group has
+    had a rollout of 402.0.0 before, the new rollout takes over its counts.
     """
     version = rules.version_to_follow(state.catalog, state.group)
     if version is None:
@@ -194,8 +197,9 @@ async def announce_stall(
 ) -> None:
     """Add an audit entry if a group's current rollout has just stalled, or has just recovered.
 
-    `old` is the same rollout before the change. A finished rollout can stall too, if some machines
-    still wait. Its status is only "finished", so its warnings are given as the reason.
+    `old` is the same rollout before the change. The entry's reason is normally the rollout's status
+    text. But a finished rollout can stall too, if some machines still wait. Its status would say
+    only "finished", so the reason is then made of its warnings.
     """
     rollout = state.rollout
     if rollout is None or (rollout.stalled_at is None) == (old.stalled_at is None):
@@ -264,6 +268,7 @@ async def _start(conn: AsyncConnection, state: GroupState, rollout: Rollout, now
     """Insert a rollout, and make it the current one in the database and in `state`."""
     rollout = rules.with_cohort(state.catalog, state.group, rollout)
     if previous := state.rollout:
+        # `retire` decides which replaced rollouts go on, and lists their versions in the group.
         earlier = await latest_of(conn, state.group, state.group.earlier)
         await _set_group(
             conn, state, replacement.retire(state.group, previous, rollout, earlier, now)
