@@ -117,7 +117,8 @@ def judge_mappings(status: str) -> Iterator[Problem]:
             severity: Severity = "critical" if lost == total else "warning"
             yield Problem(KIND, message, "see which: sudo multipath -ll", severity, path)
         elif target in ("raid", "mirror"):
-            # In a mirror, the letters follow the number of disks, the disks, and two more fields.
+            # A mirror's fields are the number of disks, the disks, two more fields and the letters.
+            # In `2 253:1 253:2 8/8 1 AD`, the letters therefore have the index 2 + 3.
             health = fields[2] if target == "raid" else fields[int(fields[0]) + 3]
             hint = "see which, and repair it with `lvconvert --repair`: sudo lvs -a -o +devices"
             if health.strip("Aa"):

@@ -2,8 +2,9 @@
 
 1. Find the ISO by its label, and read the settings in it. Without any, do nothing.
 2. Choose the first of the named disks that the machine has, other than the installer itself.
-3. Install, unless the disk has the *receipt* of this very installer: a file on the ESP with a hash
-   of the release and the settings. A disk with other data is written only if the settings allow it.
+3. Install, and leave a *receipt* on the ESP: a file with a hash of the release and the settings. If
+   the disk has that receipt already, the machine has only booted the installer a second time, and
+   nothing is written. A disk with other data is written only if the settings allow it.
 4. Put the disk first in the firmware's boot order, and eject the installer if it is a CD.
 5. Reboot if the disk is then expected to boot. Otherwise ask the user to remove the installer.
 """
@@ -77,8 +78,10 @@ def _install(release: Mapping[str, str]) -> None:
         _write(disk, wanted, receipt)
     starts_next = _prefer(disk, release["NAME"])
     is_ejected = _eject(medium)
-    # A reboot must not lead back to the installer for ever. It is safe if the firmware has taken a
-    # new boot order. After a fresh installation, it is also safe once the CD is out.
+    # If each reboot led back to the installer, the machine would reboot for ever. So it reboots
+    # only if the firmware has taken the new boot order, or if the CD is out after an installation.
+    # If the disk was installed already, the machine has come back to the installer once before,
+    # and an ejected CD is not trusted to prevent that.
     if starts_next or (is_ejected and action is Action.INSTALL):
         _say(f"{release['NAME']} is installed on {disk}. Rebooting into it.")
         systemctl.run("reboot")
@@ -89,8 +92,8 @@ def _install(release: Mapping[str, str]) -> None:
 def _wait_for(*devices: Path) -> Path | None:
     """Return the first of `devices` that exists, with links resolved, or None.
 
-    Devices can appear late, and the first one is preferred. So the others are considered only after
-    it has not appeared for `_DEVICE_TIMEOUT_S`.
+    Devices can appear late. Given /dev/nvme0n1 and /dev/sda, this waits up to `_DEVICE_TIMEOUT_S`
+    for /dev/nvme0n1, even if /dev/sda is there already.
     """
     deadline = time.monotonic() + _DEVICE_TIMEOUT_S
     run(["udevadm", "settle"], check=False)

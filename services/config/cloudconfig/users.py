@@ -7,6 +7,8 @@ gets the entry's SSH keys. Such an entry becomes a `User` with `keys_only`.
 The *default user* is `core`, unless the key `user` names another. It gets the top-level SSH keys,
 and the entry `default` in `users` stands for it. A `Record` is one parsed entry. Its `lines` has
 the line number of each known field, and its `doubts` are the fields that could not be understood.
+
+`report.budget` limits the work that a huge config can cause. Its `spend` raises at the limit.
 """
 
 from __future__ import annotations
@@ -49,6 +51,7 @@ class Accounts:
     groups: tuple[Group, ...]
     passwords: tuple[Password, ...]
     default_user: str | None
+    """The default user, if the config sets up one other than `core`."""
 
 
 def read(config: Record, top_level_keys: tuple[str, ...], report: Report) -> Accounts:
@@ -63,7 +66,8 @@ def read(config: Record, top_level_keys: tuple[str, ...], report: Report) -> Acc
                 changes += passwords.of_user(user.name, record, report)
     changes += passwords.top_level(config, default, report)
     default_entries = [user for user in users if user.name == default]
-    # `keys_only` marks an entry that was skipped.
+    # If one of the default user's entries was skipped (`keys_only`), that user gets neither the
+    # rights of an administrator nor the top-level keys. `core` gets those keys in any case.
     has_default_user = bool(default_entries) and not any(user.keys_only for user in default_entries)
     if has_default_user and default not in (DEFAULT_USER, "root"):
         users.append(_administrator(default_entries))
@@ -79,10 +83,10 @@ def read(config: Record, top_level_keys: tuple[str, ...], report: Report) -> Acc
             for name in dict.fromkeys(key_recipients)
         ]
     return Accounts(
-        tuple(users),
-        tuple(group for node in config.nodes("groups") for group in _groups(node, report)),
-        tuple(changes),
-        default if has_default_user and default != DEFAULT_USER else None,
+        users=tuple(users),
+        groups=tuple(group for node in config.nodes("groups") for group in _groups(node, report)),
+        passwords=tuple(changes),
+        default_user=default if has_default_user and default != DEFAULT_USER else None,
     )
 
 
@@ -260,7 +264,9 @@ def _user(name: str, record: Record, report: Report) -> User | None:
 def _problem(name: str, record: Record, *, has_keys: bool) -> str:
     """Return why an entry cannot be carried out as it was meant, or ""."""
     for doubt in record.doubts.values():
-        if doubt.intended:  # The field is a known one with a bad value, or a misspelling of one.
+        # `intended` is the known field that was meant, as in `uid: abc` or `homdir: /srv`. An
+        # unknown field that resembles no known one is no reason to skip the entry.
+        if doubt.intended:
             return doubt.reason
     if "name" in record.duplicates:
         return '"name" is given twice: is a "-" missing before the second one?'
@@ -322,7 +328,8 @@ def _imported(record: Record, report: Report) -> Iterator[str]:
     for item in record.texts("ssh_import_id"):
         for account in _names(item, report):
             if match := _IMPORT_ID.fullmatch(account):
-                yield _KEY_SERVERS[match[1] or "lp"].format(match[2])
+                server, login = match.groups()
+                yield _KEY_SERVERS[server or "lp"].format(login)
             else:
                 report.skip(item.line, f"the SSH import ID {account}", "want gh:NAME or lp:NAME")
 

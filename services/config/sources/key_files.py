@@ -23,7 +23,7 @@ from services.config.sources import link_parameters, link_values
 from services.config.sources.link_values import Entry, interface_name, mac_address
 from services.config.sources.links import Link, address, plain_address, route
 
-_KINDS = {"ethernet": "", "bond": "bond", "bridge": "bridge", "vlan": "vlan", "dummy": "dummy"}
+_KINDS = ("ethernet", "bond", "bridge", "vlan", "dummy")
 _ALIASES = {"802-3-ethernet": "ethernet"}
 _ANY_ETHERNET = "e*"
 _PRIORITY = link_values.matching(r"-?\d{1,3}", "a priority")
@@ -191,9 +191,9 @@ def _virtual(kind: str, connection: Entry, settings: Entry) -> Link:
     if kind == "bridge":
         link.device_options["Bridge.STP"] = "yes"  # NetworkManager's default
         link.mac = settings.get("mac-address", mac_address)
-    # `link_parameters.read` warns if a bond's primary interface is not a member. But each member
-    # has a key file of its own, and `_connected` adds it only later. So the interfaces that the
-    # bond's settings name are treated as members during that call.
+    # For a bond with `primary=eth0`, `link_parameters.read` warns unless eth0 is a member. But the
+    # members are not known yet: each has a key file of its own, and `_connected` adds them later.
+    # So eth0 is treated as a member during that call.
     link.members = (settings.text("primary"), settings.text("active_slave"))
     link_parameters.read(link, settings)
     link.members = ()
@@ -228,6 +228,7 @@ def _add_ipv6(link: Link, settings: Entry, default_metric: str) -> None:
     if method not in ("auto", "ignore"):
         link.accept_ra = False
     elif not link.has_addresses:
+        # The link has no IPv4 address, so router advertisements are how it gets an address.
         link.accept_ra = True
     if settings.flag("ignore-auto-dns"):
         link.options |= {"DHCPv6.UseDNS": "no", "IPv6AcceptRA.UseDNS": "no"}
@@ -277,6 +278,8 @@ def _add_addressing(
     link.add_dns(
         settings.words("dns", plain_address), settings.words("dns-search", link_values.domain)
     )
+    # `may-fail=false` means that the link is online only once it has an address of this family.
+    # `settings.path` is ipv4 or ipv6. If the option is set already, the other section has set it.
     if settings.flag("may-fail") is False:
         option = "Link.RequiredFamilyForOnline"
         link.options[option] = "both" if option in link.options else settings.path
@@ -285,14 +288,17 @@ def _add_addressing(
 def _add_routes(link: Link, settings: Entry, gateway: str, metric: str, *, automatic: str) -> None:
     if settings.flag("never-default"):
         link.options[f"{automatic}.UseGateway"] = "no"
-    elif gateway and (default := route("default", gateway, metric)).gateway:
-        link.routes += (default,)
+    elif gateway:
+        default = route("default", gateway, metric)
+        if default.gateway:  # It is empty for the gateways 0.0.0.0 and ::, which mean none.
+            link.routes += (default,)
     for key in _numbered(settings, "routes?"):
         # An option may put the route into another table. Without its options, the route could do
         # harm, so the whole route is skipped.
         if settings.text(f"{key}_options"):
             settings.ignore(key, f"{key}_options is not supported")
             continue
+        # In `route1=10.0.0.0/8,192.0.2.1,50`, the gateway and the metric are optional.
         target, via, own_metric, *_ = (*re.split(", *| +", settings.text(key)), "", "")
         link.routes += (
             route(target, via, link_values.metric(own_metric) if own_metric else metric),
