@@ -83,8 +83,8 @@ class Edit:
     is re-signed. `state` reflects all changes made so far.
 
     If the last publisher's clock was ahead, the repository seems to have been signed in the future,
-    and an edit is refused. `trust_clock` says that this host's clock is right. The edit is then
-    allowed, and metadata that expires later than its lifetime permits is due for renewal.
+    and an edit is refused. `trust_clock` says that this host's clock is right, and allows the edit.
+    The metadata that the wrong clock has signed is then due for renewal; see `_is_due`.
 
     Attributes:
         keys: the key directory, with the repository's root and targets where those are newer.
@@ -127,8 +127,9 @@ class Edit:
         if self.is_new:
             self._snapshot_fields[IDENTITY] = secrets.token_hex(8)
         elif self.state.timestamp.signed.is_expired(now) or (trust_clock and has_outages):
-            # Record the outage that this edit ends. With `trust_clock`, this also cuts off the
-            # outages that a wrong clock has put into the future.
+            # If the timestamp has expired, this edit ends an outage, which is recorded. A clock
+            # that was ahead may also have recorded outages that are still in the future. The list
+            # in `_rules_state` ends at `now`, so `trust_clock` writes that list to remove them.
             self._snapshot_fields[OUTAGES] = [list(span) for span in self._rules_state.outages]
         self._adopt_targets()
         if not trust_clock:
@@ -219,7 +220,9 @@ class Edit:
     def set_releases(self, channel: str, releases: Targets) -> None:
         """Replace the release list of a channel, and split it into the channel and archive roles.
 
-        This also restores the delegations to supplements that older tools have dropped.
+        The channel's role keeps the newest releases, and older ones go into the archive role, which
+        is signed again only if its content changes. The channel's role also delegates to the
+        supplements, including those whose delegation an older tool has dropped; see `_detached`.
         """
         for kind in self._detached(channel):
             name = supplement_role(channel, kind)
@@ -258,13 +261,13 @@ class Edit:
     def _is_due(self, expires: datetime.datetime, days: int) -> bool:
         """Return whether metadata with this expiry and a lifetime of `days` needs renewal.
 
-        That is so in three cases:
+        That is so in three cases. The examples are for a lifetime of 90 days.
 
-        - With `trust_clock`: it expires later than if it were signed now, so a wrong clock signed
-          it.
-        - It would expire before the timestamp that is about to be signed. If its own lifetime is
-          the shorter one, any expiry that a new signature would extend counts.
-        - More than two thirds of its lifetime have passed.
+        - More than two thirds of its lifetime have passed: it has less than 30 days left.
+        - It would expire before the timestamp that is about to be signed. If timestamps last for
+          45 days, the metadata is due with less than 45 days left. If timestamps last longer than
+          90 days, the metadata can never keep up, and is due with less than 90 days left.
+        - With `trust_clock`, it has more than 90 days left, so a clock that was ahead signed it.
         """
         from_future = self._trust_clock and expires > expires_in(self._now, days)
         timestamp_days = self.keys.keyring.lifetime_days("timestamp")
@@ -456,9 +459,10 @@ class Edit:
         named = labelled_keys(self.state.targets.signed)
         keys = [*labelled_keys(self.root).values()]
         keys += [named[key.keyid] for key in self.channel_keys(channel).keys]
-        artifacts = {f"{KEYS}/{keyid}.pem" for keyid in known_key_ids()}
-        known = not artifacts.isdisjoint(self.state.targets.signed.targets)
-        return known or any(is_test_key(key) for key in keys)
+        # Artifact keys are not keys of a TUF role. They are published as files, named by their ID.
+        test_key_files = {f"{KEYS}/{keyid}.pem" for keyid in known_key_ids()}
+        publishes_test_key = not test_key_files.isdisjoint(self.state.targets.signed.targets)
+        return publishes_test_key or any(is_test_key(key) for key in keys)
 
     def _refuse_expired(self, *documents: Root | Targets) -> None:
         for document in documents:

@@ -62,7 +62,7 @@ class ServedCopies:
     places: frozenset[str] = frozenset()
 
     def behind(self, state: State) -> list[str]:
-        """Return the copies that are not known to have a state."""
+        """Return the copies whose last recorded timestamp is older than that of `state`."""
         current = state.timestamp.signed.version
         return [address for address, version in self.versions.items() if version < current]
 
@@ -95,10 +95,14 @@ def address_of(text: str, base: Path) -> str:
 
 
 def remember(repository: Repository, addresses: Sequence[str], send: Send) -> None:
-    """Replace the list. A new copy is filled first, so that a wrong address is not stored.
+    """Replace the list with `addresses`.
+
+    The repository is sent to each new copy before the list is written, so that a wrong address is
+    not stored. If nothing has been published yet, the new copy only gets the marker file `COPY`.
 
     Raises:
-        RepositoryError: a new copy cannot be written, or has something else.
+        RepositoryError: a new copy cannot be written, or contains other files.
+        RefusedError: this repository is itself a copy, or is out of date.
     """
     store = repository.store
     state = repository.state()
@@ -109,7 +113,8 @@ def remember(repository: Repository, addresses: Sequence[str], send: Send) -> No
     except RepositoryError:
         # Naming the copies again is how the user repairs a malformed list.
         old = ServedCopies()
-    # These copies were already set up from this place, and need not be filled.
+    # The copies in the old list have been filled already, and are skipped. But if the repository
+    # has moved to a path that is not among the places, all copies count as new.
     confirmed = old.versions if _place(store) in old.places else {}
     versions = {address: confirmed.get(address, 0) for address in addresses}
     for address in addresses:
@@ -164,7 +169,10 @@ def update(repository: Repository, address: str, send: Send) -> CopyReport:
 
 
 def note_arrival(store: Store, directory: ShellDirectory, state: State) -> None:
-    """Record that a copy has got a state. One that is not in the list is ignored."""
+    """Record in the list that the copy in `directory` has received `state`.
+
+    Nothing is recorded for a directory that is not a served copy, such as a backup.
+    """
 
     def change(data: bytes | None) -> bytes:
         copies = _parse(store, data) if data else ServedCopies()

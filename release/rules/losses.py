@@ -7,13 +7,15 @@ commit or a flavor. A *hold* is a brand's committed decision to keep a package a
 - A loss blocks unless a waiver names it, a hold explains it, or it was accepted before.
 - A channel publishes each loss that it accepts, with the reason, in a record called an exemption.
 - Once a loss is accepted for a release, it needs no new waiver in any channel, for that release or
-  a later one.
-- That acceptance has two limits. The channel's machines must come from a release before the one
-  for which the loss was accepted. And a package must not go back further than was accepted.
+  a later one. For example, stable has 400.0.0 with podman 2. The cut of 402.0.0 goes back to
+  podman 1, with `--waive package:podman`. 402.0.0 and 403.0.0 then enter stable without a waiver.
 
-For example, stable has 400.0.0 with podman 2. The cut of 402.0.0 goes back to podman 1, with
-`--waive package:podman`. 402.0.0 and 403.0.0 then enter stable without a waiver. But if stable gets
-podman 2.1 in a hotfix, or 403.0.0 also has an older openssl, that is a new loss, and blocks.
+In that example, each of these would be a new loss, and would block:
+
+- A loss of something else: 403.0.0 also has an older openssl.
+- A bigger step back than was accepted: stable gets podman 2.1 in a hotfix of 400.0.0.
+- The same loss for machines that come from 402.0.0 or later: 403.0.0 returns to podman 2, and
+  404.0.0 goes back to podman 1 again.
 """
 
 from __future__ import annotations
@@ -84,13 +86,17 @@ def with_losses_accepted(
     waiver: Waiver,
     now: datetime.datetime,
 ) -> tuple[ChannelState, list[str]]:
-    """Publish a reason for each loss. Return the channel and notes. Raises RefusedError."""
-    accepted: dict[AcceptedLoss, None] = {}
+    """Return the channel with an exemption for each loss, and the notes to show to the user.
+
+    Raises RefusedError if a loss is neither waived, nor explained by a hold, nor accepted before.
+    """
+    accepted: dict[AcceptedLoss, None] = {}  # The keys are a set that keeps its order.
     blocking = []
     for loss in losses:
         is_waived = any(_waives(pattern, loss) for pattern in waiver.names)
         reason = _known_reason(state, version, loss)
-        # The waiver's reason replaces a known one. A waiver without a reason does not.
+        # The text of `--why` takes precedence over a known reason. A waiver without `--why` keeps
+        # the known reason, and gets `NO_REASON` only if there is none.
         if is_waived and (waiver.reason or not reason):
             reason = waiver.reason or NO_REASON
         if reason:
@@ -112,7 +118,11 @@ def with_losses_accepted(
 
 
 def _waives(pattern: str, loss: Loss) -> bool:
-    """Return whether a name given to `--waive` covers a loss. A commit's ID may be shortened."""
+    """Return whether a name given to `--waive` covers a loss.
+
+    `package:podman` and `package:*` both cover the loss `package:podman`. A commit's ID may be
+    shortened to seven digits, in the waiver or in the loss.
+    """
     kind = loss.name.partition(":")[0]
     if kind == COMMIT and len(pattern) >= _SHORTEST_COMMIT:
         return loss.name.startswith(pattern) or pattern.startswith(loss.name)
@@ -128,7 +138,8 @@ def _known_reason(state: PublishedState, version: Version, loss: Loss) -> str:
     """
     if loss.reason:
         return loss.reason
-    # Accepting that one long-term line moves to a newer system says nothing about another line.
+    # A loss such as `line:400` means that a long-term channel leaves the releases 400.x.y. That is
+    # decided for each channel on its own, so an acceptance in another channel does not count.
     if loss.release is None or loss.name.startswith(f"{LINE}:"):
         return ""
     decisions = [

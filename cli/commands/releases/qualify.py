@@ -235,12 +235,12 @@ def qualify(
     ):
         if is_wrong:
             raise click.UsageError(message)
-    own, key_directory = load_brand(brand_dir(brand)), open_keys(keys, brand)
+    loaded_brand, key_directory = load_brand(brand_dir(brand)), open_keys(keys, brand)
     if channel:
-        require_channel(channel, own, key_directory.keyring)
+        require_channel(channel, loaded_brand, key_directory.keyring)
     request = runs.Request(
         repo_root(),
-        own,
+        loaded_brand,
         key_directory,
         channel or GATED[0],
         jobs=(),
@@ -260,6 +260,8 @@ def qualify(
     )
     policy = key_directory.keyring.qualification
     if not is_release:
+        # Without a policy, Strake itself gets the long list of checks, and any other brand the
+        # short list.
         default = QualificationPolicy(LONG if brand == DEFAULT_BRAND else SHORT)
         _qualify_work_tree(request, policy or default, choice, changed_since)
         return
@@ -329,8 +331,9 @@ def _qualify_release(
     """
     run, result_log, prepare = runs.of_published(request, release, location)
     gate = read_published(release.session, now(), [request.channel]).channel(request.channel).gate
-    # Failed checks are added to the required ones, except in a shard: all hosts must divide the
-    # same list, whenever they start.
+    # A check that has failed keeps the release out, so it is added to the required checks. With
+    # --shard it is not added. A host that starts after the failure would otherwise divide a longer
+    # list than the hosts before it, and the shares would not fit together.
     failures = () if choice.shard else standing_failures(result_log.results)
     request, chosen = choice.apply(request, policy, gate, [failure.name for failure in failures])
     run = replace(run, jobs=request.jobs, again=choice.again)
@@ -374,9 +377,24 @@ def _qualify_release(
         # After --add, only a failed check is an error. Other hosts may still be running the rest.
         chosen = [job for job in request.jobs if run.finding(job).status is Status.FAILED]
     _exit_unless_met(run, chosen, " ".join([this_command, *choice.options(request)]))
-    # The chosen checks are met. Say what else keeps the release out: a check of the published gate
-    # that this run left out, or a failed check that this checkout does not have.
-    required = [job for job in request.jobs if job.published]
+    _advise_next_step(run, result_log, release, channel, this_command)
+
+
+def _advise_next_step(
+    run: Run,
+    result_log: SignedResultLog,
+    release: subjects.Published,
+    channel: str,
+    this_command: str,
+) -> None:
+    """After the chosen checks have passed, say what else keeps the release out of `channel`.
+
+    That may be a check of the repository's gate that this run has left out, as with --only. Or it
+    may be a failed check that this checkout does not have, which raises QualifyError. If nothing
+    is left and all results are in the repository, the advice is to promote the release.
+    """
+    version = release.manifest.version
+    required = [job for job in run.jobs if job.published]  # These are in the repository's gate.
     if left := sum(run.finding(job).blocks for job in required):
         suggest(f"{channel} requires {left} more", command=this_command, err=True)
     elif failed := ", ".join(failure.name for failure in standing_failures(result_log.results)):

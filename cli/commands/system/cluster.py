@@ -180,8 +180,8 @@ def _plan(name: str, options: dict[str, Any]) -> Plan:
     if not members and url is None:
         raise click.UsageError("--members is empty")
     return Plan(
-        # The cluster is named after its directory. A NAME such as "." has no last part. It is left
-        # unresolved, so that it cannot pass for the name of the current directory.
+        # The cluster is named after its directory. In /home/anna, resolving the NAME "." would give
+        # a cluster called anna. So "." stays as it is, and `Plan.check` refuses its empty name.
         directory=resolve_from_caller(Path(name)) if Path(name).name else Path(name),
         members=members,
         discovery="" if url is None else check_url(url),

@@ -138,12 +138,13 @@ class _Release:
 
     Attributes:
         targets: its files in the TUF metadata, by name.
-        differences: the deltas that lead to it.
+        deltas: the deltas that lead to it.
         pruned: the files that retention has removed.
         left_out: the files that an export has left out.
         signed: the files whose signature has been verified.
         predicate_types: for each file, the types of the verified in-toto statements about it.
         rebuilds: the name and content of each rebuilder statement.
+        tally: which trusted rebuilders have reproduced each artifact.
         audit: its test results.
     """
 
@@ -151,7 +152,7 @@ class _Release:
     version: Version
     manifest: Manifest
     targets: dict[str, Target]
-    differences: tuple[Delta, ...] = ()
+    deltas: tuple[Delta, ...] = ()
     pruned: frozenset[str] = frozenset()
     left_out: frozenset[str] = frozenset()
     problems: list[Problem] = field(default_factory=list)
@@ -170,7 +171,7 @@ class _Release:
             for artifact in self.manifest.artifacts
             if artifact.name in self.targets and artifact.name not in self.left_out
         )
-        yield from (delta.target for delta in self.differences)
+        yield from (delta.target for delta in self.deltas)
 
     def fail(self, name: str, what: str) -> None:
         where = target_path(self.channel, self.version, name)
@@ -240,7 +241,7 @@ def verify(
                 checked.channel,
                 checked.version,
                 absent,
-                checked.differences,
+                checked.deltas,
             ):
                 checked.fail(*failure)
     violations = violations_in_session(
@@ -337,7 +338,11 @@ def _outdated_copy(directory: Path, target: Target) -> str | None:
 
 
 def _signers(session: Session, scratch: Path, extra_rebuilders: tuple[bytes, ...]) -> _Signers:
-    """Build the verifiers from the keys in the top-level targets and extra rebuilder keys."""
+    """Build the verifiers from the keys in the top-level targets and extra rebuilder keys.
+
+    The verifier for rebuilder statements also gets the publisher's artifact keys, because the
+    publisher may report that its own rebuild differs. See `_count_rebuilds`.
+    """
     artifacts = published_signers(session, scratch)
     rebuilders, qualifiers = list(extra_rebuilders), []
     for path in session.targets.targets:
@@ -373,7 +378,7 @@ def _check_signatures(
         release = _Release(channel, offer.version, Manifest(offer.version, ()), targets)
         release.fail(MANIFEST, error.message)
         return release
-    differences = tuple(
+    deltas = tuple(
         delta
         for delta in session.differences(channel, offer.version)
         if delta.variant.architecture.name not in omission.architectures
@@ -382,7 +387,7 @@ def _check_signatures(
     left_out = frozenset(
         artifact.name for artifact in manifest.artifacts if omission.omits(artifact.kind)
     )
-    release = _Release(channel, offer.version, manifest, targets, differences, pruned, left_out)
+    release = _Release(channel, offer.version, manifest, targets, deltas, pruned, left_out)
     _compare(release, offer)
     digests = {artifact.name: artifact.sha256 for artifact in manifest.artifacts}
     digests[MANIFEST] = offer.manifest.sha256
@@ -407,6 +412,8 @@ def _compare(release: _Release, offer: Offer) -> None:
     manifest = release.manifest
     if manifest.version != offer.version:
         release.fail(MANIFEST, f"is the manifest of {manifest.version}")
+    # The channel's metadata names the two files that a machine installs, for each variant. The
+    # manifest must list exactly the same files.
     offered = [
         (variant_files.variant.kind(kind), blob)
         for variant_files in offer.all_files
@@ -420,10 +427,12 @@ def _compare(release: _Release, offer: Offer) -> None:
             " withdraw it, or cut a new one",
         )
     for kind, blob in offered:
-        same = [artifact for artifact in manifest.artifacts if artifact.kind == kind]
-        if [(artifact.name, artifact.sha256, artifact.size) for artifact in same] != [
-            (blob.name, blob.sha256, blob.size)
-        ]:
+        in_manifest = [
+            (artifact.name, artifact.sha256, artifact.size)
+            for artifact in manifest.artifacts
+            if artifact.kind == kind
+        ]
+        if in_manifest != [(blob.name, blob.sha256, blob.size)]:
             release.fail(MANIFEST, f"lists a different {kind} than the channel's metadata")
     for artifact in manifest.artifacts:
         target = release.targets.get(artifact.name)
@@ -472,6 +481,11 @@ def _check_bundle(
 def _record_statement(
     release: _Release, name: str, statement: Statement, digests: dict[str, str]
 ) -> None:
+    """Record that an in-toto statement is about some files of the release, its *subjects*.
+
+    Subjects that the release lacks are ignored. Raises TrustError if the release has none of them,
+    or has one with another digest.
+    """
     known = statement.subjects.keys() & digests.keys()
     if not known:
         raise TrustError(f"{name} has no subject in this release")
@@ -482,7 +496,11 @@ def _record_statement(
 
 
 def _count_rebuilds(session: Session, release: _Release, signers: _Signers, threshold: int) -> None:
-    """Count the rebuilder statements in the release itself and in `reproductions/`."""
+    """Count the rebuilder statements in the release itself and in `reproductions/`.
+
+    A successful rebuild that the publisher has signed is no independent confirmation, and is not
+    counted. The release gets a problem if an artifact has fewer than `threshold` confirmations.
+    """
     fetch_errors: tuple[str, ...] = ()
     try:
         release.rebuilds.extend(fetch_statements(release.version, session.unsigned))
@@ -530,8 +548,9 @@ def _read_all(
             on_bytes(target.size)  # It is not read again, but is part of the progress bar's total.
 
     def read(copies: list[tuple[_Release, Target]]) -> None:
+        _, first_copy = copies[0]
         try:
-            _read_one(session, directory, copies[0][1], on_bytes)
+            _read_one(session, directory, first_copy, on_bytes)
         except StrakeError as error:
             for release, target in copies:
                 release.fail(target.path.rpartition("/")[2], error.message)
@@ -545,9 +564,9 @@ def _read_all(
             except StrakeError as error:
                 release.fail(target.path.rpartition("/")[2], error.message)
 
-    ordered = sorted(jobs.values(), key=lambda copies: -copies[0][1].size)
+    largest_first = sorted(jobs.values(), key=lambda copies: -copies[0][1].size)
     with ThreadPoolExecutor(os.cpu_count() or 1) as pool:
-        for _ in pool.map(read, ordered):
+        for _ in pool.map(read, largest_first):
             pass
 
 
@@ -609,7 +628,7 @@ def _report(release: _Release) -> ReleaseReport:
         release.manifest.digest,
         files,
         release.tally,
-        tuple((delta.version, delta.size) for delta in release.differences),
+        tuple((delta.version, delta.size) for delta in release.deltas),
         tuple(sorted(release.problems, key=lambda problem: problem.path)),
         release.audit.record,
         release.audit.notes,

@@ -60,13 +60,16 @@ def use_service_key(
     """
     path, old = brand.directory / "brand.toml", brand.keys.secure_boot_certificate
     may_change = replace or brand.keys.test
-    with_own_key(path, str(uri), CERTIFICATE)  # Fail before a key is created.
+    # This returns the edited text of brand.toml, which is not needed yet. If the file cannot be
+    # edited automatically, the error then comes before a key is created.
+    with_own_key(path, str(uri), CERTIFICATE)
     try:
         key, is_new = provide_key(uri, brand.directory, KeyType.RSA, create=create and may_change)
     except NoSuchKeyError as error:
         if not create:
             raise
-        # The key was not created because it would have needed a new certificate.
+        # The user has asked for a new key, but without `replace`. `provide_key` was therefore not
+        # allowed to create one.
         raise _changes_certificate(brand) from error
     if key.public == certified_key(old.read_bytes(), old):
         if brand.keys.test:

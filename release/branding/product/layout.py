@@ -131,21 +131,24 @@ class MergedTree:
         with self._locked_record() as record:
             self._sync_back(record)
 
-            def known() -> str:
-                found = (
-                    own for own, translation in record.commits.items() if translation == merged
+            def recorded() -> str:
+                """Return the product commit that the record has for `merged`, or ""."""
+                candidates = (
+                    commit
+                    for commit, translation in record.commits.items()
+                    if translation == merged
                 )
-                return next(filter(self.product.has_commit, found), "")
+                return next(filter(self.product.has_commit, candidates), "")
 
-            if self.merged.has_commit(merged) and (own := known()):
-                return own
+            if self.merged.has_commit(merged) and (commit := recorded()):
+                return commit
             for tip in self.product.tips():
                 if tip not in record.commits and self.product.has_path(tip, Path(settings.FILE)):
                     with suppress(ProductError, GitError):  # Another branch's base may be gone.
                         self._translate(record, tip)
-                    if known():
+                    if recorded():
                         break
-            return known()
+            return recorded()
 
     def merged_commit(self, own: str) -> str:
         """Return the merged commit for the product commit `own`. Raises ProductError, GitError."""
@@ -153,6 +156,7 @@ class MergedTree:
             return self._translate(record, own)
 
     def _translate(self, record: SyncRecord, commit: str) -> str:
+        """Return the merged commit for a product commit. It is created and recorded if needed."""
         history = self._history(record)
         self.merged.fetch(self.product.root, commit)
         for base in sorted(history.bases(commit)):
@@ -202,7 +206,14 @@ class MergedTree:
         record.head, record.whole = translated[-1], end
 
     def _sync_file_back(self, record: SyncRecord, name: str, in_merged: Path | None) -> None:
-        """Copy a file to the product, or remove it there, if a command has changed it."""
+        """Copy a file to the product, or remove it there, if a command has changed it.
+
+        `in_merged` is the file in the merged tree, or None if the command has removed it. A file
+        has changed if its stat differs from the one in `record`.
+
+        The user may have edited the same file while the command ran. ProductError is then raised,
+        so that the edit is not lost, unless both files now have the same content.
+        """
         in_product = self.product.root / name
         product_stat, merged_stat = record.files.get(name, (None, None))
         if _stat(in_merged) == merged_stat:
@@ -238,9 +249,11 @@ class MergedTree:
                     os.removedirs(path.parent)
         for name in names:
             in_product, in_merged = self.product.root / name, self._merged_path(name)
-            before, after = _stat(in_product), _stat(in_merged)
-            stats = (before, after) if before and before == after else _copy(in_product, in_merged)
-            yield name, stats
+            product_stat, merged_stat = _stat(in_product), _stat(in_merged)
+            if product_stat and product_stat == merged_stat:
+                yield name, (product_stat, product_stat)
+            else:
+                yield name, _copy(in_product, in_merged)
 
     def _merged_files(self) -> Iterator[tuple[str, Path]]:
         """Yield the product-relative name and the path of each product file in the merged tree."""
@@ -342,6 +355,7 @@ def _copy(source: Path, target: Path) -> tuple[FileStat, FileStat]:
 
 
 def _head(tree: WorkTree) -> str:
+    """Return the commit that is checked out, or "" if the tree has none yet."""
     with suppress(GitError):
         return tree.head()
     return ""

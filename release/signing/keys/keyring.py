@@ -124,7 +124,7 @@ class Keyring:
         return (*ALL_ROLES, *self.lines)
 
     def gates(self, channel: str) -> bool:
-        """Return whether a release must be qualified to enter a channel."""
+        """Return whether a release must pass checks to enter a channel. alpha requires none."""
         return self.qualification is not None and channel not in EXEMPT
 
     def threshold(self, role: str) -> int:
@@ -147,19 +147,19 @@ class Keyring:
 
     def render(self) -> str:
         """Serialize the keyring as TOML."""
-        lines = ["# Assigns keys to roles. See release/signing/keys/keyring.py for the format.", ""]
+        text = ["# Assigns keys to roles. See release/signing/keys/keyring.py for the format.", ""]
         for key in self.keys:
-            lines += key.render()
-        for name in self.lines:
-            lines += render_channel(name)
+            text += key.render()
+        for channel in self.lines:
+            text += render_channel(channel)
         for title, table in (("threshold", self.thresholds), ("days", self.days)):
             if table:
-                lines += [f"[{title}]", *(f"{name} = {n}" for name, n in table.items()), ""]
+                text += [f"[{title}]", *(f"{name} = {n}" for name, n in table.items()), ""]
         if self.keyless:
-            lines += self.keyless.render()
+            text += self.keyless.render()
         if self.qualification:
-            lines += self.qualification.render()
-        return "\n".join(lines)
+            text += self.qualification.render()
+        return "\n".join(text)
 
 
 def render_channel(name: str) -> list[str]:

@@ -32,10 +32,13 @@ from tools.debian.lock import NATIVE
 def in_locks(
     guard: Guard, state: State, name: str, brand: Brand, version: Version
 ) -> Iterator[Loss]:
-    """Compare the locks of HEAD with those of each release that `version` replaces in a channel.
+    """Yield a loss for each package that is older in the locks of HEAD than in the channel `name`.
 
-    A release that cannot be read is skipped here. After the build, the cut compares the built
-    packages, and that comparison reports the unreadable release.
+    HEAD is compared with each release from which the channel's machines would update to `version`.
+    That includes withdrawn releases that some machines may still run.
+
+    A release is skipped if its locks cannot be read, for example because this checkout lacks its
+    commit. Nothing is lost by that, because the cut compares the packages again after the build.
     """
     channel = state.channel(name)
     if channel is None:
@@ -60,6 +63,7 @@ def _locked(guard: Guard, brand: Brand, version: Version, commit: str) -> Conten
     checkout = guard.checkout
     packages = {}
     for architecture in debian_architectures(brand):
+        # `unused_sets` names only sets of amd64, which is `NATIVE`.
         unused = archive.unused_sets(brand) if architecture == NATIVE else set()
         packages[architecture] = {
             package.name: locked_package(package)

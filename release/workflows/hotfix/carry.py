@@ -69,14 +69,23 @@ class Tools:
     def at(cls, tree: WorkTree, commit: str) -> Tools:
         """Return what the release commands of a commit can do.
 
-        Early commits have the directory `release/cut`. There, each feature is recognized by its
-        package, and `packages` is in the order of the fields. Commits without that directory are
-        later than all these features.
+        The five features were added while the directory `release/cut` existed. A commit without
+        that directory is newer, and has them all. In an older commit, each feature is recognized by
+        its package.
         """
         if not tree.has_path(commit, Path("release/cut")):
             return cls()
-        packages = ("hotfix", "qualification", "bump", "keys/service", "rules")
-        return cls(*(tree.has_path(commit, Path("release", name)) for name in packages))
+
+        def has(package: str) -> bool:
+            return tree.has_path(commit, Path("release", package))
+
+        return cls(
+            has_lines=has("hotfix"),
+            has_gate=has("qualification"),
+            has_bump=has("bump"),
+            has_services=has("keys/service"),
+            has_rules=has("rules"),
+        )
 
 
 def require_current_keys(keys: KeyDirectory) -> None:
@@ -103,42 +112,22 @@ def carry(
 
     `lines` are the brand's own long-term channels, and `tools` describes the branch's commands.
     `checks` are the programs of the brand's own checks, relative to its directory.
-    `without_gate` lets commands that cannot run the channel's checks cut without those checks.
+
+    The branch's commands may be too old to run the checks that a channel requires. `without_gate`
+    then allows a cut without those checks. It has no effect on a branch that can run them.
+
     Return whether anything had changed. Raises StrakeError.
     """
-    tree, key_directory = checkout.own, checkout.brand_path / TRUST
+    tree = checkout.own  # The repository that the user works in, which is on the hotfix branch.
+    key_directory = checkout.brand_path / TRUST
     brand_file = checkout.brand_path / "brand.toml"
-    old_text = textfile.read(tree.root / brand_file, HotfixError)
-    current_settings = brand_settings.parse(tree.read(source, brand_file))
-    released_keys = brand_settings.parse(old_text)["keys"]
-    key = _secure_boot_key(checkout, source, released_keys, current_settings["keys"], tools, log)
-    new_text = brand_settings.with_values(old_text, "keys", {_KEY: key})
-    urls = {name: current_settings["channels"][name] for name in BRANCHES}
-    new_text = brand_settings.with_values(new_text, "channels", urls)
-    if tools.has_lines:  # Older commands would refuse to read these tables.
-        security = {
-            field: current_settings.get("security", {}).get(field)
-            for field in Security.__dataclass_fields__
-        }
-        new_text = with_lines(brand_settings.with_values(new_text, "security", security), lines)
-    if new_text != old_text:
-        settings.rewrite(tree.root / brand_file, new_text)
-    # A signing program is carried only if the branch uses the current key, and not the release's.
-    uses_current_key = key == current_settings["keys"][_KEY]
-    programs = _programs(checkout.brand_path, [key] if uses_current_key else [])
-    if tree.has_path(source, key_directory):
-        tree.take(source, key_directory)
-    if tree.has_path(source, key_directory / keyrings.FILE):
-        keyring = load_keyring(tree.root / key_directory)
-        programs += _programs(key_directory, (entry.uri for entry in keyring.keys))
-        if not tools.has_lines and (readable := for_older_tools(keyring, tools)) != keyring:
-            settings.rewrite(tree.root / key_directory / keyrings.FILE, readable.render())
     audit_file = checkout.brand_path / audit_settings.FILE
+    programs = _update_brand_file(checkout, source, brand_file, lines, tools, log)
+    programs += _take_key_directory(tree, source, key_directory, tools)
     programs += [Path(os.path.normpath(checkout.brand_path / name)) for name in checks]
-    brands = [checkout.brand_path]
-    if not checkout.product:
-        brands = [BRANDS / file.parent.name for file in (tree.root / BRANDS).glob("*/brand.toml")]
+    brands = _brand_directories(checkout)
     hold_files = [brand / holds.FILE for brand in brands]
+    # These files are taken from `source`, but keep the entries that the branch has added itself.
     own_entries.take(tree, source, audit_file, "decision", log)
     for path in hold_files:
         own_entries.take(tree, source, path, "hold", log)
@@ -154,12 +143,75 @@ def carry(
             if not hold.expired:
                 log(f"warning: this branch's bump knows no holds, so check its report: {hold}")
     # Commit only what was carried.
-    paths = map(Path, tree.uncommitted())
     carried = (brand_file, audit_file, *hold_files, launcher.LAUNCHER, *programs)
-    changed = [p for p in paths if p in carried or _is_carried(tree, p, key_directory)]
+    changed = [
+        path
+        for path in map(Path, tree.uncommitted())
+        if path in carried or _is_carried(tree, path, key_directory)
+    ]
     if changed:
         tree.commit(CARRY_SUBJECT, *changed)
     return bool(changed)
+
+
+def _update_brand_file(
+    checkout: Checkout,
+    source: str,
+    brand_file: Path,
+    lines: Mapping[str, Line],
+    tools: Tools,
+    log: Callable[[str], None],
+) -> list[Path]:
+    """Write the Secure Boot key, channels and contacts of `source` into the branch's brand.toml.
+
+    If the branch now uses the key of `source`, and that key is a `command:` URI, return the program
+    that the URI names. The branch needs that program too.
+    """
+    tree = checkout.own
+    old_text = textfile.read(tree.root / brand_file, HotfixError)
+    current_settings = brand_settings.parse(tree.read(source, brand_file))
+    released_keys = brand_settings.parse(old_text)["keys"]
+    key = _secure_boot_key(checkout, source, released_keys, current_settings["keys"], tools, log)
+    new_text = brand_settings.with_values(old_text, "keys", {_KEY: key})
+    urls = {name: current_settings["channels"][name] for name in BRANCHES}
+    new_text = brand_settings.with_values(new_text, "channels", urls)
+    if tools.has_lines:  # Older commands would refuse to read these tables.
+        security = {
+            field: current_settings.get("security", {}).get(field)
+            for field in Security.__dataclass_fields__
+        }
+        new_text = with_lines(brand_settings.with_values(new_text, "security", security), lines)
+    if new_text != old_text:
+        settings.rewrite(tree.root / brand_file, new_text)
+    uses_current_key = key == current_settings["keys"][_KEY]
+    return _programs(checkout.brand_path, [key] if uses_current_key else [])
+
+
+def _take_key_directory(
+    tree: WorkTree, source: str, key_directory: Path, tools: Tools
+) -> list[Path]:
+    """Copy the key directory from `source`. Return the signing programs that its keyring names."""
+    if tree.has_path(source, key_directory):
+        tree.take(source, key_directory)
+    if not tree.has_path(source, key_directory / keyrings.FILE):
+        return []
+    keyring = load_keyring(tree.root / key_directory)
+    programs = _programs(key_directory, (entry.uri for entry in keyring.keys))
+    if not tools.has_lines and (readable := for_older_tools(keyring, tools)) != keyring:
+        settings.rewrite(tree.root / key_directory / keyrings.FILE, readable.render())
+    return programs
+
+
+def _brand_directories(checkout: Checkout) -> list[Path]:
+    """Return the brands whose holds are carried.
+
+    A product, which is a vendor's repository of its own, has one brand. In Strake's repository, all
+    brands share the package locks, so the holds of each brand are carried.
+    """
+    if checkout.product:
+        return [checkout.brand_path]
+    brand_files = (checkout.own.root / BRANDS).glob("*/brand.toml")
+    return [BRANDS / file.parent.name for file in brand_files]
 
 
 def _secure_boot_key(
