@@ -2,13 +2,12 @@
 
 Each instance of a container, such as web-1, becomes one fleet unit. fleet chooses its machine, and
 a link finds its target through DNS. The deployment's *record* has its current and previous version,
-and is stored in one more unit. Its *claims* are the further units that belong to the deployment,
-such as those of a run that was killed. The rules are:
+and is stored in one more unit. The record also *claims* the units that belong to the deployment but
+not to its current version, such as those that a killed run has left behind. The rules are:
 
 1. New units are claimed before they are created, so that the next run can clean up.
 2. Units are created or replaced in start order, and each must become healthy before the next.
-3. Unwanted units are deleted last. But one is deleted first if a wanted unit needs its port, or if
-   both it and a new unit have writable volumes, which may be the same data.
+3. Unwanted units are deleted last, except for those in the way; see `_early_deletions`.
 4. If a step fails, all steps that have begun are undone.
 5. But a unit that can write data is not stopped just because it is slow: it may be migrating a
    database. Nothing is undone then, and the error is `Slow`.
@@ -123,7 +122,9 @@ def _placed(
     if elsewhere := [instance for instance in wanted.instances if instance.on not in ("", FLEET)]:
         message = f"the file puts {elsewhere[0].id} on {elsewhere[0].on}, but fleet places units"
         raise Invalid(message, "remove its Instances")
+    # `record.containers` has a (machine, instance) pair for each current or claimed instance.
     own = {fleet_unit.name_of(name): name for _, name in record.containers}
+    # This maps each port to the instance that has it, or to "" if a unit of somebody else has it.
     taken = {port: own.get(name, "") for name, unit in units.items() for port in unit.ports}
     sites = {FLEET: placement.Site("the cluster", taken, is_cluster=True)}
     wanted = placement.choose_instances(wanted, record.deployed.instances, sites)
@@ -202,7 +203,8 @@ def _steps(
             if old and instance.id not in owned:
                 message = f"the cluster has a unit {unit_name} that is not in the deployment"
                 raise Conflict(message, "destroy it, or set an IdPrefix in the file")
-            # A link leads to the name of an SRV record. Its port is 0, because the record has it.
+            # The lambda gives the host and port to which a link leads. The host is a DNS name with
+            # an SRV entry. The port is given as 0, because the SRV entry has the real port.
             container, variables = plan.definition(
                 wanted,
                 instance,
@@ -227,6 +229,32 @@ def _action(old: Unit | None, text: str) -> Action:
     return Action.KEEP if old.is_up else Action.START
 
 
+def _early_deletions(
+    wanted: Description, steps: Sequence[_Step], units: Mapping[str, Unit]
+) -> list[_Step]:
+    """Return the deletions that must happen before any unit is created or replaced.
+
+    An unwanted unit is in the way in two cases. Suppose that the file renames db to postgres:
+
+    - db-1 reserves a port that postgres-1 needs.
+    - db-1 and postgres-1 both have a writable volume, which `SINGLE_WRITER` marks in their unit
+      files. That may be the same data, so the two must not run at the same time.
+    """
+    needed_ports = {port.external for instance in wanted.instances for port in instance.ports}
+    deletions = [step for step in steps if step.action is Action.DELETE]
+    early = [step for step in deletions if not needed_ports.isdisjoint(units[step.unit].ports)]
+    creates_writer = any(
+        step.action is Action.CREATE and fleet_unit.SINGLE_WRITER in step.text for step in steps
+    )
+    if creates_writer:
+        early += [
+            step
+            for step in deletions
+            if step not in early and fleet_unit.SINGLE_WRITER in units[step.unit].text
+        ]
+    return early
+
+
 def _roll_out(
     cluster: FleetCluster,
     order: DeployRequest,
@@ -242,29 +270,15 @@ def _roll_out(
     """
 
     def save(version: Record) -> None:
+        """Store the record, or destroy its unit if the deployment has no other units left."""
         name = fleet_unit.record_name(record.name)
         if version.current or version.claims:
             cluster.put(name, fleet_unit.record_text(replace(version, serial=record.serial + 1)))
         else:
             cluster.destroy([name], order.timeout)
 
-    needed_ports = {port.external for instance in wanted.instances for port in instance.ports}
     deletions = [step for step in steps if step.action is Action.DELETE]
-    # An unwanted unit is deleted first if it reserves a port that a wanted unit needs.
-    early_deletions = [
-        step for step in deletions if not needed_ports.isdisjoint(units[step.unit].ports)
-    ]
-    # `SINGLE_WRITER` marks a unit with a writable volume. A new one may get the data of an unwanted
-    # one, and both must not write at the same time. So those unwanted units are deleted first too.
-    creates_writer = any(
-        step.action is Action.CREATE and fleet_unit.SINGLE_WRITER in step.text for step in steps
-    )
-    if creates_writer:
-        early_deletions += (
-            step
-            for step in deletions
-            if step not in early_deletions and fleet_unit.SINGLE_WRITER in units[step.unit].text
-        )
+    early_deletions = _early_deletions(wanted, steps, units)
     changes = [step for step in steps if step.action not in (Action.KEEP, Action.DELETE)]
     claims = frozenset((FLEET, step.id) for step in steps)
     # The unwanted units stay claimed until they have been deleted, at the end of this function.
@@ -274,7 +288,7 @@ def _roll_out(
     after = replace(after, current=None) if order.remove else after.advanced(Revision(wanted))
     begun: list[_Step] = []
     try:
-        if not claims <= record.containers:
+        if not claims <= record.containers:  # Rule 1: some of the units are new.
             save(replace(record, claims=record.claims | claims))
         for step in (*early_deletions, *changes):
             say(plan.describe(step.summary()))
@@ -290,6 +304,7 @@ def _roll_out(
         has_changed = any(step.action is not Action.START for step in begun)
         raise explain_slow(error, order, after, has_changed=has_changed) from None
     except BaseException as error:
+        # If a step cannot be undone, the claims stay stored, so that the next run can clean up.
         with uninterrupted():
             if not (failures := _undo(cluster, begun, units, order.timeout, say)):
                 with suppress(FleetError):
@@ -336,8 +351,10 @@ def _apply(cluster: FleetCluster, step: _Step, timeout: float) -> None:
 def _start(cluster: FleetCluster, step: _Step, timeout: float) -> None:
     """Run a unit, and wait until it is healthy.
 
-    `cluster.start` rolls a slow update back, so a unit that can write data is updated with `put`.
-    If such a unit still runs at the timeout but is not healthy, this raises Slow.
+    Normally, `cluster.start` does both. But if a new version is not healthy at the timeout, fleet
+    then puts the old version back, which rule 5 forbids for a unit that can write data. Such a unit
+    is updated with `put`, which only stores it. If it still runs at the timeout, but is not
+    healthy, `await_healthy` raises Slow.
     """
     deadline = time.monotonic() + timeout
     if not fleet_unit.can_write_data(step.text):
@@ -363,7 +380,9 @@ def _undo(
 ) -> list[StrakeError]:
     """Destroy the new units, and then restore the old ones in start order."""
     failures: list[StrakeError] = []
-    for step in sorted(begun, key=lambda step: step.unit in units):
+    created = [step for step in begun if step.unit not in units]
+    existed = [step for step in begun if step.unit in units]
+    for step in (*created, *existed):
         old = units.get(step.unit)
         say(f"undo: {'restore' if old else 'delete'} {step.id}")
         try:

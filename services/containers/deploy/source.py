@@ -99,6 +99,12 @@ def load(source: str) -> Description:
 
 
 def _text(source: str, timeout: float, insecure: bool) -> str:
+    """Return the content of a file or URL. Raises Invalid.
+
+    A local deployment file may have up to `MAX_DEPLOYMENT_BYTES`. A download and a Compose file
+    have the lower limit `_MAX_BYTES`. A Compose file is not always recognized by its name, so that
+    limit is checked again once the content is known.
+    """
     if source.startswith(_REMOTE):
         return textfile.decode(
             _download(source, timeout, insecure), shown_location(source), Invalid

@@ -99,8 +99,9 @@ def states(units: Sequence[str]) -> dict[str, UnitState]:
 def journal_matches(unit: str, container: str) -> list[str]:
     """Return journalctl's matches for a container's output, podman's errors and unit events.
 
-    `+` separates alternatives. `container` is podman's name for the container. The default name,
-    which is that of the unit, is matched too, because the container may have been renamed.
+    `+` separates alternatives. `container` is podman's present name for the container. By default,
+    that is the unit's name without `.service`. The user may have chosen another name since, so the
+    default name is matched too, to include the earlier output.
     """
     names = dict.fromkeys((unit.removesuffix(".service"), container))
     output = [f"CONTAINER_NAME={name}" for name in names]

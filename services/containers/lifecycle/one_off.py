@@ -7,7 +7,6 @@ database migration, which must succeed before the container's new version starts
 from __future__ import annotations
 
 import os
-from collections import deque
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
@@ -36,17 +35,18 @@ class Failed(ApiError):
 def release(
     container: Container, variables: Variables, command: Sequence[str], progress: Progress
 ) -> None:
-    """Run a release step to its end, and report its output. The caller holds the lock.
+    """Run a release step to its end, and report its output. The caller must hold gear's lock.
 
     Ctrl-C takes effect only afterwards, because half a migration is worse than a whole one.
 
     If gear is killed, the step keeps running. For web, its container is always called
     gear-release-web, so the next attempt finds it, and refuses to run a second step beside it.
     """
-    last: deque[str] = deque(maxlen=1)
+    last_line = ""
 
     def report(line: str) -> None:
-        last.extend(filter(None, [line.strip()]))
+        nonlocal last_line
+        last_line = line.strip() or last_line
         progress(f"{container.name} | {line}")
 
     def explain_wait() -> None:
@@ -70,9 +70,9 @@ def release(
             on_line=report,
             check=False,
         )
-    resume()
+    resume()  # If the user has pressed Ctrl-C during the step, that takes effect here.
     if done.returncode:
-        words = "".join(f" after printing {line[:300]!r}" for line in last)
+        words = f" after printing {last_line[:300]!r}" if last_line else ""
         raise Failed(f"its release step exited with status {done.returncode}{words}")
 
 
@@ -84,7 +84,8 @@ def prepared(
 
     The temporary container has the image, variables, secrets, volumes, links and networks of
     `container`. It has neither its published ports, nor its addresses and DNS names in those
-    networks. `name` is podman's name for it, or "" for a random one. `flags` go to `podman run`.
+    networks. `name` is podman's name for it, or "" for a random one. `flags` go to `podman run`,
+    after the defaults, so that a flag such as `--log-driver=journald` overrides its default.
     """
     name = name or f"gear-run-{container.name}-{os.urandom(4).hex()}"
     copy = container.anonymous()

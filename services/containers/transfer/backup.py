@@ -90,7 +90,10 @@ class _Data(NamedTuple):
     shared: Collection[str] = ()
     """The `Entry.path` of each mount that is left out, because unrelated containers write there."""
     owners: Collection[str] = ()
-    """The target's containers, those deployed with them, and other writers of the entries."""
+    """The containers that the data belongs to, for `_users`.
+
+    These are the target's containers and all that were deployed together with them. With
+    `include_shared`, the unrelated containers that write to the entries are added."""
 
 
 def save(
@@ -185,7 +188,9 @@ def load(
 
         def upload(old: Entry, new: Entry) -> Iterator[bytes]:
             yield from _chunks(archive, old)
-            sent.append(new.volume)  # From now on, the host may finish without this program.
+            # The host now has the whole archive, and may replace the volume even if this request
+            # fails or is interrupted.
+            sent.append(new.volume)
 
         is_atomic = len(pairs) == 1
         users = _users(client, target.host, [new for _, new in pairs], data.owners, is_restore=True)
@@ -218,6 +223,7 @@ def _data(
     owners: set[str] = set()
 
     def mounts_of(name: str) -> Any:
+        """Return a container's mounts, and add it and those deployed with it to `owners`."""
         found = _container(client, target.host, name)
         owners.update((name, *found.get("Peers", ())))
         return found["Mounts"]
@@ -378,7 +384,8 @@ def _stopped(
     The block gets the list of the stopped containers. It can remove names to leave those stopped.
 
     Args:
-        temporary: whether they start at the next boot, if this program dies before it starts them.
+        temporary: what happens if this program dies while the containers are stopped. If True, they
+            start at the next boot. If False, they stay stopped until the user starts them.
     """
     names: list[str] = []
     try:
@@ -403,11 +410,14 @@ def _users(
 ) -> list[str]:
     """Return the started containers that must stop, each before those that it depends on.
 
-    A container stops if it mounts one of the entries, or something inside one. There is one
-    exception: while a directory is only being saved, a read-only mount of it may stay in use.
+    For the entry /srv/db, that depends on what a container mounts:
 
-    A container that mounts a parent of an entry, such as /srv for /srv/db, stops only if that mount
-    is writable and the container is among `owners`.
+        /srv/db or /srv/db/logs, writable    it stops
+        /srv/db or /srv/db/logs, read-only   it stops for a restore, but not for a backup
+        /srv, writable                       it stops only if it is among `owners`
+        /srv, read-only                      it keeps running
+
+    If the entry is a podman volume, every container that mounts the volume stops.
     """
 
     def is_affected(name: str, mount: dict[str, Any], entry: Entry) -> bool:
@@ -417,7 +427,8 @@ def _users(
         # and the host copies a podman volume only while no container uses it.
         if is_inside and (is_restore or not entry.is_directory):
             return True
-        return own.shares_writes(Volume("", entry.volume)) and (is_inside or name in owners)
+        can_write_to_entry = own.shares_writes(Volume("", entry.volume))
+        return can_write_to_entry and (is_inside or name in owners)
 
     dependencies = {}
     for row in client.request(host, "GET", "/containers").data["Containers"]:

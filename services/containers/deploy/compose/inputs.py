@@ -35,6 +35,7 @@ def load(
         _variable_files(Path(where).name, files, environment, env_files), environment
     )
     document.variables = found | dict(environment)
+    # A file may have several YAML documents. `roots` has the top level of each.
     roots = document.parse(text, ComposeFile(where, document.variables, files, files))
     if roots[0].is_null:
         raise Invalid(f"{where}: the file is empty")
