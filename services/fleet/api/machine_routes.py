@@ -3,9 +3,9 @@
 A `preview-` route changes nothing. It returns the units that the real request would take down for a
 moment, each with the reason, so that a client can warn first.
 
-In a secure cluster, a worker drains itself before it reboots. So the routes with `machines=True`
-admit every machine besides the callers with the role, and `_require_machine` limits a worker to
-changing itself.
+A route normally admits only the callers that have its `Role`. But in a secure cluster, a worker
+drains itself before it reboots. So a route with `machines=True` also admits every machine of the
+cluster, and `_require_machine` then refuses a worker that tries to change another machine.
 """
 
 from __future__ import annotations
@@ -91,7 +91,9 @@ class MachineRoutes:
     async def _preview_drain(self, request: Request) -> HttpResponse:
         request.require_json()
         force = schema.read_switch(request.body, "force")
-        drain = Drain("", force, schema.read_switch(request.body, "keepSingleWriters"))  # No ID.
+        keep_single_writers = schema.read_switch(request.body, "keepSingleWriters")
+        # A preview is not stored, so it needs no ID.
+        drain = Drain(id="", force=force, keep_single_writers=keep_single_writers)
         intent = DrainRequest(await self._require_machine(request), drain)
         return reply({"interruptions": await self._cluster.interruptions(intent)})
 
@@ -132,7 +134,7 @@ class MachineRoutes:
 
     async def _preview_rebalance(self, request: Request) -> HttpResponse:
         request.require_json()
-        return reply({"interruptions": await self._cluster.interruptions(Rebalance(""))})
+        return reply({"interruptions": await self._cluster.interruptions(Rebalance(id=""))})
 
     async def _require_machine(self, request: Request) -> str:
         """Return the path's machine ID, if that machine exists and the caller may change it."""

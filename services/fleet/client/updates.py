@@ -32,8 +32,10 @@ _GOES_ON = "The update goes on without this command, and is rolled back if it fa
 def unsettled_units(client: Client) -> Collection[str]:
     """Return the units that an unfinished update may still replace or roll back.
 
-    The stored version of such a unit is not final. A command that wants a certain version has to
-    request an update even if the unit has that version now. Call this before reading the unit.
+    The stored version of such a unit is not final. For example, web.service has version 2 now, but
+    may yet be rolled back to version 1. A command that wants version 2 must therefore request its
+    own update, although the unit seems to need none. Call this before reading the unit, because
+    otherwise a rollback could end unnoticed between the two calls.
     """
     try:
         updates = client.call("GET", "updates").get("updates", ())
@@ -74,12 +76,14 @@ def follow(client: Client, update: Json, announced: Collection[str]) -> None:
     try:
         while True:
             for unit in update["units"]:
-                if shown.get(unit["name"], Phase.WAITING) != unit["phase"]:
-                    is_unwarned = unit["name"] not in shown and unit["name"] not in announced
-                    if is_unwarned and unit.get("interruption"):
-                        _warn_of_interruption(client, unit["name"], unit["interruption"])
-                    _report(client, unit)
-                    shown[unit["name"]] = unit["phase"]
+                name = unit["name"]
+                if shown.get(name, Phase.WAITING) == unit["phase"]:
+                    continue
+                is_first_change = name not in shown
+                if is_first_change and name not in announced and unit.get("interruption"):
+                    _warn_of_interruption(client, name, unit["interruption"])
+                _report(client, unit)
+                shown[name] = unit["phase"]
             if update.get("done"):
                 break
             leader.check(update)  # It raises if no scheduler has been at work for long.

@@ -1,4 +1,7 @@
-"""`fleetctl backup`: saving, scheduling and verifying backups. `recovery` restores them."""
+"""`fleetctl backup`: saving, scheduling and verifying backups. `recovery` restores them.
+
+A backup's manifest has a `seed`, with the cluster's name, its members and its CA.
+"""
 
 from __future__ import annotations
 
@@ -172,9 +175,11 @@ def status(client: Client, flags: Arguments) -> int:
     arguments.expect(flags)
     found = calls.call(client, "GET", "backup")
     plan, good, problem = found["schedule"], found["lastGood"], found["problem"]
+    # Some problems are only warnings, such as that the cluster has no backup yet.
+    exit_status = 1 if problem and problem["failing"] else 0
     if flags.json:
         print(json.dumps(found, indent=2))
-        return int(bool(problem and problem["failing"]))
+        return exit_status
     if plan:
         every = f"every {_interval(plan['everySeconds'])}"
         print(f"Schedule:     {every} to {plan['destination']}, keeping {plan['keep']}")
@@ -188,7 +193,7 @@ def status(client: Client, flags: Arguments) -> int:
         print("Last backup:  none")
     if problem:
         print(f"Problem:      {problem['message']}\nhint: {problem['hint']}")
-    return int(bool(problem and problem["failing"]))
+    return exit_status
 
 
 def verify(flags: Arguments) -> int:

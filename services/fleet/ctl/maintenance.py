@@ -94,6 +94,10 @@ def recover(client: Client, flags: Arguments) -> int:
 
 
 def _decide(client: Client, flags: Arguments, kept: Sequence[tuple[str, str]]) -> None:
+    """Request `--keep` or `--discard` for the `kept` units, and wait until none is kept any more.
+
+    `kept` has the name and the machine ID of each unit. Raises FleetError at the deadline.
+    """
     names, action = sorted({name for name, _ in kept}), "keep" if flags.keep else "discard"
     deadline = waiting.Deadline(client, Wait(flags.block_attempts or _RECOVER_ATTEMPTS))
     request = {"units": names, "action": action, "trustWorkers": flags.trust_workers}
@@ -102,7 +106,7 @@ def _decide(client: Client, flags: Arguments, kept: Sequence[tuple[str, str]]) -
         # Repeat the request every two seconds, in case it has lost a race with the scheduler.
         if deadline.new_attempt():
             client.call("POST", "recover", request)
-        if not deadline.pause():
+        if not deadline.pause():  # The time is up.
             name, machine_id = left[0]
             message = f"Unit {name} is still kept by {machine_label_for(client, machine_id)}"
             raise FleetError(message, command=f"fleetctl explain {name}")

@@ -9,7 +9,7 @@ The worker therefore sends such a transaction to a member. The member builds the
 correct agent would have sent, and refuses the worker's unless the two are equal. The *guards* of a
 transaction are the conditions under which it applies. These changes are allowed:
 
-- the release of a unit that the engine has taken away from the machine,
+- the *release* of a unit, by which the machine gives up a unit that the engine has taken away,
 - the end of a `RunOnce=` unit, or the last run of a timer, that is assigned to the machine,
 - the announcement that the machine keeps running a unit that an emptied or restored registry
   disagrees about, and the withdrawal of that announcement,
@@ -72,7 +72,8 @@ def approve(change: Change, machine: str, stored: Mapping[str, Item]) -> Change 
             case [["kept", name, _], False]:
                 return _one_of(change, changes.withdraw(name, machine))
             case [["answered", request], True]:
-                return _one_of(change, changes.answer(machine, request, change.puts[0][1], 0))
+                _, response = change.puts[0]
+                return _one_of(change, changes.answer(machine, request, response, lease=0))
             case [["version"], True]:
                 return _one_of(change, changes.initialize())
     except DECODE_ERRORS as error:
@@ -120,13 +121,18 @@ def _finish(change: Change, name: str, machine: str, stored: Mapping[str, Item])
 
 
 def _keep(change: Change, name: str, machine: str) -> Change:
-    """Approve the announcement of a kept unit, and mark it as a worker's, which has no lease."""
+    """Approve the announcement that the machine keeps a unit running against the registry.
+
+    The announcement contains the unit file, which `fleetctl recover --keep` can write back into
+    the registry. The result is marked as coming from a worker, because a worker's unit file is
+    accepted only with `--trust-workers`.
+    """
     check_name(name)
     fields = changes.load(change.puts[0][1])
     text = fields["text"] + ""  # This raises TypeError unless it is a string.
     unit = Unit(name, text, JobState(fields["desired"]))
-    _one_of(change, changes.keep(unit, machine, 0))
-    return changes.keep(unit, machine, 0, by_worker=True)
+    _one_of(change, changes.keep(unit, machine, lease=0))
+    return changes.keep(unit, machine, lease=0, by_worker=True)
 
 
 def _guarded_revision(change: Change) -> int:

@@ -6,7 +6,10 @@ and `Persistent=true` does so.
 
 If the file does not set `Persistent=`, fleet adds `Persistent=true`. It does not add that to a
 timer with an interval such as `OnBootSec=`, because systemd skips such intervals in a persistent
-timer that has run before. So `OnCalendar=daily` alone catches up, but not with `OnBootSec=5min`.
+timer that has run before.
+
+For example, a timer with only `OnCalendar=daily` catches up. A timer with both `OnCalendar=daily`
+and `OnBootSec=5min` does not, unless its own file says `Persistent=true`.
 """
 
 from __future__ import annotations

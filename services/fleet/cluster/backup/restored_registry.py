@@ -5,9 +5,10 @@ restored member, `prepare` does the following:
 
 1. If asked to, it pauses the scheduled backups. A copy of the cluster that is restored as a
    rehearsal would otherwise write to the same destination, and delete the real cluster's backups.
-2. If this member has a new address, the workers are *stranded*: they cannot reach it yet. Their
-   registrations get a lease of `grace` seconds, so that their units are not started elsewhere. With
-   a `grace` of 0, the registrations are left as they are.
+2. If this member has a new address, the workers are *stranded*: they cannot reach it yet. A
+   machine's *registration* is its key under `machines/`, and its units move once that key expires.
+   So the workers' registrations get a new etcd lease of `grace` seconds, which keeps their units
+   in place for that long. With a `grace` of 0, the registrations are left as they are.
 3. It deletes the keys under `seen/`, of which each machine's agent has written one. An agent that
    finds its key missing knows that the registry was replaced, and keeps running the units that the
    backup lacks.
@@ -49,7 +50,8 @@ async def prepare(
     """Take the steps above for the member `machine_id` at `address`. Raises StoreError."""
     # Step 1: move the schedule to the key of a paused one.
     if pause_backups and (schedule := (await status.read(store)).schedule):
-        await store.commit([Change((), ((status.PAUSED, schedule.encode()),), (status.SCHEDULE,))])
+        pause = Change(puts=((status.PAUSED, schedule.encode()),), deletes=(status.SCHEDULE,))
+        await store.commit([pause])
     state = await records.read(store)
     active = {key: record for key, record in state.machines.items() if not record.revoked}
     stranded = []
@@ -58,21 +60,27 @@ async def prepare(
         lease = await store.grant(grace) if grace else 0
         puts = []
         for item in (await store.read("machines/"))[0]:
+            # An enrollment is the CA's record of a machine, with its role and address.
             enrollment = active.get(item.key.removeprefix("machines/"))
             if enrollment and enrollment.role == WORKER and item.value:
                 stranded.append(enrollment.address)
                 unchanged = Guard(item.key, revision=item.revision)
-                puts.append(Change((unchanged,), ((item.key, _awaited(item.value)),), (), lease))
+                placeholder = (item.key, _awaited(item.value))
+                puts.append(Change(guards=(unchanged,), puts=(placeholder,), lease=lease))
         if grace and puts:
             await store.commit(puts)
     # Step 3: let the agents notice the restore.
     if markers := [Change(deletes=(item.key,)) for item in (await store.read("seen/"))[0]]:
         await store.commit(markers)
-    # Step 4: tell service discovery.
-    restored = ((dns.RESTORED, b""),)
-    await store.commit(
-        [Change((), restored, (dns.MARKER, dns.PUBLISHER), await store.grant(_NAMES_S))]
+    # Step 4: tell service discovery. `MARKER` has a random value that identifies the registry. It
+    # is deleted, so that the machines notice the replacement, and keep the DNS records that they
+    # have. `PUBLISHER` is deleted, so that a machine can be elected to publish the records.
+    announcement = Change(
+        puts=((dns.RESTORED, b""),),
+        deletes=(dns.MARKER, dns.PUBLISHER),
+        lease=await store.grant(_NAMES_S),
     )
+    await store.commit([announcement])
     others = (
         record.address
         for key, record in active.items()

@@ -1,4 +1,7 @@
-"""The tasks of a member. Each is retried on its own, so that renewal goes on while etcd is away."""
+"""The CA's tasks on a *member*, which is a machine that runs etcd and has the CA's key.
+
+`supervise` retries each task on its own, so that certificates are still renewed while etcd is down.
+"""
 
 from __future__ import annotations
 
@@ -60,6 +63,7 @@ class MemberFeature:
         )
 
     async def _follow(self) -> None:
+        """Watch the cluster's users and machines. If the watch ends, wake `_stay_registered`."""
         try:
             await self.member.directory.follow()
         finally:
@@ -84,7 +88,11 @@ class MemberFeature:
             await self._interrupted.wait()
 
     async def _lead(self, leader: Guard) -> None:
-        """Do the leader's work, with a client whose writes fail once `leader` no longer holds."""
+        """Do the leader's work while this machine is the cluster's leader.
+
+        `leader` is a condition on etcd that is true until this machine loses the leadership.
+        `FencedClient` adds that condition to every write, so a former leader can change nothing.
+        """
         host = self._host
         still_leads = GatewayStore(host.etcd, self.member.prefix).compare(leader)
         etcd = FencedClient(host.settings().etcd, lambda: host.etcd.servers, still_leads)
@@ -92,5 +100,6 @@ class MemberFeature:
             await Leader(replace(self.member, etcd=etcd), partial(self._on_eviction, etcd)).run()
 
     async def _on_eviction(self, etcd: GatewayClient, machine_id: str) -> None:
-        for release in self._host.on_eviction:
-            await release(etcd, machine_id)
+        """Let the other features free what an evicted machine had, such as its subnet."""
+        for free_resources in self._host.on_eviction:
+            await free_resources(etcd, machine_id)

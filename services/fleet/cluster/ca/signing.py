@@ -53,16 +53,16 @@ def public_key(directory: str) -> str:
 def prepare_rotation(directory: str, cluster: str, given: str) -> dict[str, str]:
     """Create the next CA, or decode the `given` one. Return it in the forms that etcd stores.
 
-    `certificate` is the new CA's self-signed certificate. `sealed` has the new CA's private key,
-    encrypted with a hash of the old CA's key, and its certificates. `endorsed` is the new CA's
-    certificate signed by the old CA, for clients that miss the rotation. `previous` is the old CA's
-    fingerprint.
+    previous     the old CA's fingerprint
+    certificate  the new CA's own certificate
+    sealed       the new CA's encrypted private key, followed by its certificate and chain. The
+                 password is a hash of the old CA's key, so only a member can decrypt the key
+    endorsed     the new CA's certificate signed by the old CA, for clients that miss the rotation
     """
     old, now = _authority(directory), time.time()
     new = ClusterCa.decode(given) if given else new_authority(cluster, now)
-    (old_certificate,), (certificate,) = map(
-        pki.load_certificates, (old.certificate, new.certificate)
-    )
+    (old_certificate,) = pki.load_certificates(old.certificate)
+    (certificate,) = pki.load_certificates(new.certificate)
     if certificate.subject == old_certificate.subject or new.key == old.key:
         raise pki.PkiError("the new CA must have another name and another key than the old one")
     # Fail now if the new CA cannot sign.
@@ -80,9 +80,10 @@ def prepare_rotation(directory: str, cluster: str, given: str) -> dict[str, str]
 
 
 def adopt(directory: str, sealed: str) -> None:
-    """Make the CA of a rotation this member's signing CA."""
+    """Make the new CA this member's signing CA. `sealed` is from `prepare_rotation`."""
     key = pki.encode_key(pki.load_key(sealed, _password(_authority(directory))))
-    new = ClusterCa.decode(key + "".join(token.fingerprints(sealed).values()))
+    certificates_pem = "".join(token.fingerprints(sealed).values())  # `sealed` without the key
+    new = ClusterCa.decode(key + certificates_pem)
     files.write(Paths(Path(directory)).authority, new.encode().encode(), mode=0o600)
 
 

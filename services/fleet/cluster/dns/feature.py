@@ -66,6 +66,8 @@ class ServiceDiscovery:
             "the DNS server": self._serve,
             "the setup of systemd-resolved": self._set_up_resolver,
         }
+        # A worker may not write the records. An open cluster, which has no access control, gives
+        # its machines no `identity`, and any of them may publish.
         if self._host.identity is None or self._host.identity.is_member:
             parts["the publication of DNS records"] = self._publish
         try:
@@ -74,7 +76,10 @@ class ServiceDiscovery:
             await self._units.close()
 
     def _update_unit_states(self) -> None:
-        """Have the agent pass all unit states through `LocalUnits.amend`, now and from now on."""
+        """Have the agent report the states of all units again, with health, address and ports.
+
+        The agent keeps `LocalUnits.amend`, which adds those details, and uses it for later reports.
+        """
         self._host.units.amend(self._units.amend)
 
     def _on_unit(self, name: str) -> None:
@@ -88,6 +93,10 @@ class ServiceDiscovery:
             await server.serve(self._zone, self._sockets)
 
     async def _set_up_resolver(self) -> None:
+        """Point systemd-resolved at this machine's DNS server, or undo that if DNS is disabled.
+
+        The start of units waits for `_resolves`. So that event is set even if the setup fails.
+        """
         try:
             if self._settings.disable_dns:
                 await resolver.undo()

@@ -84,7 +84,7 @@ def device_commands(backend: Backend, own: Lease, uplink: Uplink, host: HostNetw
     """Return the `ip` commands that create or correct the device, and delete previous ones."""
     name, kind = backend.device, _kind(backend, uplink)
     alias = f"{_MARK}{kind}"
-    if own.endpoint.mac:
+    if own.endpoint.mac:  # Only VXLAN has a MAC. Its device is also bound to the uplink's index.
         alias += f", {own.endpoint.mac}, {uplink.interface.index}"
     commands = []
     for found in host.interfaces:
@@ -102,7 +102,7 @@ def device_commands(backend: Backend, own: Lease, uplink: Uplink, host: HostNetw
             f"link add {name}{mac} mtu {mtu} type {kind}",
             f'link set {name} alias "{alias}"',
         ]
-        device = None
+        device = None  # The old device is gone, and its addresses with it.
     elif device.mtu != mtu or (mac and device.mac != own.endpoint.mac):
         commands.append(f"link set {name}{mac} mtu {mtu}")
     address, present = IPv4Interface(own.subnet.network_address), device.addresses if device else ()
@@ -129,24 +129,35 @@ def route_commands(
     device: str,
     networks: Sequence[IPv4Network],
 ) -> Iterator[str]:
-    """Yield the `ip` commands that correct the routes into the present and previous `networks`."""
-    # These are the routes that this module may have added. They have the protocol `kernel` and no
-    # metric, and either use the tunnel device, or lead through a gateway into one of `networks`.
+    """Yield the `ip` commands that make flannel's routes equal to `wanted`.
+
+    `device` is the tunnel device. `networks` are flannel's present network and its previous ones,
+    whose routes may still have to be deleted.
+    """
     present = {
-        route.destination: route
-        for route in host.routes
-        if route.protocol == "kernel"
-        and not route.metric
-        and (route.gateway or route.device == device)
-        and (route.device == device or any(map(route.destination.subnet_of, networks)))
+        route.destination: route for route in host.routes if _is_ours(route, device, networks)
     }
     for destination, route in wanted.items():
         if present.get(destination) != route:
             via = f" via {route.gateway}" if route.gateway else ""
+            # The peer's device is on no network of ours. `onlink` makes it a valid gateway anyway.
             onlink = " onlink" if via and route.device == device else ""
             yield f"route replace {destination}{via} dev {route.device} proto kernel{onlink}"
     for destination in present.keys() - wanted.keys():
         yield f"route delete {destination} dev {present[destination].device} proto kernel"
+
+
+def _is_ours(route: Route, device: str, networks: Sequence[IPv4Network]) -> bool:
+    """Return whether this module may have added a route, and so may replace or delete it.
+
+    Such a route has the protocol `kernel` and no metric. It either uses the tunnel `device`, or it
+    is a direct route to a peer, such as `10.1.5.0/24 via 192.168.0.5 dev eth0`.
+    """
+    if route.protocol != "kernel" or route.metric:
+        return False
+    if route.device == device:
+        return True
+    return bool(route.gateway) and any(map(route.destination.subnet_of, networks))
 
 
 def apply_vxlan_entries(device: str, wanted: Tables) -> None:

@@ -80,17 +80,20 @@ class HostNetwork:
         has only 10.1.7.5/32. The gateways of the default routes are included as single addresses
         too.
 
-        The devices of flannel and the container engines are ignored. So is any other interface but
-        the uplink whose network is within this machine's own `subnet`, such as a bridge for
-        containers.
+        The devices of flannel and the container engines are ignored. The user may also have made a
+        bridge for containers within `subnet`, which is this machine's part of `network`. So an
+        address whose network is within `subnet` is ignored too, unless the uplink has it.
         """
-        found = [
-            address.network if address.network.subnet_of(network) else IPv4Network(address.ip)
-            for interface in self.interfaces
-            if not interface.name.startswith(_OVERLAY_PREFIXES)
-            for address in interface.addresses
-            if interface == uplink.interface or not (subnet and address.network.subnet_of(subnet))
-        ]
+        found: list[IPv4Network] = []
+        for interface in self.interfaces:
+            if interface.name.startswith(_OVERLAY_PREFIXES):
+                continue
+            for address in interface.addresses:
+                is_in_own_subnet = subnet is not None and address.network.subnet_of(subnet)
+                if is_in_own_subnet and interface != uplink.interface:
+                    continue
+                is_part_of_network = address.network.subnet_of(network)
+                found.append(address.network if is_part_of_network else IPv4Network(address.ip))
         found += [
             IPv4Network(route.gateway)
             for route in self.routes
@@ -143,6 +146,7 @@ def read() -> HostNetwork:
 
 
 def _route(fields: dict[str, Any]) -> Route:
+    """Convert a route from the JSON of `ip`. Of a route with several hops, the first is used."""
     hop = fields.get("nexthops", [fields])[0]
     return Route(
         IPv4Network("0.0.0.0/0" if fields["dst"] == "default" else fields["dst"]),
@@ -164,6 +168,7 @@ def choose(host: HostNetwork, options: Options, members: Sequence[IPv4Address] =
     Raises:
         UplinkError: no interface matches.
     """
+    # A candidate is an interface with one of its addresses. Link-local addresses come last.
     candidates = [
         (interface, address.ip)
         for interface in host.interfaces
@@ -174,7 +179,7 @@ def choose(host: HostNetwork, options: Options, members: Sequence[IPv4Address] =
     matches = (
         _named(host, options, candidates)
         if wanted
-        else (_defaults(host, options, members, candidates))
+        else _defaults(host, options, members, candidates)
     )
     for interface, address in matches:
         return Uplink(interface, address, IPv4Address(options.public_ip or address))

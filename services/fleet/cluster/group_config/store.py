@@ -57,11 +57,10 @@ async def read_text(store: Store, digest: str) -> bytes:
 async def may_fetch(store: Store, machine: str, digest: str) -> bool:
     """Return whether a machine has been ordered to apply a config of one of its groups.
 
-    The target alone is not enough, because it may repeat layers that the machine claims to have.
-
-    For example, a worker outside `role=db` reports that it runs that group's layer, and the leader
-    repeats the layer in the worker's target. To keep that config secret, the layer must also be in
-    its group's history, and the machine must belong to the group.
+    A config may have secrets, and a worker can get a layer into its own target by lying. For
+    example, a worker outside `role=db` reports that it runs that group's layer, and the leader
+    repeats the layer in the worker's target. So it is not enough that the target has the layer. The
+    layer must also be in its group's history, and the machine must belong to the group.
     """
     own = [
         prefix + machine for prefix in (keys.TARGETS, keys.STATUSES, OVERRIDES, records.MACHINES)
@@ -72,7 +71,7 @@ async def may_fetch(store: Store, machine: str, digest: str) -> bool:
         return False
     return any(
         layer.digest == digest
-        and snapshot.outcome(layer) is not None
+        and snapshot.outcome(layer) is not None  # The group's history has the layer.
         and node.belongs_to(layer.group)
         for layer in node.target.layers
     )
@@ -184,19 +183,26 @@ async def _commit(
 async def _retry(store: Store, snapshot: Snapshot, stored: History) -> int:
     """Give the machines that have failed to get a group's config another attempt.
 
-    A machine is `stuck` if it has failed with layers that work elsewhere, and `passed_over` if it
-    has postponed or not answered its order. Such a machine is retried if it has an unwanted layer
-    of this group, or lacks the wanted one. Deleting its target makes the leader forget the failure
-    and order it again. Return the number of deleted targets.
+    Two kinds of machines are retried. A `stuck` machine has failed with layers that work elsewhere.
+    A `passed_over` machine has postponed its target, or has not responded. Deleting the target
+    makes the leader forget the failure, and write a new target.
+
+    Only the machines that are wrong about this group are retried. If a machine has the right layer
+    of `all` and lacks that of `role=db`, setting the config of `all` again does not retry it.
+
+    Return the number of deleted targets.
     """
-    targets = [
-        keys.TARGETS + node.id
-        for node in snapshot.nodes().values()
-        if node.stuck or node.passed_over
-        if node.layer(stored.group) not in (wanted := snapshot.wanted(node))
-        if node.layer(stored.group) or stored.layer(stored.good) in wanted
-    ]
-    return sum(await store.commit([Change(snapshot.unchanged(t), (), (t,)) for t in targets]))
+    targets = []
+    for node in snapshot.nodes().values():
+        if not (node.stuck or node.passed_over):
+            continue
+        wanted, running = snapshot.wanted(node), node.layer(stored.group)
+        has_wrong_layer = running is not None and running not in wanted
+        lacks_layer = running is None and stored.layer(stored.good) in wanted
+        if has_wrong_layer or lacks_layer:
+            targets.append(keys.TARGETS + node.id)
+    deletions = [Change(snapshot.unchanged(key), deletes=(key,)) for key in targets]
+    return sum(await store.commit(deletions))
 
 
 def _digests(histories: Iterable[History]) -> set[str]:

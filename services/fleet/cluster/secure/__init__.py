@@ -1,4 +1,7 @@
-"""Telling that a cluster is open, and securing it while it runs; see docs/cluster/close.md.
+"""Warn that a cluster is open, and secure it while it runs; see docs/cluster/close.md.
+
+A cluster is *open* if its etcd asks for no credentials, so that anybody who can reach it may change
+all keys. Securing it adds TLS and authentication.
 
 `fleetctl secure` runs the `procedure`, which has no state of its own. It asks the machines for
 their `facts`, refuses a cluster that fails the `checks`, and runs one step after another over SSH.
@@ -16,6 +19,6 @@ The parts, from top to bottom:
                    its etcd
     feature        the part of fleetd that warns of an open cluster at login
     facts          what the machines report before anything is changed
-    audit          what a cluster that has just been secured contains, apart from what the procedure
-                   has added
+    audit          what strangers may have written while the cluster was open, for its owner to
+                   review
 """

@@ -1,9 +1,11 @@
-"""How a founder tells the others that it has no data, before its etcd may start.
+"""How a founder tells the other founders that it has no data, before its etcd may start.
 
-It answers `GET /members` at etcd's peer port with an empty list. Only a holder of the CA's key can
-ask or answer.
+A *founder* is one of the members with which a new cluster starts. A new cluster may start only if
+most founders have no data, so each asks the others with `GET /members` at etcd's peer port. While a
+founder waits for the others, its own etcd does not run yet. This server then responds in etcd's
+place, with an empty list.
 
-A *founder* is one of the members with which a new cluster starts.
+Client and server must both have a certificate of the cluster's CA.
 """
 
 from __future__ import annotations

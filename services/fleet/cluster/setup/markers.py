@@ -21,7 +21,10 @@ class Stage(StrEnum):
     NEW = "new"
     """It is being added to a running cluster as a member."""
     AGAIN = "again"
-    """The cluster has admitted the machine already, so fleetd runs meanwhile."""
+    """The cluster has admitted it before, so fleetd may run during the join.
+
+    Examples are a member that has lost etcd's data, and a worker that is being made a member.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,16 +54,19 @@ class Marker:
 
 
 JOINING = Marker("joining")
-"""A `Stage`."""
+"""A join is unfinished. The word is its `Stage`."""
 HAD_DATA = Marker("had-data")
 """etcd has run here as a member, so it must not start without its data."""
 REGISTERED = Marker("registered")
-"""The address that this machine has registered for discovery."""
+"""The address that this machine has registered with the discovery service of a new cluster."""
 WANTED_ROLE = Marker("wanted-role")
 """The role that an administrator has ordered, until the machine has it."""
 OVERRIDES_SEED = Marker("overrides-seed")
-"""A command has changed the machine's role or cluster, so its config no longer describes it."""
+"""A command has changed the machine's role or cluster, so its seed no longer applies.
+
+The *seed* is the file from the machine's config that says which cluster to join, and in which role.
+"""
 LEFT = Marker("left")
 """The machine has left its cluster, and must not join again by itself."""
 CLONE = Marker("clone")
-"""The address of the running member of which this machine has found itself to be a copy."""
+"""This machine is a copy of a running member, and stays out. The word is that member's address."""

@@ -54,14 +54,15 @@ class Jobs:
                 path.unlink()
 
     def request(self, target: Target) -> None:
-        """Leave the order for the next `apply`."""
+        """Write the request for the next `apply`. `target` lists the configs to apply."""
         self.write(self._request, json.dumps(asdict(target)).encode())
 
     async def apply(self, serial: int) -> dict[str, Any]:
         """Start the job for the request, or join it if it is running, and return its result.
 
-        If there is no result for `serial`, a failed unit gives the state `failed`. If the unit has
-        succeeded, the job was interrupted before it changed anything, and the result is {}.
+        `serial` is the request's serial number. The job may have left no result with that number.
+        If its unit has failed, a result with the state `failed` is made up. If its unit has
+        succeeded, the job was interrupted before it changed anything, and {} is returned.
         """
         # If the config restarts D-Bus, systemctl returns before the job has ended. The request
         # then still exists, and another `systemctl start` waits for the same job.
@@ -69,6 +70,8 @@ class Jobs:
             succeeded = await self.start(APPLY)
             if not self._request.exists():
                 break
+        # The job writes its result twice: to /run in case the disk is full, and to the disk in
+        # case the machine reboots.
         for directory in (self.runtime, self.directory):
             if (result := _read(directory / "result.json")).get("serial") == serial:
                 return result
@@ -80,7 +83,7 @@ class Jobs:
         return {} if succeeded else {"state": "failed", "detail": detail}
 
     def watched(self) -> list[str]:
-        """Return the keys that the templates in effect read."""
+        """Return the etcd keys that the templates of the applied configs read."""
         return list(_read(self.directory / "state.json").get("watched", ()))
 
     async def render(self) -> tuple[tuple[str, ...], bool]:
