@@ -34,7 +34,11 @@ class FakeMachine:
     is_development: bool = False
 
     def boot_result(self, version: Version) -> Result:
-        """Return DROPPED for the version that still boots next, and FAILED for any other."""
+        """Return what became of a version that was staged earlier, and is not running.
+
+        If it is still `next_boot_version`, it was never booted, which is DROPPED. Any other version
+        is assumed to have booted and rolled back, which is FAILED.
+        """
         return Result.DROPPED if version == self.next_boot_version else Result.FAILED
 
     def first_channel(self, request: UpdateRequest) -> FirstChannel:
@@ -47,15 +51,15 @@ class FakeMachine:
         self.requests.append((requested, request.channel))
         self._begin(report)
         version = requested or state.pin or max(self.offered, self.running)
-        if requested == self.running:
+        if requested == self.running:  # Asking for the running version cancels a staged update.
             self.next_boot_version = None
         if version == self.running:
             return Outcome(None, f"{version} is running")
-        # The first two round to the same percentage.
+        # The download has a step that is too small to change the percentage: 0.25 to 0.255.
         for done in (0.25, 0.255, 1.0):
             report(Operation.DOWNLOADING, done, str(version), 5)
         self.next_boot_version = version
-        return Outcome(version, f"{version} is the newest", 5)
+        return Outcome(version, f"{version} is the newest", size=5)
 
     def preview(self, request: UpdateRequest) -> Preview:
         """Describe what `attempt` would install."""

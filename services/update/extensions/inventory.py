@@ -36,7 +36,7 @@ class ExtensionInventory(NamedTuple):
         system: the fields of the running release's os-release file.
         lists: the names that the list files enable and disable.
         copies: published builds that were copied by hand, and are waiting to be adopted.
-        own: all other images.
+        own: all other images, except for those that an image of the same name overrides.
     """
 
     host: ExtensionHost
@@ -65,9 +65,11 @@ class ExtensionInventory(NamedTuple):
     def managed(self) -> frozenset[str]:
         """The names of the published extensions that the machine downloads and keeps up to date.
 
-        These are the enabled and the copied ones, with two exceptions. An own image takes the place
-        of the published extension of the same name. And a name such as `podman` needs no extension,
-        because the program is built into the OS, unless the release publishes one of that name.
+        These are the enabled and the copied ones, with two exceptions:
+
+        - If the owner has an own image called docker, the published docker is not downloaded.
+        - A list may enable `podman`, which is built into the OS. That name needs no download,
+          unless the release does publish an extension called podman.
         """
         names = self.lists.enabled.keys() | {
             copied_extension(self.host, copy) for copy in self.copies
@@ -93,6 +95,8 @@ class ExtensionInventory(NamedTuple):
         alone. It is yielded for an update to 401.0.0, unless there is also a tool_2.raw for
         401.0.0.
         """
+        # An image is ignored if it could not be read. So is a whole kind of extension, sysext or
+        # confext, if systemd neither merges that kind at boot nor has merged it by hand.
         in_use = [
             (image, image.release.fields)
             for image in self.own
@@ -100,13 +104,14 @@ class ExtensionInventory(NamedTuple):
             and (self.host.merges_at_boot(image.kind) or self.host.merged(image.kind))
         ]
         successors = {
-            image.family
+            image.family  # This is its name without the version, such as `tool`.
             for image, fields in in_use
             if mismatch(fields, old, image.kind) and not mismatch(fields, new, image.kind)
         }
         for image, fields in in_use:
             why = mismatch(fields, new, image.kind)
-            if why and not mismatch(fields, old, image.kind) and image.family not in successors:
+            stops_loading = why and not mismatch(fields, old, image.kind)
+            if stops_loading and image.family not in successors:
                 key = deciding_key(fields, new, image.kind)
                 yield IncompatibleExtension(image, why, f"{key}={new[key]}")
 

@@ -1,6 +1,9 @@
 """Find and parse the files with which the owner changes a unit, as systemd.unit(5) describes.
 
 Unlike systemd, this module takes a setting from any section, and does not wait for a reload.
+
+A setting that is not understood may have been meant to limit reboots. It therefore becomes a
+*restriction*, which turns automatic reboots off until the owner repairs the setting.
 """
 
 from __future__ import annotations
@@ -49,8 +52,10 @@ def mask(host: SettingsHost, unit: str) -> str | None:
 def disabling_preset(host: SettingsHost, unit: str) -> str | None:
     """Return the owner's preset file that disables a unit, if there is one.
 
-    As in systemd, the first rule that matches the unit decides. The rule `disable *` is skipped. It
-    customarily comes last, where systemd would find the image's rule for the unit before it.
+    As in systemd, the first rule that matches the unit decides. But only the owner's files are read
+    here, and not the image's preset that enables the unit. An owner's `disable *` is customarily in
+    a file that sorts last, such as 99-default.preset, so systemd would find the image's rule first.
+    Rules with the pattern `*` are therefore skipped.
     """
     for path in _by_name(host, _PRESETS):
         for line in (host.read(path) or "").splitlines() if path.endswith(".preset") else ():
@@ -64,7 +69,11 @@ def disabling_preset(host: SettingsHost, unit: str) -> str | None:
 
 
 def changes(host: SettingsHost, unit: str) -> UnitOverrides:
-    """Read the owner's unit file and drop-ins. Raises SettingsError."""
+    """Read the owner's unit file and drop-ins. Raises SettingsError.
+
+    systemd ignores a drop-in whose name does not end in .conf. That is probably a mistake, and
+    becomes a restriction, unless the name shows that the file is a backup or was disabled.
+    """
     found = UnitOverrides()
     own = next(
         (path for path in unit_path.unit_files(unit, unit_path.OVERRIDES) if host.has(path)), None

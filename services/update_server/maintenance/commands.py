@@ -133,8 +133,9 @@ async def _retiring(source: Place, successor: str) -> AsyncIterator[None]:
 async def _read_replaced(target: Place, work: Path, say: Say) -> safeguards.Replaced | None:
     """Read what a restore must keep from the database that it replaces, without changing that.
 
-    Return None if there is no such database, or if it cannot be read. A SQLite file is read from a
-    copy in `work`.
+    For example, a token that was revoked after the backup must stay revoked, and a rollout that was
+    stopped must stay stopped. Return None if there is no such database, or if it cannot be read. A
+    SQLite file is read from a copy in `work`.
     """
     location = target
     if isinstance(target, Path):
@@ -176,9 +177,9 @@ async def _opened(location: Path | str, revision: str | None = "head") -> AsyncI
 def _work_for(target: Place, source: Place = "") -> Iterator[Path]:
     """Lock `target` if it is a data directory, and yield a temporary directory for the snapshot.
 
-    The temporary directory is inside the target, so that the snapshot can be renamed into place. If
-    the target is PostgreSQL, it is inside a source directory, or else in the system's default
-    place.
+    If the target is a data directory, the temporary directory is inside it, so that the snapshot
+    can be renamed into place. Otherwise it is inside `source` if that is a data directory, or else
+    in the system's directory for temporary files.
     """
     with contextlib.ExitStack() as stack:
         if isinstance(target, Path):
@@ -249,6 +250,7 @@ async def _load(snapshot: Path, target: Place, say: Say, *, replace: bool) -> No
         if os.geteuid() == 0:  # The server runs as the directory's owner.
             os.chown(snapshot, target.stat().st_uid, target.stat().st_gid)
         _install(snapshot, target / FILE_NAME)
+        # The directory may be marked as moved to PostgreSQL. Record that its own file is in use.
         data_dir.remember(target, FILE_NAME)
         data_dir.remember_load(target, loaded_at)
         return

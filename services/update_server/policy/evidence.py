@@ -11,9 +11,9 @@ from after running it for the stage's soak time. It stays a proof when it is swi
    needs all of those, and always at least one.
 2. A machine that never installed the release shows nothing, and another takes its place.
 3. A machine that may have booted the release, and is silent without being a proof, is *missing*.
-   A stage tolerates as many missing or rolled-back machines as it has places beyond the proofs
-   that it needs. Even a stage without such places replaces one missing machine, unless that is a
-   named canary. With more, the stage is *stuck* until the machines are back.
+   A stage with 20 places that needs 18 proofs tolerates two machines that are missing or have
+   rolled back. A stage that needs all its places still tolerates one missing machine, unless that
+   is a named canary. With more, the stage is *stuck* until the machines are back.
 4. Enough errors, or machines that did not return from their reboot, put a variant *on hold*: no
    further machine of it gets the release.
 
@@ -21,13 +21,15 @@ For example, a stage has two places and needs both. web-2 is a proof, and web-5 
 takes its place. If web-7 goes missing too, no further machine is asked.
 
 `judge` gives each `Alike` its `Part` in the stage, and counts the parts. Throughout, `stage_state`
-is how far one variant has come. A stage of 0 % has only the plan's named canaries. A *ramp* is a
-plan whose share grows steadily with time.
+is how far one variant has come. These terms are used too:
 
-A machine's `reason` says why it has not updated yet. `Reason.MACHINE` means that it puts off the
-reboot itself, and those in `QUEUED` that it waits for one of the group's limits. A *grant* is the
-server's permission to update. A *substitute* is a machine outside the share that takes a place, and
-a *retry* gives one to a machine that has failed before.
+    named canary  a machine that the plan lists to go first. A stage of 0 % has only those
+    ramp          a plan whose share grows steadily with time
+    grant         the server's permission for a machine to update
+    substitute    a machine outside the share that takes a free place
+    retry         a free place that goes to a machine which has failed before
+    reason        why a machine has not updated yet. With `Reason.MACHINE`, the machine itself puts
+                  off the reboot. With one in `QUEUED`, it waits for one of the group's limits
 """
 
 from __future__ import annotations
@@ -144,7 +146,11 @@ class Alike(NamedTuple):
 
     @property
     def is_updating(self) -> bool:
-        """Whether they are on their way to the rollout's version, perhaps just past a barrier."""
+        """Whether they are on their way to the rollout's version.
+
+        The way from 400.0.0 to 402.0.0 may lead through the update barrier 401.0.0. A machine that
+        has completed the update to 401.0.0 has not `succeeded` yet, and is still on its way.
+        """
         is_past_barrier = self.state == State.COMPLETE and not self.succeeded
         has_place = self.granted and self.has_record
         return has_place and (self.state in UNDER_WAY or is_past_barrier) and not self.is_silent
@@ -259,7 +265,11 @@ def of_group(rollout: Rollout, counts: Iterable[Count]) -> GroupCount:
 
 
 def needs_complete_count(rollout: Rollout, whole: GroupCount) -> bool:
-    """Return whether some machines may still wait for proofs, so that all have to be counted."""
+    """Return whether the rollout has to count all machines, and not only those that have failed.
+
+    Proofs matter only while they can let further machines update. That is so until every variant
+    has reached 100 %, and no machine is told any more to wait for a stage or for its variant.
+    """
     is_waiting = whole.reasons[Reason.STAGE] or whole.reasons[Reason.UNPROVEN]
     is_behind = any(stage_state.percent < 100 for stage_state in rollout.by_variant.values())
     return rollout.percent < 100 or is_behind or bool(is_waiting)
@@ -281,31 +291,37 @@ def part_of(rollout: Rollout, alike: Alike, soak: float, waited: float) -> Part:
     is_running = has_run and same_version(alike.version, rollout.version)
     if is_running and not alike.is_silent:
         return Part.SOAKING
-    may_run = is_running or alike.strike == State.SILENT or (alike.granted and alike.installed)
-    if may_run and alike.is_silent and not alike.forgiven:
-        return Part.MISSING
-    return (
-        _part_before_update(rollout, alike, waited)
-        if _awaits_update(rollout, alike)
-        else Part.EXEMPT
+    # A machine that the release has broken cannot report that it has booted the release. So it is
+    # enough that the machine fell silent during its update, or after installing it.
+    may_have_booted = (
+        is_running or alike.strike == State.SILENT or (alike.granted and alike.installed)
     )
+    if may_have_booted and alike.is_silent and not alike.forgiven:
+        return Part.MISSING
+    if not _awaits_update(rollout, alike):
+        return Part.EXEMPT
+    return _part_before_update(rollout, alike, waited)
 
 
 def _part_before_update(rollout: Rollout, alike: Alike, waited: float) -> Part:
     """Return the part of machines that the rollout has yet to update."""
     if alike.is_updating:
-        # An update that has not ended after eight days no longer keeps its place.
+        # An update that has not ended after eight days no longer keeps its place. For a canary,
+        # the days count from when the stage began to wait. For any other machine, they begin again
+        # when its record changes.
         under_way_for = waited if alike.is_canary else min(alike.age, waited)
         return Part.UPDATING if under_way_for < RESERVED_FOR else Part.UNABLE
     # A named canary keeps its place for a day, whatever its state.
     if alike.is_canary and waited < DAY:
         return Part.EXPECTED
-    if alike.state in UNDER_WAY and not alike.granted:
-        # The machines are updating under another rollout. If ours has ended, they are taking a
-        # newer release, and do not need ours. Otherwise, they are about to give up an older one.
-        if rollout.ended_at is not None:
-            return Part.EXEMPT
-    elif alike.failure == State.FAILED or alike.reason in _UNABLE:
+    is_in_other_rollout = alike.state in UNDER_WAY and not alike.granted
+    # If our rollout has ended, the other one is for a newer release, and they do not need ours.
+    if is_in_other_rollout and rollout.ended_at is not None:
+        return Part.EXEMPT
+    # Otherwise the other rollout is for an older release, which they are about to give up for ours.
+    # What keeps them from installing that older release does not make them unable here.
+    cannot_update = alike.failure == State.FAILED or alike.reason in _UNABLE
+    if cannot_update and not is_in_other_rollout:
         return Part.UNABLE
     # After eight days, the stage stops counting on the machines of its share that have not started,
     # and on silent ones.
@@ -330,6 +346,8 @@ def judge(
         if parts[alike] is Part.PROOF:
             parts[alike] = Part.EXEMPT if alike.forgiven else Part.MISSING
     canaries = parts.only(lambda alike: alike.is_canary)
+    # The stage of 0 % is judged by the named canaries alone. If none of them can take part, it is
+    # judged by all machines, so that a substitute can give the proof.
     has_canaries = stage_state.percent == 0 and canaries.count(*_ACTIVE_CANARY) > 0
     if has_canaries:
         parts = canaries
@@ -338,7 +356,9 @@ def judge(
         rollout.plan, stage_state, parts, evidence, waited=waited, stalled_for=stalled_for
     )
     running = _machines(
-        a for a in parts if a.has_updated and same_version(a.version, rollout.version)
+        alike
+        for alike in parts
+        if alike.has_updated and same_version(alike.version, rollout.version)
     )
     return Verdict(evidence, running, has_canaries, *free)
 
@@ -435,7 +455,8 @@ def _free_places(
     free = 0 if evidence.stuck else max(max(size, 1) - taken, 0)
     places = free if (substitutes or has_outsiders) and not plan.ramp else None
     # Free places are promised to the machines that have not tried yet, and only the rest go to
-    # retries. Otherwise, a new machine and a retry could both take the same place.
+    # retries. Otherwise, a new machine and a retry could both take the same place. The promise to
+    # possible substitutes ends after a day, in case none of them ever takes the place.
     untried = parts.only(lambda alike: not alike.has_record and not alike.is_silent)
     promised = untried.count(Part.EXPECTED)
     if waited < DAY:
@@ -455,22 +476,32 @@ def _replaces_deferring_machine(
     if stage_state.percent == 0 or parts.count(Part.MISSING, Part.ROLLED_BACK):
         return False
     deferring = parts.only(lambda alike: alike.reason == Reason.MACHINE)
-    # If the group has not moved for a day already, the machine is replaced at once. Otherwise, a
-    # machine that never reboots could take the place with each new release, and the group's window
-    # could close during each day of waiting, so that no substitute would ever update.
+    # If the whole group has made no progress for a day, the machine is replaced at once, even if
+    # this stage has only just begun. Suppose that web-2 never reboots, and that releases are
+    # frequent. web-2 could take the place in each new rollout and keep it for another day, in which
+    # the group's window closes. No substitute would ever get to update.
     if stalled_for < DAY:
         deferring = deferring.only(lambda alike: min(alike.age, waited) >= DAY)
     return deferring.count(Part.UPDATING) > 0
 
 
 def hold(rollout: Rollout, variant: str, machines: Sequence[Alike]) -> tuple[str, bool]:
-    """Return why a variant is on hold, or "", and whether silent machines are a cause."""
+    """Return why a variant is on hold, or "", and whether silent machines are a cause (rule 4).
+
+    Only failures that can still go away start a hold: machines that fell silent during their update
+    and are still silent, and machines that had an error and still need the version. If there is
+    such a failure, the rollbacks are added, and the sum is compared with the plan's threshold.
+    """
     failed = [alike for alike in machines if not alike.succeeded and not alike.forgiven]
-    silent = _machines(a for a in failed if a.strike == State.SILENT and a.is_silent)
-    # If the plan sets no threshold, an error counts only for an hour, so that a few full disks do
-    # not keep everyone waiting. With a threshold, errors count until the machines recover.
+    silent = _machines(
+        alike for alike in failed if alike.strike == State.SILENT and alike.is_silent
+    )
+    # If the plan sets no threshold, a default applies, and an error counts only for an hour. So a
+    # few full disks do not keep everyone waiting. Otherwise, errors count until machines recover.
     errors_count_for = HOUR if rollouts.has_default_rules(rollout.plan) else math.inf
-    recent = [a for a in failed if a.strike == State.FAILED and a.age < errors_count_for]
+    recent = [
+        alike for alike in failed if alike.strike == State.FAILED and alike.age < errors_count_for
+    ]
     errors = _machines(alike for alike in recent if _awaits_update(rollout, alike))
     if not silent and not errors:
         return "", False
@@ -490,8 +521,8 @@ def is_enough(rollout: Rollout, machines: int, whole: GroupCount) -> bool:
 
 def is_wanted(rollout: Rollout, whole: GroupCount) -> bool:
     """Return whether a finished or replaced rollout still has a machine that needs its version."""
-    is_needed = any(above(rollout.version, running) for running in whole.versions)
-    return (is_needed or rollout.plan.downgrade) and whole.members > whole.updated
+    has_older_machines = any(above(rollout.version, running) for running in whole.versions)
+    return (has_older_machines or rollout.plan.downgrade) and whole.members > whole.updated
 
 
 def _awaits_update(rollout: Rollout, alike: Alike) -> bool:

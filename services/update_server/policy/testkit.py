@@ -3,6 +3,9 @@
 `World` takes the place of the database and the ticker. It calls the real policy with machines'
 requests, operators' commands and the passing of time. For example, `World().check("web-1")` returns
 "2.0.0" if that version is offered, or a reason such as "paused".
+
+A machine's *record* in a rollout is its `Participant`, which is stored by version and machine. A
+group's *earlier* rollouts are those that a newer one has replaced. They may still go on.
 """
 
 from __future__ import annotations
@@ -99,6 +102,7 @@ class World:
         plan = plan or state.group.next_plan
         self._replace(rollouts.new(state.group, version, plan, "author", self.now))
         state.group = replacement.choose(state.catalog, state.group, previous, self.rollout)
+        # The version may have had a rollout before. The new one starts without those records.
         state.participants = {
             (goal, name): record
             for (goal, name), record in state.participants.items()
@@ -117,6 +121,7 @@ class World:
             self._replace(rollouts.follow(state.group, self.rollout, version, self.now, earlier))
 
     def _replace(self, rollout: Rollout) -> None:
+        """Make `rollout` the group's current one, and keep the previous one as an earlier one."""
         state = self.state
         rollout = rollouts.with_cohort(state.catalog, state.group, rollout)
         if previous := state.rollout:
@@ -152,7 +157,8 @@ class World:
         """Do what the server's sweeps do to the machines that have not been seen for a while.
 
         `after` is that time in seconds, and 0 means the group's silence timeout. A machine that was
-        updating falls silent. With `gone`, all unseen machines are also marked as gone.
+        updating falls silent, unless it has put off its reboot. With `gone`, that machine falls
+        silent too, and all unseen machines are then marked as gone.
         """
         for name, machine in self.machines.items():
             if machine.last_seen >= self.now - (after or self.state.group.policy.silence_timeout):
@@ -168,6 +174,7 @@ class World:
         return copy.deepcopy(self)
 
     def restore(self, backup: World) -> None:
+        """Return to a backup, but keep the time, the releases, and the later halts and pause."""
         later = self.state
         group, rollout = replacement.restored(
             backup.state.group, backup.rollout, later.group, self.now
@@ -302,8 +309,16 @@ class World:
         percent = stages.of_machine(rollout, machine).percent
         is_canary = is_known and shares.is_canary(rollout, machine)
         is_ranked = is_known and shares.includes(percent, name, rollout.cohort or rollout.version)
+        # An operator's reset of the rollout forgives all failures that were recorded before it.
         is_of_this_round = record.resets == rollout.resets
         age = self.now - record.changed_at
+        completed_soaks = [
+            soak for soak in evidence.soaks(rollout) if ran is not None and soak <= ran
+        ]
+        # An update barrier's `pilot` is the one machine that tests it for the others.
+        tests_barrier = is_known and any(
+            barrier.pilot == name and not barrier.passed for barrier in rollout.barriers
+        )
         return evidence.Alike(
             architecture.counted_as(machine.variant),
             machine.state,
@@ -319,12 +334,9 @@ class World:
             forgiven=not is_of_this_round or not (is_known or record.member),
             granted=(machine.granted_by, machine.granted_for) == ("g", rollout.version),
             installed=machine.installed_in is not None,
-            ran=max([-1.0, *(s for s in evidence.soaks(rollout) if ran is not None and s <= ran)]),
+            ran=max(completed_soaks, default=-1.0),
             overdue=machine.last_seen < evidence.overdue_before(self.state.group.policy, self.now),
             age=max((step for step in evidence.AGES if step <= age), default=0),
-            tester=next(
-                (name for t in rollout.barriers if is_known and t.pilot == name and not t.passed),
-                "",
-            ),
+            tester=name if tests_barrier else "",
             machines=1,
         )

@@ -38,10 +38,12 @@ async def order(
     if releases.runs(machine.version, version):
         raise ConflictError(f"machine {machine_id} already runs {version}")
     machine_architecture = architecture.of_variant(machine.variant)
-    if lacking := architecture.wait(
+    # `architecture.wait` returns a reason if the version has no build for the architecture.
+    no_build = architecture.wait(
         releases, releases.source(group.channel), version, machine_architecture
-    ):
-        raise InvalidError(lacking.text, "name another version")
+    )
+    if no_build:
+        raise InvalidError(no_build.text, "name another version")
     approved = rollout.version if rollout and rollout.approved_by else None
     if group.policy.require_approval and version != approved:
         raise ConflictError(
@@ -102,7 +104,7 @@ async def set_labels(
 async def forget(conn: AsyncConnection, app_id: str, machine_id: str) -> None:
     """Delete a machine and its timeline. It registers again if it sends another request."""
     await machines.delete(conn, app_id, [await _lock(conn, app_id, machine_id)])
-    await participants.forgive(conn, app_id, machine_id)
+    await participants.forgive(conn, app_id, machine_id)  # No stage waits for it any more.
 
 
 async def _lock(conn: AsyncConnection, app_id: str, machine_id: str) -> MachineRecord:
