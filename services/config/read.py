@@ -87,7 +87,11 @@ def has_boot_commands(data: bytes) -> bool:
 
 
 def validate(data: bytes) -> tuple[Finding, ...]:
-    """Return the findings that `coreos-cloudinit -validate` prints."""
+    """Return the findings that `coreos-cloudinit -validate` prints.
+
+    Only a cloud-config is examined. Butane, a Container Linux Config and a multipart message are
+    reported as unrecognized. Any other user data gets only the findings from its decoding.
+    """
     user_data = userdata.decode(data)
     if user_data.kind is Kind.CLOUD_CONFIG:
         # Imported lazily, as in `_read`.
@@ -139,6 +143,9 @@ def _script(user_data: UserData, context: Context) -> ParseResult:
 
     In both cases, the machine's IP addresses are written to /etc/environment, because existing
     units may read them there.
+
+    A script that runs at every boot goes into the state's field `script`. A script that runs only
+    once, per instance or per machine, goes into the list `scripts` together with its frequency.
     """
     findings: list[Finding] = []
     text = addresses.substitute(user_data.text, context.addresses, findings)
@@ -156,7 +163,8 @@ def _parts(
 ) -> ParseResult:
     """Parse the parts of a multipart message, and merge the valid parts in order.
 
-    A rejected part still contributes its SSH keys for `core`, so that the owner can log in.
+    A rejected part still contributes its SSH keys for `core`, so that the owner can log in. The
+    result is then not `complete`, so that the keys of that part's users are not removed as stale.
     """
     states: list[DesiredState] = []
     findings: list[Finding] = []

@@ -61,7 +61,11 @@ def _unused(directories: Iterable[str], generated: Path) -> list[str]:
 
 
 def _files(top: str) -> Iterator[str]:
-    """Yield the names of the Quadlet files below `top`. Those in `top`/users are left out."""
+    """Yield the names of the Quadlet files below `top`.
+
+    `top`/users is left out, because /etc/containers/systemd/users has the files of users. The
+    system's generator makes no units from those.
+    """
     for directory, subdirectories, names in os.walk(top):
         if directory == top and "users" in subdirectories:
             subdirectories.remove("users")

@@ -147,6 +147,7 @@ def not_on_mirrors(
     sources = Sources(choice, transport)
 
     def absent(package: LockedPackage) -> bool:
+        """Return whether no mirror has the package. Raises MirrorError if all mirrors fail."""
         errors, is_answered = [], False
         for mirror in sources.of(package):
             try:
@@ -227,13 +228,18 @@ class Sources:
         yield from postponed
 
     def report_failure(self, mirror: mirrors.Mirror, error: DebianError) -> None:
-        """Take note of a failed request, and tell the user if their mirror is passed over."""
-        if not isinstance(error, MirrorError):
+        """Take note of a failed request, so that a mirror that is down is tried last from now on.
+
+        If one of the user's own mirrors has failed, and Debian's public mirrors may be tried next,
+        the user is told so, once.
+        """
+        if not isinstance(error, MirrorError):  # The mirror works, but lacks the right file.
             return
         if not isinstance(error, RefusedError):  # A mirror that refuses one file may have others.
             self._down.add(mirror)
-        has_others = self._choice.store is not None
-        if has_others and mirror in self._choice.mirrors and self._told.acquire(blocking=False):
+        has_public_mirrors = self._choice.store is not None
+        is_configured = mirror in self._choice.mirrors
+        if has_public_mirrors and is_configured and self._told.acquire(blocking=False):
             print(f"note: trying other sources, because {error.message}", file=sys.stderr)
 
     def _public_mirrors(self) -> Iterator[mirrors.DebianMirror]:
@@ -454,7 +460,7 @@ class _Download:
             self._pause(Backoff(BACKOFF_S).delay(attempt) if attempt else 0)
             try:
                 self._receive(url, file)
-                found = self._verify(file)
+                mismatch = self._verify(file)
             except MissingError:
                 return _package_error(
                     f"{self._label}: the mirror no longer has it, expected sha256"
@@ -468,10 +474,10 @@ class _Download:
                     f"{self._label}: {failure.message}", failure.advice, command=failure.command
                 )
                 continue
-            if found is None:
+            if mismatch is None:
                 stores.publish(file, self._target)
                 return None
-            error = _package_error(f"{self._label}: {found} at {shown_location(url)}")
+            error = _package_error(f"{self._label}: {mismatch} at {shown_location(url)}")
             # Keep a short file: the connection may have dropped, and the retry resumes it.
             if self._size(file) >= self._package.size:
                 self._truncate(file)

@@ -43,6 +43,7 @@ _KINDS = {"d": Kind.DIRECTORY, "f": Kind.FILE, "l": Kind.SYMLINK}
 _FAILURE = re.compile(
     r"dpkg: error processing (?:package|archive) (?:\S*/)?(\S+?)(?:\.deb|:\w+)? \("
 )
+"""Finds the package in a line like `dpkg: error processing package acme:amd64 (--configure):`."""
 _LINES_BEFORE_FAILURE = 12
 
 
@@ -107,8 +108,9 @@ class ScratchRoot:
                 if not key.endswith("depends")
             }
             stanzas.append(deb822.dump({**fields, "status": "install ok installed"}))
-            is_shared = fields.get("multi-arch") == "same"
-            stem = f"{package.name}:{fields['architecture']}" if is_shared else package.name
+            # dpkg's file for a package with `Multi-Arch: same` has a name such as libc6:amd64.list.
+            is_multi_arch = fields.get("multi-arch") == "same"
+            stem = f"{package.name}:{fields['architecture']}" if is_multi_arch else package.name
             listed = "".join(f"/{node.path}\n" for node in package.nodes)
             (database / f"info/{stem}.list").write_bytes(os.fsencode(listed))
         (database / "status").write_text("\n".join(stanzas), "utf-8")
@@ -142,7 +144,8 @@ class ScratchRoot:
 
         Args:
             debs: the files by package name, in the order in which dpkg unpacks them.
-            ids: the locked IDs. adduser gives those below 1000 to the accounts that it creates.
+            ids: the locked UIDs and GIDs. If a script creates a system account with adduser, the
+                account gets its locked ID. System accounts are those with an ID below 1000.
             skip: the programs that are replaced by one that does nothing, while dpkg runs.
             emulator: runs the packages' programs, if they are for another architecture.
         """
@@ -178,7 +181,7 @@ class ScratchRoot:
             if node.kind is Kind.SYMLINK:
                 node = replace(node, target=os.readlink(place))
             elif node.kind is Kind.FILE:
-                place.chmod(0o600)
+                place.chmod(0o600)  # A package may have made it unreadable. `node` has its mode.
                 node = replace(node, blob=Blob.of_file(place))
             tree[path] = node
         # The sandbox cannot set capabilities, so a mock of setcap has recorded each call as a path

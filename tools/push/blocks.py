@@ -29,12 +29,20 @@ def compare(slot: Path, salt: bytes, leaves: bytes) -> tuple[list[Run], bytes]:
         source = known.get(digest)
         if source is None:
             missing += data[number * BLOCK : (number + 1) * BLOCK]
-        # A missing block continues a run of missing blocks. A known block continues a run if it is
-        # the next block in the running slot. `count` is 0 only before the first run.
-        start, count = runs[-1] if runs else (0, 0)
-        continues_run = source == (None if start is None else start + count)
-        if count and continues_run:
+        if runs and _continues(runs[-1], source):
+            start, count = runs[-1]
             runs[-1] = (start, count + 1)
         else:
             runs.append((source, 1))
     return runs, bytes(missing)
+
+
+def _continues(run: Run, source: int | None) -> bool:
+    """Return whether a block belongs to the end of `run`.
+
+    `source` is the block's index in the running slot, or None if the machine lacks the block.
+    """
+    start, count = run
+    if start is None:
+        return source is None
+    return source == start + count

@@ -81,9 +81,14 @@ def fixed(cmdline: str) -> list[str]:
 
 
 def to_add(config: KernelArguments, stored: Sequence[str], present: Sequence[str]) -> list[str]:
-    """Return the arguments to store in place of `stored`.
+    """Return all arguments that the add-on is to have once a config is applied.
 
-    `present` are the arguments that the kernel gets anyway, and that need not be stored.
+    `stored` are the arguments that earlier configs have added. They stay, unless this config lists
+    them as unwanted. The config's wanted arguments follow, except for those in `present`, which
+    the kernel gets anyway.
+
+    For example, `nosmt debug` is stored, and the config wants `quiet` and does not want `debug`.
+    The result is `nosmt quiet`.
     """
     kept = [word for word in stored if word not in config.unwanted]
     new = [word for word in config.wanted if word not in present]

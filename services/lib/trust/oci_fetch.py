@@ -32,7 +32,7 @@ from services.lib.trust.oci_stores import Store, bounded
 
 _TARGET = re.compile(r"(targets/(?:.*/)?)([0-9a-f]{64})\.([^/]*)")
 """The path of a target. The groups are its directory, its SHA-256 and its file name."""
-_ROOT = re.compile(r"metadata/(\d+)\.root\.json")
+_ROOT = re.compile(r"metadata/(?P<version>\d+)\.root\.json")
 _GONE = (HTTPStatus.NOT_FOUND, HTTPStatus.GONE)
 
 
@@ -82,14 +82,15 @@ class OciFetcher(FetcherInterface):
 
     def _file(self, path: str, span: tuple[int, int] | None) -> Iterator[bytes]:
         head, root = self.head, _ROOT.fullmatch(path)
+        # To look for a new root, each session asks for 3.root.json if the newest is 2.root.json.
+        # The head shows that this file does not exist, so the catalog need not be downloaded.
+        is_after_newest_root = root is not None and int(root["version"]) > head.root
         if path == "metadata/timestamp.json":
             yield head.timestamp
         elif target := _TARGET.fullmatch(path):
             directory, sha256, name = target.groups()
             yield from self._blob(sha256, directory + name, span)
-        elif (root and int(root[1]) > head.root) or path not in self._catalog.files:
-            # Each session asks for the root after the newest. The head shows that there is none,
-            # which saves the download of the catalog.
+        elif is_after_newest_root or path not in self._catalog.files:
             raise DownloadHTTPError(f"{self._store} has no {path}", HTTPStatus.NOT_FOUND)
         else:
             yield from self._blob(self._catalog.files[path], path, span)

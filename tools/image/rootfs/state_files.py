@@ -9,8 +9,12 @@ changes. So their contents go into /usr/share/factory, and tmpfiles.d(5) creates
 
 For example, /opt/acme/bin/agent becomes a link to /usr/share/factory/var/opt/acme/bin/agent, and
 /var/lib/acme/initial.db becomes a copy. A path that exists on the machine is never changed, not
-even its owner or mode. Any file counts as a program or web page if it belongs to root, is in /opt,
-/srv, /usr/local or /var/www, and comes from a package or the brand's overlay, not from a script.
+even its owner or mode.
+
+The content of a file is not examined. It counts as a program or web page if all of this is true:
+
+- It is in /opt, /srv, /usr/local or /var/www, and belongs to root.
+- A package or the brand's overlay ships it. A file that an install script has made does not count.
 """
 
 from __future__ import annotations
@@ -60,6 +64,7 @@ def nodes(
             yield replace(node, path=f"{FACTORY}/{path}")
         if path == "var" or path in declared:
             continue
+        # `owner` has the names of the user and the group, or empty strings if only IDs are known.
         user, group = node.owner if all(node.owner) else (str(node.uid), str(node.gid))
         name, source = _escaped(f"/{path}"), _escaped(f"/{FACTORY}/{path}")
         # The prefix `:` applies a mode or an owner only when the path is created.
@@ -67,14 +72,15 @@ def nodes(
             lines.append(f"d {name} :{node.mode:04o} :{user} :{group} -")
             continue
         is_program = path.startswith(_FOR_PROGRAMS) and node.origin in packages and user == "root"
-        # Any other empty file needs no copy in the image, because an `f` line creates it.
-        if is_program or (node.blob is not None and node.blob.size):
+        has_content = node.blob is not None and node.blob.size > 0
+        # An empty file that is no program needs no copy in the image: an `f` line creates it.
+        if is_program or has_content:
             yield replace(node, path=f"{FACTORY}/{path}")
         if node.kind is Kind.SYMLINK:
             lines.append(f"L {name} - - - - {_escaped(node.target)}")
         elif is_program:
             lines.append(f"L {name} - - - - {source}")
-        elif node.blob is not None and node.blob.size:
+        elif has_content:
             lines.append(f"C {name} :{node.mode:04o} :{user} :{group} - {source}")
         else:
             lines.append(f"f {name} :{node.mode:04o} :{user} :{group} -")
