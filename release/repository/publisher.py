@@ -24,8 +24,9 @@ class PublishingCheckout:
             or "" if they may be. It may contact the git remote `origin`.
         seen_states: returns the timestamp versions that the repository is known to have reached.
         facts: returns the test results of a release, and what machines would lose by installing
-            it. If 402.0.0 is withdrawn, machines get 401.0.0 instead, so the rules ask for the
-            facts about 401.0.0.
+            it. The rules need this when a change gives machines another release than the one that
+            the command names. For example, a withdrawal of 402.0.0 makes machines get 401.0.0, so
+            the rules ask for the facts about 401.0.0.
 
     The defaults return empty values, as if there were no checkout.
     """

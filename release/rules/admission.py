@@ -50,7 +50,9 @@ from services.lib.text.plural import counted
 from services.lib.trust.layout import CHANNELS, Offer, previous_channel
 
 DAMAGED = "damaged results"
+"""The name of the finding that a test result of the release is damaged."""
 WITHDRAWAL = "withdrawal"
+"""The name of the finding that the release has been withdrawn from another channel."""
 _ABSENT, _STOPPED = "is not there", "was paused or superseded there"
 """Why a release lacks its days. `_refusal` finds these in the finding's text to choose a hint."""
 
@@ -161,22 +163,23 @@ def inherited_rollout(
     - 0 % if the promotion skips a channel in which the release is paused, such as beta on the way
       from alpha to stable.
     - For a hotfix, the percentage of the newest release that it fixes, since it contains all of
-      that release's changes. If `name` has had no such release, a cut looks in the channels before
-      it.
+      that release's changes. For example, 400.2.0 is cut for stable, where 400.0.0 is at 10 %. The
+      limit is 10 %. If stable has never had 400.0.0, its percentage in beta applies, or else that
+      in alpha. For a promotion, only the channel `name` is searched.
     """
     limits = [(100, "")]
     upstream = list(state.upstream_of(name))
     for channel in state.channels.values():
         offer = channel.listing.offer(version)
-        # Whether the channel comes after `source` and before `name`.
-        is_between = channel in upstream and source in (
-            c.name for c in state.upstream_of(channel.name)
-        )
-        if offer and (channel.name == source or (is_between and not offer.rollout)):
+        is_after_source = any(earlier.name == source for earlier in state.upstream_of(channel.name))
+        is_skipped = is_after_source and channel in upstream
+        if offer and (channel.name == source or (is_skipped and not offer.rollout)):
             limits.append((offer.rollout, f"{version} in {channel.name}"))
-    for channel in (state.channel(name), *(() if source else upstream)):
-        if bases := [v for v in channel.versions if is_hotfix_of(version, v)]:
-            limits.append((channel.history_of(bases[-1]).rollout, f"{bases[-1]} in {channel.name}"))
+    searched = [state.channel(name)] if source else [state.channel(name), *upstream]
+    for channel in searched:
+        if bases := [base for base in channel.versions if is_hotfix_of(version, base)]:
+            fixed = bases[-1]  # The versions are oldest first.
+            limits.append((channel.history_of(fixed).rollout, f"{fixed} in {channel.name}"))
             break
     return min(limits)
 
@@ -185,8 +188,14 @@ def inherited_cohort(channel: ChannelState, version: Version) -> Version | None:
     """Return the release whose unfinished rollout the hotfix `version` continues, or None.
 
     Releases with the same cohort select machines in the same order. If 400.0.0 is at 10 %, its
-    hotfixes 400.2.0 and 400.2.1 both get the cohort 400.0.0. The search goes back from the newest
-    release that the hotfix fixes, past withdrawn ones, and ends at one that has reached 100 %.
+    hotfixes 400.2.0 and 400.2.1 both get the cohort 400.0.0.
+
+    The releases that the hotfix fixes are examined from the newest to the oldest:
+
+    - A release that has reached 100 % ends the search, because its rollout is finished.
+    - A release that is still on offer gives the result: its own cohort, or else that release.
+    - A withdrawn release is the result unless an older release gives one. So if 400.0.0 was
+      withdrawn at 10 %, 400.2.0 still gets the cohort 400.0.0.
     """
     cohort = None
     for base in reversed(channel.versions):
@@ -217,7 +226,7 @@ def qualification(
     - A cut asks before it builds whether the release could be admitted. `facts.results` is then
       None, and each check that the checkout can run counts as passed.
     """
-    if name in EXEMPT:
+    if name in EXEMPT:  # alpha has no gate.
         return Record(())
     channel = state.channel(name)
     proposed = proposal.gates.get(name)
@@ -313,6 +322,7 @@ def _refusal(
     `facts.results` is None if a cut is asking in advance, before it has built and tested anything.
     """
     names = [finding.name for finding in blocking]
+    # The findings other than those about days and rebuilders, whose names are in `RESERVED`.
     checks = [finding for finding in blocking if finding.name not in RESERVED]
     qualify = f"./strake qualify {version} --channel {name}"
     if WITHDRAWAL in names:

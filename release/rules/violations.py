@@ -6,7 +6,8 @@ channel's history lacks the release, and records the requirements that it has *b
 `find_violations` reports that, with the command that repairs it.
 
 It also reports machines that are *stranded* without a path to the current release, wrong update
-barriers, and releases on offer that have a failed check or a damaged result.
+barriers, and releases on offer that have a failed check or a damaged result. A release's *barrier*
+is an earlier release that machines must install first.
 """
 
 from __future__ import annotations
@@ -52,10 +53,13 @@ class Violation:
 def caught_up(state: PublishedState, now: datetime.datetime) -> PublishedState:
     """Return the state with a record of everything that older tools have done to it.
 
-    Older tools change only the list of releases. This adds their barriers to the channel's rules,
-    and brings each release's periods on offer up to date. A release that the channel's history
-    lacks was added by them, and gets a list of the rules that it bypassed. A channel that has no
-    history at all is from before the rules, so its releases have bypassed nothing.
+    Older tools change only a channel's list of releases, and not its rules or its history. So this
+    function copies the barriers from that list into the rules, and updates the history's record of
+    when each release was on offer.
+
+    If the history lacks a release, older tools have added that release. Its new entry lists the
+    rules that it bypassed. A channel that has no history at all is from before the rules, so its
+    releases have bypassed nothing.
     """
     channels = {
         name: reconciled(with_offered_barriers(channel), now)
@@ -77,10 +81,13 @@ def find_violations(
     """Yield what affects machines now. `facts` has the test results of the releases on offer."""
     for name, channel in caught_up(state, now).channels.items():
         stranded = stranded_versions(channel)
-        # Report the `abandoned` versions separately: someone has stranded those on purpose.
-        for accepted in (False, True):
-            if versions := [v for v in stranded if (v in channel.abandoned) is accepted]:
-                yield Violation(name, *describe_stranding(channel, versions), accepted)
+        if by_mistake := [version for version in stranded if version not in channel.abandoned]:
+            yield Violation(name, *describe_stranding(channel, by_mistake))
+        if on_purpose := [version for version in stranded if version in channel.abandoned]:
+            problem, repair = describe_stranding(channel, on_purpose)
+            yield Violation(name, problem, repair, accepted=True)
+        # For example, 402.0.0 goes to all machines, and its barrier 401.0.0 only to 10 %. The other
+        # 90 % then install 401.0.0 all the same, on their way to 402.0.0.
         for version, barrier in sorted(overruled_rollouts(channel)):
             problem = f"{version} gives its barrier {barrier} to machines outside that rollout"
             yield Violation(name, problem, f"./strake rollout {barrier} {name} 100")
@@ -114,7 +121,8 @@ def describe_stranding(channel: ChannelState, versions: Iterable[Version]) -> tu
         return f"{problem}: retention has removed its images", ""
     with_images = {offer.version for offer in channel.offers} - channel.pruned
     for offer in channel.offers:
-        if offer.barrier and (offer.barrier not in with_images or offer.barrier == offer.version):
+        is_own_barrier = offer.barrier == offer.version
+        if offer.barrier and (offer.barrier not in with_images or is_own_barrier):
             cause = f"they cannot get the barrier {offer.barrier} from {channel.name}"
             return f"{problem}: {cause}", removal_command(channel, offer.barrier)
     return f"{problem}: a barrier lacks their flavor or architecture", ""

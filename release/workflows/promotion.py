@@ -50,7 +50,11 @@ from tools.brand import Brand
 class Promotion:
     """The move of a release from one channel into another.
 
-    `guard` compares it with the destination's releases, in a checkout of `brand`.
+    Attributes:
+        guard: compares the release with the destination's releases, to find the fixes that their
+            machines would lose. It works in a checkout of `brand`.
+        overrides: the user's exceptions to the rules, such as waivers.
+        policy: the rollout percentage and the update barrier that the user asks for.
     """
 
     version: Version
@@ -107,6 +111,8 @@ def promote(repository: Repository, promotion: Promotion, effects: PromotionEffe
     """
     version, source, destination = promotion.version, promotion.source, promotion.destination
     guard = promotion.guard
+    # Outside alpha, refuse a private Secure Boot key that is committed to git. A brand that
+    # declares its key to be a test key is left to the check `keys`.
     if destination != TEST_KEY_CHANNEL and not promotion.brand.keys.test:
         refuse_committed_key(promotion.brand, guard.checkout.built)
     state, offer = _find(repository, promotion, effects.clock())
@@ -153,6 +159,7 @@ def skipped_checks(state: State, promotion: Promotion) -> tuple[Check[ReleaseFil
     example, a release goes from alpha to beta to stable. `boot` is returned for the move to stable
     too, because older tools may have promoted the release to beta without any check.
     """
+    # The channel for which the release was cut, and each channel that has or has had it.
     origins = {promotion.version.channel}
     for name in state.channel_names():
         channel = state.channel(name)

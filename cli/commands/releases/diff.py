@@ -78,8 +78,9 @@ def diff(
     ./strake diff 400.0.0 401.0.0 --html changes.html
     """
     repo, variant = None, variants.of(architectures.named(arch))
-    # The repository is needed for a version, and for the default of BEFORE.
-    if not before or not all(map(_is_directory, (before, after or before))):
+    # The repository is needed to look up a version, and to find the newest release.
+    names_version = any(text and not _is_directory(text) for text in (before, after))
+    if names_version or not before:
         repo = open_repository(repository, keys, brand)
     old = _contents(before, repo, variant)
     if after:
@@ -132,4 +133,5 @@ def _unreleased(name: str, variant: Variant) -> differences.ReleaseContents:
 
 
 def _is_directory(text: str) -> bool:
+    """Return whether an argument is a path, and not a version. With a slash, it need not exist."""
     return os.sep in text or resolve_from_caller(Path(text)).is_dir()

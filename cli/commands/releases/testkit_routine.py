@@ -62,7 +62,11 @@ _RULES = (
     "notes span several cuts", "a pause arrives", "a copy is behind", "a copy catches up",
     "a stale timer goes on", "a channel outlasts its first expiry", "a decision is not repeated",
 )  # fmt: skip
-"""The rare situations that `search` counts, to show that the histories have reached them."""
+"""The rare situations that `search` counts, to show that the histories have reached them.
+
+The "copy" is the web server's. The timer is "stale" once the team has renewed its keys, because the
+timer's key directory is then outdated.
+"""
 
 
 def search(directory: Path, seed: int, histories: int, deadline: float = math.inf) -> Counter[str]:
@@ -142,7 +146,7 @@ class _Team:
         """The commits that have not been reverted, by their subjects."""
         self.reverted: set[str] = set()
         self.reasons: dict[int, str] = {}
-        """Why the team gave up a version of bash."""
+        """For each version of bash that the team has given up, the reason that it gave."""
         self.serial = 1
         self.is_down = False
         shutil.copytree(self.place / "keys", self.place / "timer")
@@ -216,9 +220,8 @@ class _Team:
         if _version_numbers(self.newest[source]) <= _version_numbers(self.newest[channel]):
             source = "alpha"
         version = self.newest[source]
-        if version in self.withdrawn or _version_numbers(version) <= _version_numbers(
-            self.newest[channel]
-        ):
+        is_newer = _version_numbers(version) > _version_numbers(self.newest[channel])
+        if version in self.withdrawn or not is_newer:
             raise _NoEffect
         percent = self.dice.choice((100, 100, 10))
         self._enter(channel, version, f"promote {version} {source} {channel}", percent)
@@ -340,6 +343,8 @@ class _Team:
         ]
         self.counts["notes span several cuts"] += bool(between)
         if self.releases[version].bash < superseded.bash:
+            # The team decides only once, in alpha, which may have a newer bash than this channel.
+            # If it gave up 5.9 there, that reason must also appear when beta goes back from 5.7.
             reasons = (why for bad, why in self.reasons.items() if bad >= superseded.bash)
             assert any(why in notes for why in reasons), "the notes give the reason for going back"
             self.counts["a decision is not repeated"] += channel != "alpha"

@@ -101,7 +101,8 @@ def new(
         # With `--from CLONE/os/brands/acme`, the default is the directory acme next to CLONE.
         if moved is None or moved.parent.parts[-2:] != BRANDS.parts:
             raise click.UsageError("missing the product's NAME")
-        directory = moved.parents[2].parent / moved.name
+        clone = moved.parents[2]
+        directory = clone.parent / moved.name
     target, bases = directory.resolve(), BaseCache.in_cache(cache_dir())
     first, url = _first_base(bases, sources)
     created = create_product(
@@ -176,9 +177,10 @@ def base() -> None:
 @base.command()
 def show() -> None:
     """Show the base version of this product."""
-    _, found = _product()
-    click.echo(f"{found.name} is based on {found.base.version}, commit {found.base.commit[:12]}")
-    click.echo(f"from {found.sources or 'a package'}")
+    _, settings = _product()
+    pinned = settings.base
+    click.echo(f"{settings.name} is based on {pinned.version}, commit {pinned.commit[:12]}")
+    click.echo(f"from {settings.sources or 'a package'}")
 
 
 @base.command()
@@ -241,27 +243,30 @@ def update(requested: str) -> None:
     suggest("see what changes", command="./strake diff")
 
 
-def _fetch_current_base(bases: BaseCache, root: Path, found: Settings) -> None:
-    """Put the base that the product had into the cache. Raises ProductError."""
-    if not bases.git.has_commit(found.base.commit):
-        bases.from_git(found.sources or str(root), found.base.commit)
+def _fetch_current_base(bases: BaseCache, root: Path, settings: Settings) -> None:
+    """Put the base that the product had before the update into the cache. Raises ProductError."""
+    if not bases.git.has_commit(settings.base.commit):
+        bases.from_git(settings.sources or str(root), settings.base.commit)
 
 
-def _print_upgrade_notes(bases: BaseCache, root: Path, found: Settings, selected: Base) -> None:
-    """Print the upgrade notes from the old base (`found`) to `selected`. A downgrade has none."""
-    if parse_version(selected.version) < parse_version(found.base.version):
+def _print_upgrade_notes(bases: BaseCache, root: Path, settings: Settings, selected: Base) -> None:
+    """Print the upgrade notes from the base in `settings` to `selected`. A downgrade has none."""
+    if parse_version(selected.version) < parse_version(settings.base.version):
         return
     try:
-        _fetch_current_base(bases, root, found)
+        _fetch_current_base(bases, root, settings)
     except ProductError as error:
         log(f"warning: read docs/migrate/upgrading.md of the new base, because {error.message}")
         return
-    for page in upgrade_notes.between(bases.git, found.base.commit, selected.commit):
+    for page in upgrade_notes.between(bases.git, settings.base.commit, selected.commit):
         click.echo("\n".join(("", *map(printable, page.splitlines()), "")))
 
 
 def _from_package(bases: BaseCache, requested: str) -> Base:
-    """Return the base from a package file, or the installed base.
+    """Return a base that does not come from git.
+
+    `requested` is the path of a wheel or a source distribution. It may also be a version or "",
+    which both select the Strake that is installed.
 
     Raises:
         ProductError: the requested version is not the installed one.

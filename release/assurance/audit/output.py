@@ -4,6 +4,11 @@ A `Report` is about one flavor of a release. Each `Finding` in it is the status 
 in one source package. The finding's `basis` says who or what decided that status, and its
 `binaries` are the shipped packages that have the code. A status `applies` if the release is or may
 be vulnerable. `Threshold.counts(finding)` says whether a finding fails the audit.
+
+A finding is `accepted` if it applies, but the vendor has decided to ship it. It is `undetermined`
+if it is open only because nobody has examined it yet. A binary's `parts` say where the release has
+it: in the image, or in some extensions or container images. A report's `gaps` are sentences that
+say what the audit could not know.
 """
 
 from __future__ import annotations
@@ -210,7 +215,7 @@ def _source_lines(
     shown.sort(key=_urgency)
     binaries, first = _binaries(findings), findings[0]
     names = list(dict.fromkeys(binary.name for binary in binaries))
-    if len(names) > _NAMES + 1 and not everything:
+    if len(names) > _NAMES + 1 and not everything:  # "1 more" would be no shorter than the name.
         names[_NAMES:] = [f"{len(names) - _NAMES} more"]
     parts = ", ".join(dict.fromkeys(part for binary in binaries for part in binary.parts))
     how = "linked into" if _is_static(first) else "in"
@@ -258,7 +263,10 @@ def _state(finding: Finding) -> str:
 
 
 def _exclusions(report: Report) -> Iterator[str]:
-    """Yield how many vulnerabilities do not affect the release, for each reason."""
+    """Yield how many vulnerabilities do not affect the release, for each reason.
+
+    A vulnerability that does not affect one package, but applies to another, is not counted.
+    """
     applying = {finding.id for finding in report.findings if finding.status.applies}
     excluded = {
         finding.id: finding.basis

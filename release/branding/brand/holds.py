@@ -103,8 +103,9 @@ def kept(
     names = [hold.package for hold in holds if not hold.expired]
     if not names:
         return []
-    if named := [package for package in native if package.name in names]:
-        controls = catalogue.for_architecture(NATIVE).assumed_controls(named)
+    if held_on_x86 := [package for package in native if package.name in names]:
+        # A package's "controls" are its Debian control fields, which name its source package.
+        controls = catalogue.for_architecture(NATIVE).assumed_controls(held_on_x86)
         names += (origins.source(fields).name for fields in controls.values())
     found = kept_back(
         names, catalogue.assumed_controls(packages), functools.cache(catalogue.newest)
@@ -121,14 +122,16 @@ def refuse_moved(
     `before` and `after` are the packages of the old and the new base. A hold also covers the other
     packages from the same source, so a hold on libc6 refuses a new version of libc-bin.
     """
-    # The directory of a package in the pool is named after its source.
+    # A lock does not name a package's source, but its path in Debian's pool does, as in
+    # pool/main/g/glibc/libc6_2.41-12_amd64.deb.
     fields = {
         old.name: {"package": old.name, "version": old.version, "source": old.pool.split("/")[-2]}
         for old in before
     }
     for hold in (hold for hold in holds if not hold.expired):
-        # There is no mirror to ask here, so the lookup of newer packages always finds nothing.
-        names = selected(hold.package, fields, lambda _: None) or ()
+        # `selected` returns the packages that the hold covers. There is no mirror to ask here for
+        # a package's newest version, so `newest` always finds nothing.
+        names = selected(hold.package, fields, newest=lambda _: None) or ()
         for new in after:
             if new.name in names and new.version != fields[new.name]["version"]:
                 raise HoldError(

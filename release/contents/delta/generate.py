@@ -47,6 +47,7 @@ def generate_delta(
     """Generate the delta from `old` to `new`, verify it by applying it, and write it to `target`.
 
     `lz4` must be the old release's liblz4, because machines apply the delta with that library.
+    `clusters` are the options with which mkfs.erofs has compressed the root slots.
 
     Raises:
         GenerateError: a release is incomplete, or the delta does not reproduce the new release.
@@ -56,8 +57,9 @@ def generate_delta(
     uki = new.uki.read_bytes()
     slots = _without_tree(old.slot, before), _without_tree(new.slot, after)
     all_files = list(changes.pair_files(changes.contents(old.root), changes.contents(new.root)))
-    # `prepared` has the files that the part `sources` gives a machine. The part `files` uses each
-    # of them as its own patch base, so that its patch is nearly empty.
+    # From the part `sources`, a machine gets the new version of some Python files, and compiles
+    # their bytecode. `prepared` lists both kinds of files. The part `files` must still place them
+    # in the slot, but it patches from their new content, so those patches are nearly empty.
     prepared, sources = changes.prepare(all_files, old.root, target.parent)
     changed = (prepared.get(file.path, file) for file in all_files if file.old != file.new)
     files, rest = slot_parts.parts(*slots, changed, lz4, clusters)

@@ -18,7 +18,7 @@ import hashlib
 import re
 from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import replace
-from itertools import pairwise
+from itertools import chain, pairwise
 from pathlib import Path
 
 from release.assurance.advisories import names
@@ -107,10 +107,9 @@ def write(
     existing_comparisons = {path for path in pairs if (store.directory / path).exists()}
     pages = {}
     for path, (before, after) in pairs.items():
-        if path in existing_comparisons:
-            continue
-        # Only a channel's newest releases get a comparison page that they lack.
-        if after in releases[after.channel][:MAX_RECENT_RELEASES]:
+        # A missing comparison page is generated only for a channel's newest releases.
+        is_missing = path not in existing_comparisons
+        if is_missing and after in releases[after.channel][:MAX_RECENT_RELEASES]:
             found = compare_releases(store.targets, before, after, read)
             if found is not None:
                 pages[path] = comparison(theme, before, after, found)
@@ -121,21 +120,27 @@ def write(
     )
     _link_advisories(store, state, listed)
     _write_security_txt(store, site, state.timestamp.signed.expires)
-    for entry in (entry for channel_entries in releases.values() for entry in channel_entries):
+    for entry in chain.from_iterable(releases.values()):
         if (path := release_path(entry.channel, entry.version)) not in settled:
             pages[path] = release(site, entry)
         if entry.problems:
             input_digests.pop(path, None)  # A page that shows a problem never becomes settled.
-    newest = site.newest
-    old = site.before(newest) if newest else None
-    changes = compare_releases(store.targets, old, newest) if old and newest else None
-    pages[FRONT] = front_page(site, changes)
+    pages[FRONT] = _front_page(store, site)
     for path, text in pages.items():
         _write_page(store, store.directory / path, text)
-    for file in _generated_pages(store.directory, pages.keys() | comparison_paths | settled):
+    still_needed = pages.keys() | comparison_paths | settled
+    for file in _generated_pages(store.directory, without=still_needed):
         file.unlink()
     if set(input_digests.values()) != rendered_digests:
         store.replace(record, "\n".join(input_digests.values()).encode())
+
+
+def _front_page(store: Store, site: Site) -> str:
+    """Render the front page, with what the newest release has changed since the one before it."""
+    newest = site.newest
+    old = site.before(newest) if newest else None
+    changes = compare_releases(store.targets, old, newest) if old and newest else None
+    return front_page(site, changes)
 
 
 def _archived_inputs(
@@ -153,10 +158,11 @@ def _archived_inputs(
         )
     style_digest = hashlib.sha256(repr(style).encode()).hexdigest()
     for channel in channels:
-        # Offers are newest first. Skip those that other pages may need in full: the paused ones at
-        # the top, the recent ones, and one more, with which the last recent one is compared.
-        paused = next((n for n, offer in enumerate(channel.offers) if offer.rollout), 0)
-        archived = channel.offers[paused + MAX_RECENT_RELEASES + 1 :]
+        # Offers are newest first. Other pages may need the first ones in full, so those are not
+        # archived: any paused releases at the top, then the recent ones, and then one more, with
+        # which the last recent one is compared. With 2 paused and 12 recent, that skips 15.
+        paused_count = next((n for n, offer in enumerate(channel.offers) if offer.rollout), 0)
+        archived = channel.offers[paused_count + MAX_RECENT_RELEASES + 1 :]
         for offer, previous in pairwise(archived):
             role = state.roles[release_role(channel.name, offer.version)].signed
             parts = (
@@ -205,7 +211,11 @@ def _link_advisories(store: Store, state: State, listed: Supplements) -> None:
 
 
 def _write_security_txt(store: Store, site: Site, now: datetime.datetime) -> None:
-    """Write or remove security.txt (RFC 9116), unless the owner has put their own there."""
+    """Write or remove security.txt (RFC 9116), unless the owner has put their own there.
+
+    The file is removed if the brand has no security contact. It expires about half a year after
+    `now`.
+    """
     path, theme = store.directory / security_txt.PATH, site.theme
     known = path.read_bytes() if path.exists() else None
     if known is not None and not known.startswith(security_txt.MARK.encode()):
