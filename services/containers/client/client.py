@@ -102,6 +102,7 @@ class Client:
             upload=upload,
         )
         if host not in self._transports:
+            # If two threads get here at once, `setdefault` makes both use the same transport.
             self._transports.setdefault(host, self._transport(host))
         return self._transports[host].send(request)
 

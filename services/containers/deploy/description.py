@@ -5,7 +5,10 @@ file. An *instance* is one container that is made from it. For example, `{"Name"
 "nginx", "Count": 2}` is the component web, with the instances web-1 and web-2.
 
 A description comes from the user's file. gear adds the instances with their hosts and ports, and
-stores the result on those hosts, in the deployment's *record*.
+stores the result on those hosts, in the deployment's *record*. The user gets it as a *result file*.
+
+A *link* lets one container reach a port of another at a local address. If web links to db, web-1
+may connect to 127.0.0.1:5432, and reaches db-1 on whichever host that runs.
 """
 
 from __future__ import annotations
@@ -48,11 +51,19 @@ class LinkRule(NamedTuple):
 
     to: str
     ports: Mapping[int, int]
-    """For each internal port, its port in the linking container, or 0. Empty means all ports."""
+    """Maps each linked port of `to` to the port at which the linking container reaches it.
+
+    With `{5432: 6000}`, the container connects to port 6000. With `{5432: 0}`, gear chooses the
+    port. An empty mapping links all published TCP ports, and lets gear choose for each.
+    """
     non_local: bool = False
     """Whether the link's addresses start at 192.168.1.1, and not at 127.0.0.1."""
     match_port: bool = False
-    """Whether each target gets its own address, so that it can keep its port number."""
+    """Whether each instance of `to` gets its own address, so that it can keep its port number.
+
+    db-1 and db-2 are then at 127.0.0.1:5432 and 127.0.0.2:5432. Without this, they are at
+    127.0.0.1:5432 and 127.0.0.1:5433.
+    """
 
 
 class Build(NamedTuple):
@@ -158,7 +169,8 @@ class Instance:
     image: str = ""
     """The `Image` of the instance's entry in a result file, if any.
 
-    It never decides what runs. It only gives a warning if the user has edited it.
+    The component's image is what runs. This field only serves to warn a user who has edited the
+    entry, and expects another image to run.
     """
 
 
@@ -217,7 +229,7 @@ class Description:
         return [instance for instance in self.instances if instance.component == component]
 
     def start_order(self) -> list[str]:
-        """Return the components, each after those that it links to. Raises Invalid for a cycle.
+        """Return the components, each after those that it `needs`. Raises Invalid for a cycle.
 
         A component may link to itself, which is no cycle. geard, gear's predecessor, forms clusters
         in this way: db-1 and db-2 each get a link to the other.

@@ -1,18 +1,29 @@
 """Collect the facts about each mount of a plan, for `model.data_rules` to judge.
 
-gear copies a volume to another host, but only the user copies data to another directory or volume.
-That is needed after a move, an edit of the file, or a deployment from another checkout. The hosts
-are asked what both places have, so shared storage and finished copies pass.
+When a container moves to another host, gear copies its volumes there. In all other cases in which
+data has to change places, the user must copy it: when a container with a host directory moves, when
+the file names another directory or volume, or when the file is deployed from another checkout. gear
+then asks the hosts what the old and the new place contain. So it accepts a finished copy, and also
+storage that both hosts share.
 
 For example, a file changes db's directory from /srv/a to /srv/b. The deployment's stored record
 says that db-1 has had its data in /srv/a, so both *places* are compared. If /srv/b is empty, the
 deployment is refused. If it has older or fewer files, there is a warning.
 
-In this module, `order` is the user's request, and a `step` is what happens to one container. Its
-`before` is the installed container, `upcoming` the new one, and `source` the machine that it leaves
-in a move. `placed_mounts` are mounts with their symbolic links resolved. The record lists the place
-that each instance has used in `mounts`, the places with current data in `current_hosts`, and those
-that the data has left in `former_places`.
+These names come from other modules:
+
+    order                 the user's request
+    step                  what the plan does to one container on one machine
+    step.before           the container that this machine has under that name, if any
+    step.upcoming         the container as it will be installed
+    step.source           in a move, the machine that the container leaves
+    step.transfers        the volumes that gear copies from another host
+    placed_mounts         a container's mounts, with their symbolic links resolved
+    wanted.one_host       whether the deployment is a Compose project
+    record.current        the deployed version, which is missing after a removal
+    record.mounts         the place that each instance has used, for each path in the container
+    record.current_hosts  the places that have current data
+    record.former_places  the places that the data has left
 """
 
 from __future__ import annotations
@@ -142,29 +153,55 @@ class Relocations:
 
     def _of_new_mount(self, step: Step, mount: Volume) -> Iterator[Facts]:
         """Yield the facts about a mount that the container has not had before."""
-        own = Facts(container=step.name, place=f"{mount.source} on {step.host}")
-        # A project's directory such as ./html has files on the machine that runs the command. gear
-        # does not copy it, so it must not be empty on the remote host.
+        yield from self._empty_remote_directory(step, mount)
+        yield from self._empty_read_only_directory(step, mount)
+        yield from self._servers_outside_deployment(step, mount)
+
+    def _empty_remote_directory(self, step: Step, mount: Volume) -> Iterator[Facts]:
+        """Yield facts if a project's directory has files here, but is empty on the remote host.
+
+        For example, ./html has files on the machine that runs the command. gear does not copy them,
+        so a web server on another host would serve an empty directory.
+        """
         is_filled = mount.source in self.data.wanted.components[step.component].filled_paths
         if is_filled and not step.host.is_local:
             found = self.ask(step.machine, mount.source)
             if found and not found.files:
-                yield replace(own, contents=found, earlier_place=f"{mount.source} on this machine")
+                yield Facts(
+                    container=step.name,
+                    place=f"{mount.source} on {step.host}",
+                    contents=found,
+                    earlier_place=f"{mount.source} on this machine",
+                )
+
+    def _empty_read_only_directory(self, step: Step, mount: Volume) -> Iterator[Facts]:
+        """Yield facts if a read-only mount changes to another directory, which is empty.
+
+        If the file changes such a mount from /srv/a to /srv/b, /srv/b may have older or fewer
+        files. That is no problem, because the container writes nothing there.
+        """
         holder = step.source or step.machine
-        # The file may change a read-only mount from /srv/a to /srv/b. Only an empty /srv/b is a
-        # problem then. Older or fewer files are not, because the container writes nothing there.
         if mount.read_only and mount.is_host_path and step.name in holder.containers:
             for old_mount in holder.containers[step.name].container.mounts:
                 if old_mount.path == mount.path:
                     facts = self._compared(step, mount, DataPlace(holder.id, old_mount.source))
                     if facts.contents and not facts.contents.files:
                         yield facts
-        # A container outside the deployment may be a second server on the same data.
+
+    def _servers_outside_deployment(self, step: Step, mount: Volume) -> Iterator[Facts]:
+        """Yield facts for each container outside the deployment that is a second server on a mount.
+
+        For example, old-db runs postgres:15 on /srv/db, and the plan would start postgres:16 on the
+        same directory. A backup container that mounts /srv/db is no such server. Two servers of one
+        kind may also share other directories, as two nginx containers share their pages, unless one
+        container is a copy of the other.
+        """
         for other in step.machine.mounts:
             is_foreign = (step.machine.id, other.container) not in self.data.record.containers
             is_same_server = not data_rules.servers_of(other.image, other.path).isdisjoint(
                 data_rules.servers_of(step.container.image, mount.path)
             )
+            # A server's directory is a volume that its image declares, or a known database's path.
             is_private_data = other.is_server_directory or self._is_copy_of(step, other.container)
             if (
                 is_foreign
@@ -172,9 +209,12 @@ class Relocations:
                 and is_private_data
                 and mount.shares_writes(other.volume)
             ):
-                name = f"{other.container} on {step.host} also writes"
-                remedy = "to replace its deployment, pass --name; or use another volume"
-                yield replace(own, place=mount.source, second_server=name, remedy=remedy)
+                yield Facts(
+                    container=step.name,
+                    place=mount.source,
+                    second_server=f"{other.container} on {step.host} also writes",
+                    remedy="to replace its deployment, pass --name; or use another volume",
+                )
 
     def _is_copy_of(self, step: Step, other: str) -> bool:
         """Return whether a Compose service writes only to mounts that `other` has too.
@@ -208,7 +248,11 @@ class Relocations:
                 )
 
     def _compared(self, step: Step, mount: Volume, earlier: DataPlace) -> Facts:
-        """Ask the hosts what a mount's place and an earlier one have, and return those facts."""
+        """Ask the hosts what a mount's place and an earlier one have, and return those facts.
+
+        `is_left_behind` tells `data_rules` that the data has once moved away from the mount's
+        place, which may therefore have an outdated copy. A rollback is always taken for that case.
+        """
         record, machine = self.data.record, self.data.machines.get(earlier.machine)
         host = machine.host if machine else record.contacts[earlier.machine].locator
         place = step.upcoming.place_of(mount.source)
@@ -253,7 +297,8 @@ class Relocations:
         is_installed = step.name in holder.containers
         here = self._place(step.machine.id, mount.source)
         places = self._mounted_places(step, mount)
-        # If one of several predecessors has used this very place, the others are irrelevant.
+        # A new container may have several predecessors, such as the deleted db-1 and cache-1. If
+        # one of them has used this very place, the places of the others are irrelevant.
         if here in places:
             places = {here}
         is_running_there = is_installed and places and holder.containers[step.name].running
@@ -261,30 +306,43 @@ class Relocations:
             places |= self._recorded_places(step, mount)
         was_used = (step.machine.id, mount.source) in record.current_hosts
         if mount.is_host_path and not places and not was_used:
-            # The directory may have had its data on another host, or in another checkout.
-            sources = (mount.source, self._in_last_checkout(mount.source))
-            places = {
-                self._place(machine_id, source)
-                for machine_id, source in record.current_hosts
-                if source in sources
-            }
+            places = self._same_directory_elsewhere(mount)
         places.discard(here)
-        # A place that any container of the plan still mounts has not been left behind. So a new
-        # container is not expected to have its data.
+        # If db-1 keeps /srv/a, a new db-2 with /srv/b is not expected to have the data of /srv/a.
         if not is_installed:
             places -= {DataPlace(other.machine, other.source) for other in mounts_of(self.steps)}
         if not mount.is_host_path:
-            # The mount is a volume. An earlier directory is always compared with it. An earlier
-            # volume of the same name never is, because gear copies that itself. An earlier volume
-            # of another name is compared for a Compose project, and after a removal. A running
-            # deployment from a JSON file may change volumes, and only gets a warning elsewhere.
-            is_strict = self.data.wanted.one_host or not record.current
-            places = {
-                place
-                for place in places
-                if place.source.startswith("/") or (is_strict and place.source != mount.source)
-            }
+            places = {place for place in places if self._needs_copy_into(mount, place)}
         return sorted(places)
+
+    def _same_directory_elsewhere(self, mount: Volume) -> set[DataPlace]:
+        """Return the places where a mount's directory has had its data so far.
+
+        For /srv/v2/data, these may be /srv/v2/data on another host, or /srv/v1/data if the last
+        deployment was made from the checkout /srv/v1.
+        """
+        sources = (mount.source, self._in_last_checkout(mount.source))
+        return {
+            self._place(machine_id, source)
+            for machine_id, source in self.data.record.current_hosts
+            if source in sources
+        }
+
+    def _needs_copy_into(self, volume: Volume, earlier: DataPlace) -> bool:
+        """Return whether the user must have copied the data of an earlier place into a volume.
+
+        For the volume `data`, that depends on the earlier place:
+
+        - The directory /srv/db: always.
+        - The volume `data` on another host: never, because gear copies that itself.
+        - The volume `old`: in a Compose project, and after the deployment was removed. A deployment
+          from a JSON file may change its volumes while it is installed, and only gets a warning.
+        """
+        if earlier.source.startswith("/"):
+            return True
+        if earlier.source == volume.source:
+            return False
+        return self.data.wanted.one_host or not self.data.record.current
 
     def _mounted_places(self, step: Step, mount: Volume) -> set[DataPlace]:
         """Return what the container's installed version writes to at a mount's path.

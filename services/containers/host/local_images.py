@@ -44,8 +44,8 @@ class Image(NamedTuple):
     def is_built_as(self, name: str) -> bool:
         """Return whether `name` refers to this image as a local build.
 
-        podman tags local builds in `localhost/`. So `app` does if the tags have
-        `localhost/app:latest`.
+        podman tags local builds in `localhost/`. So an image with the tag `localhost/app:latest` is
+        built as `app`, and an image that has only `docker.io/library/app:latest` is not.
         """
         return f"localhost/{with_tag(name).removeprefix('localhost/')}" in self.tags
 
@@ -59,14 +59,18 @@ def find_image(name: str) -> Image | None:
     config = document.get("Config") or {}
     ports = (port.partition("/") for port in config.get("ExposedPorts") or ())
     check = document.get("Healthcheck") or config.get("Healthcheck") or {}
+    # A check's `Test` is a list such as ["CMD", "true"]. ["NONE"] turns the check off.
+    test_kind = (check.get("Test") or ["NONE"])[0]
     return Image(
-        document["Id"],
-        tuple(sorted(map(normal_path, config.get("Volumes") or ()))),
-        tuple(sorted(int(port) for port, _, kind in ports if port.isdecimal() and kind != "udp")),
-        (check.get("Test") or ["NONE"])[0] != "NONE",
-        tuple(document.get("RepoTags") or ()),
-        _check_seconds(check) if check else 0,
-        document.get("Created") or "",
+        id=document["Id"],
+        volumes=tuple(sorted(map(normal_path, config.get("Volumes") or ()))),
+        exposed_ports=tuple(
+            sorted(int(port) for port, _, kind in ports if port.isdecimal() and kind != "udp")
+        ),
+        has_check=test_kind != "NONE",
+        tags=tuple(document.get("RepoTags") or ()),
+        check_seconds=_check_seconds(check) if check else 0,
+        created=document.get("Created") or "",
     )
 
 
@@ -81,7 +85,7 @@ def _check_seconds(check: dict[str, int]) -> float:
 
 
 def lacks_path(image_id: str, path: str) -> bool:
-    """Return whether an image is known to have nothing at a path."""
+    """Return whether an image has nothing at a path, or False if the image cannot be mounted."""
     if not (root := podman.run("image", "mount", image_id, check=False).text.strip()):
         return False
     try:
@@ -131,6 +135,7 @@ def obtain_image(name: str, progress: Progress, *, pull: bool = False) -> Image:
             "pull", "--quiet", f"docker://docker.io/{name}", check=False, timeout=None
         )
     queries.forget("image")
+    # The last word that podman prints is the ID of the image that it has pulled.
     if done.returncode or not (image := find_image(done.text.split()[-1])):
         raise _pull_error(name, done, is_missing=not pull)
     progress(f"Pulled {name}")
