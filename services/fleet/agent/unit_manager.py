@@ -11,7 +11,12 @@ These rules apply here:
 
 Each unit has an `Entry`. Its `since` is the time at which fleet started the unit, or 0, and its
 `run` records how that start went. A unit is *displaced* if a unit of the machine has since taken
-its name, and *pulled in* if a timer, a socket or another unit has started it.
+its name, and *pulled in* if a timer, a socket or another unit has started it. An *override* is a
+drop-in on the machine that replaces the unit's `ExecStart=`, and fleet does not start such a unit.
+
+The machine's *lease* in etcd tells the cluster that it is alive, and lasts `agent_ttl` after each
+renewal. A unit with `CutOff=stop` must be gone before the lease expires, because the cluster then
+starts it elsewhere.
 """
 
 from __future__ import annotations
@@ -47,7 +52,7 @@ They need no daemon-reload, because that target has already started its dependen
 """
 _STRONG_DEPENDENCIES = ("Requires", "Requisite", "BindsTo", "PartOf")
 _KILL_MARGIN = 0.1
-"""The fraction of `agent_ttl` that is left of the lease when a `CutOff=stop` unit is killed."""
+"""How long before the lease expires a `CutOff=stop` unit is killed, as a part of `agent_ttl`."""
 
 
 class UnitManager:
@@ -114,7 +119,11 @@ class UnitManager:
             await self._tasks.cancel()
 
     async def load(self, unit: Unit, stop_request: float = 0.0) -> None:
-        """Install a unit file and load it into systemd, unless the name belongs to the machine."""
+        """Install a unit file and load it into systemd, unless the name belongs to the machine.
+
+        `stop_request` is the time stamp of the last request to stop the unit that has been carried
+        out. It is only stored here, so that the agent does not carry out that request again.
+        """
         name, options = unit.name, units.parse(unit.contents)
         entry, before = _entry(unit, options), self._entries.get(name)
         entry.stop_request, entry.saved = stop_request, self._files.run(name)
@@ -132,8 +141,10 @@ class UnitManager:
             entry.timer.last_run = before.timer.last_run
         self._states.add(entry)
         await self._states.refresh([name])
+        # A unit that requires this one may have been started too early. systemd has then refused it
+        # with a message such as "Unit db.service not found".
         for other in self._dependents(name):
-            if f"Unit {name} " in other.run.cause:  # systemd could not find or load this unit.
+            if f"Unit {name} " in other.run.cause:
                 self._revive(other)
         if before and before.was_pulled_in and before.unit.contents != unit.contents:
             # The old version ran only because other units required it, and stopping it took them
@@ -167,7 +178,7 @@ class UnitManager:
         await self._states.refresh([name])
 
     async def stop(self, name: str, deadline: float | None = None) -> None:
-        """Stop a unit and its containers. Kill them before `deadline`, on the clock of `now`."""
+        """Stop a unit and its containers. Kill them before `deadline`, a CLOCK_BOOTTIME value."""
         entry = self._entries[name]
         if not entry.stopping:
             entry.was_pulled_in = not entry.since and entry.status.active in RUNNING
@@ -310,10 +321,10 @@ class UnitManager:
         return [entry for entry in self._entries.values() if name in entry.required]
 
     def _revive(self, entry: Entry) -> None:
-        """Have the reconciler start a launched unit again if a dependency took it down.
+        """Have the agent start a unit again if fleet had started it, and a dependency took it down.
 
-        This only resets `since` to 0. The reconciler starts every launched unit for which that is
-        0.
+        This only resets `since` to 0. The agent then sees a unit that should run and has not been
+        started, and calls `start`.
         """
         down = entry.run.outcome in (Outcome.STOPPED, Outcome.NOT_STARTED)
         if entry.since and down and entry.status.active not in RUNNING:

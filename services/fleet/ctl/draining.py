@@ -2,6 +2,9 @@
 
 The *engine* is the cluster's scheduler, which moves the units. Time is counted in *attempts* of two
 seconds. A *single writer* is a unit with `CutOff=stay`, whose data is on its machine.
+
+Creating a `MachineDrain`, the `goal`, asks the engine for the drain. Its `units` are those that are
+still on the machine. Each of them is either `under_way`, or `staying` because it cannot move.
 """
 
 from __future__ import annotations
@@ -47,7 +50,7 @@ class _Display:
         self._machine_id, self._label = machine_id, label
         self._shown: set[str] = set()
         self._leaving = {u["name"]: u for u in client.units() if u.get("machineID") == machine_id}
-        """The units that the machine has held, and whose new place has not been shown."""
+        """The units that were on the machine at the start. `_follow` removes those that arrive."""
         states = client.cache.states(self._leaving)
         self._were_up = {name for name, found in states.items() if any(map(is_up, found))}
         self._restarted: list[str] = []
@@ -57,6 +60,7 @@ class _Display:
         """Return whether nothing is left that should have moved. Raises FleetError."""
         flags = self._flags
         request = {"force": flags.force, "keepSingleWriters": flags.keep_single_writers}
+        # Warn before the drain begins, of the units that the server expects to take down.
         expected = self._client.preview(f"machines/{self._machine_id}/preview-drain", request)
         self._warn_of_interruptions(expected)
         self._warn_of_data(expected)
@@ -67,7 +71,8 @@ class _Display:
             keep_single_writers=flags.keep_single_writers,
         )
         self._announce(goal)
-        self._warn_of_data(self._leaving.keys() - {unit["name"] for unit in goal.staying})
+        moving = self._leaving.keys() - {unit["name"] for unit in goal.staying}
+        self._warn_of_data(moving)
         if flags.no_block:
             print(f"Triggered drain of machine {self._label}")
         else:

@@ -1,6 +1,8 @@
 """Tell from a reported state whether a unit is healthy on a machine, or how it has failed there.
 
-A *copy* is one unit on one machine.
+A *copy* is one unit on one machine. Its state has systemd's `load`, `active` and `sub` states,
+and two fields from fleet's agent. `health` is empty unless a health check is pending or failing.
+`outcome` is empty unless the unit has ended, keeps crashing, or was not started.
 """
 
 from __future__ import annotations
@@ -27,7 +29,7 @@ def cause(state: UnitState) -> str:
 
 
 def is_serving(state: UnitState | None) -> bool:
-    """Return whether a copy is up and healthy. `health` and `outcome` are empty in that case."""
+    """Return whether a copy is up and healthy."""
     return state is not None and state.active in UP and not (state.health or state.outcome)
 
 
@@ -36,7 +38,11 @@ def failure(state: UnitState, *, strict: bool = False) -> Failure | None:
     has_restarted = state.restarts > 0 or "auto-restart" in state.sub
     # `since` is the time of the last start, or 0 if the unit was never started.
     has_ended = state.active == "inactive" and state.since > 0
-    if state.outcome is Outcome.REFUSED or (state.outcome and state.load in _LOAD_FAILURES):
+    # REFUSED means that the machine has its own unit of this name, so fleet did not install it.
+    is_refused = state.outcome is Outcome.REFUSED
+    # A bad `load` state is a failure only once the agent has reported an outcome too.
+    has_bad_file = bool(state.outcome) and state.load in _LOAD_FAILURES
+    if is_refused or has_bad_file:
         what = "cannot be loaded"
     elif state.active == "failed" or state.outcome is Outcome.NOT_STARTED:
         what = "failed"

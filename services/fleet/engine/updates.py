@@ -14,9 +14,9 @@ The rules:
    replaced after its instances.
 3. If a unit fails, it and the updated instances of its template get their old versions back, and
    the remaining units are skipped.
-4. A failure causes no rollback if the instance was down before, and the new version already works
-   in another instance. Nor does the failure of a global unit on a machine where it was down before,
-   if the unit was up on some other machine.
+4. Two failures are *excused*, and cause no rollback. One is that of an instance that was down
+   before, if the new version already works in another instance. The other concerns a global unit,
+   which runs on many machines: if it was up on machine A and down on B, a failure on B is excused.
 5. Two updates of one template do not run at the same time: the later one waits. But if `api@1` is
    being updated to v2, and a waiting update has v3 for `api@1`, the update to v2 is rolled back, so
    that the update to v3 can begin.
@@ -115,8 +115,9 @@ class _Updating:
         of a member's template is moving or being updated, so that `api@1` and `api@2` are not
         replaced at the same time.
 
-        There is one exception. If the unit already runs in two versions, a move of its own group is
-        not waited for: the newer version may be broken, and this update may be the repair.
+        There is one exception. Suppose that the unit is moving from v1 to v2, and the copy of v2
+        never gets healthy. That move would not end, and this update may bring the repair, v3. So a
+        move of the unit's own group is not waited for while the unit runs in two versions.
         """
         group = moves.group_of(self._cluster, job)
         if job.has_one_version and any(moves.is_moving(self._cluster, member) for member in group):
@@ -287,6 +288,7 @@ class _Updating:
             return Failure("stays", holder.machine.id, "that machine is down")
         if holder is None or not holder.alive:
             return self._fits_no_machine(job)
+        # `is_placed` means that the unit is not being removed from its holder.
         if job.is_placed and job.assignments[holder.machine.id].hash != job.unit.hash:
             return self._fits_no_machine(job)  # The scheduler has left the old version running.
         # The other units of the group move to the new holder too. If one of them fails there while
@@ -307,9 +309,10 @@ class _Updating:
     def _judge_global(self, unit: UnitUpdate, job: Job) -> Failure | bool:
         """Like `_judge`, for a global unit.
 
-        Suppose that the unit was up on A and down on B before the update. Then B is judged only
-        once the new version is up on A, so a failure that is returned for B is one that rule 4
-        excuses. During a restore, B is not judged at all.
+        Suppose that the unit was up on A and down on B before the update. A's verdict comes first:
+        while A has failed or is not up yet, that is the result. Once A is up, the result is B's
+        verdict, and `_on_failure` excuses it if it is a failure (rule 4). During a restore, only A
+        matters.
         """
         hosts = [host for host in self._cluster.hosts_of(job) if job.is_wanted_on(host)]
         if not hosts:
@@ -371,9 +374,11 @@ class _Updating:
         """Return a failure once the time for a unit, or for a batch of a global unit, is up.
 
         The operator's timeout applies to a new version. For a restore, or if the operator gave
-        none, the limit is `moves.START_TIMEOUT_S`. That default does not apply to a task that is
-        still running, such as a backup: a `RunOnce=` unit, or a unit that fleet has not started
-        itself.
+        none, the limit is `moves.START_TIMEOUT_S`.
+
+        That default does not apply to a task that is still running, because a backup, for example,
+        may rightly take hours. A task is a `RunOnce=` unit, or a unit that something other than
+        fleet has started, such as a timer. The state of the latter has no start time (`since`).
         """
         seconds = self._goal.timeout if unit.phase is Phase.UPDATING else 0.0
         state = job.states.get(host.machine.id)

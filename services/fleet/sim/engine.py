@@ -38,7 +38,7 @@ class Engine:
         self._in_flight: dict[str, deque[Sequence[Event]]] = {kind: deque() for kind in KINDS}
         self._unwritten: deque[Sequence[Decision | GoalDecision]] = deque()
         world.commit(Change(puts=(("engine", self._leader_guard.value or b""),)))
-        # The last kind is `placed/`, which `_assignments` reads.
+        # `KINDS` are the watched key prefixes. The last is `placed/`, which `_assignments` reads.
         found = [
             event for kind in KINDS[:-1] for event in self._decoder.events(world.keys.read(kind))
         ]
@@ -65,6 +65,11 @@ class Engine:
         self._process(self._in_flight[kind].popleft())
 
     def _process(self, events: Sequence[Event]) -> None:
+        """Pass events to the scheduler, and arrange for what it asks.
+
+        Its decisions are written after a simulated latency. It also leaves events in `timers` and
+        `new_deadlines`, which it wants to receive after some time.
+        """
         cluster = self.cluster
         decisions = [
             *(found for event in events for found in step(cluster, event)),

@@ -1,8 +1,8 @@
 """Keeps a machine's certificates, its CA bundle and the members' addresses current.
 
-A member signs its own certificates, which works without etcd. A worker asks a member. The key never
-changes, so each file can be replaced on its own, and servers and clients load the new one for their
-next connection.
+A *member* runs etcd and has the CA's key, so it signs its own certificates, even if etcd is down.
+A *worker* has to ask a member. A renewal keeps the machine's private key. So each certificate file
+can be replaced on its own, and servers and clients load the new file for their next connection.
 
 `Identity` is the machine's own file with its role, the members' addresses and the certificates'
 lifetime. `Trust` is the cluster's record in etcd: the bundle of trusted CAs, the CA that signs, and
@@ -102,7 +102,9 @@ class Renewal:
                 async for items in self._store.watch(records.TRUST, revision + 1):
                     self._on_trust(items)
             check_delay = Backoff(_MIN_RETRY_S, _MAX_RETRY_S).delay(checks + 1)
-            if self._trust is not None:  # The watch has just been lost.
+            if self._trust is not None:
+                # The watch has just been lost. With `checked_at` at 0, a member is asked as soon as
+                # the next attempt to watch fails too.
                 self._trust, checks, checked_at = None, 0, 0.0
             elif time.monotonic() >= checked_at + check_delay:
                 self._must_check_access = True
@@ -143,8 +145,9 @@ class Renewal:
             try:
                 trust = (await self._ask_member(own, issue=False)).trust
             except JoinError as error:
-                # If this machine is a member, only an eviction is an error. Any other refusal
-                # means that the machine has not registered in etcd yet.
+                # An eviction (REVOKED) is always an error, and so is a permanent refusal of a
+                # worker. If a member is refused for another reason, it has only not registered in
+                # etcd yet. A temporary failure, such as an unreachable member, is ignored too.
                 is_refused_worker = error.permanent and not own.is_member
                 if error.status == REVOKED or is_refused_worker:
                     self._must_check_access = True

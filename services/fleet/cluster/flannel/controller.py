@@ -1,11 +1,14 @@
 """Keeps this machine's lease, follows those of the others, and applies the result.
 
-Whatever etcd does, the last state stays in force until there is a complete new one.
+A *lease* is a key in etcd that gives a subnet to a machine. The key is attached to an *etcd lease*,
+which deletes it unless the machine renews that in time. A reservation is a key without one.
+
+While etcd is down or lacks the config, the machine keeps its last subnet and routes.
 
 One task keeps a `Snapshot` of flannel's keys in etcd current. After each change, another makes a
 *pass*: it renews or acquires this machine's lease, derives the `State` (the config, the subnet and
 all leases), saves it, and has `Local` apply it to the kernel and the container engines. A pass
-appends its messages to `notes`, and each is logged once for as long as it holds.
+appends its messages to `notes`. A message that the previous pass also had is not logged again.
 
 The file `paths.settled` exists once this machine has acquired its lease since flanneld started.
 From then on, it keeps its subnet even if a new config excludes it.
@@ -76,7 +79,7 @@ class Controller:
         self._peers: set[Lease] | None = None
         """The leases that are routed now, or None until a state has been applied."""
         self.notes: set[str] = set()
-        """The messages that have been said and still hold."""
+        """The messages of the last pass, which have all been logged."""
 
     def wake(self) -> None:
         """Have everything compared again."""
@@ -138,7 +141,8 @@ class Controller:
                     raise
                 notes.append(f"warning: {describe(error)}")
                 succeeded = False
-            # A pass that succeeds before etcd has been tried has incomplete notes, so skip those.
+            # A pass may succeed with only the saved state, before etcd has answered or failed. Its
+            # notes are not logged, because they are incomplete.
             if self._snapshot or self._etcd_error or not succeeded:
                 self._report(notes)
             deadlines = [at for at in (self._renew_at, self._keep_peers_until) if at > began]
@@ -205,7 +209,10 @@ class Controller:
             moves.announce()
 
     async def _synchronize(self, snapshot: Snapshot, survey: Survey, notes: list[str]) -> bool:
-        """Update the state and this machine's lease. Return False if that is not complete."""
+        """Update the state and this machine's lease. Return False if a retry is needed.
+
+        Waiting for a change in etcd needs no retry, because the watch then causes the next pass.
+        """
         if snapshot.revision < self._written_at:  # The watch has yet to deliver our own write.
             return True
         self._update_peers(snapshot)
@@ -233,7 +240,8 @@ class Controller:
         self._next_claim, self.must_claim = now + _RETRY.first, True
         host_networks = survey.host.attached(config.network, survey.uplink, previous)
         acquired = await self._acquire(Claim(self._machine_id, endpoint, previous, host_networks))
-        if not config.admits(acquired.subnet):  # It was chosen under a newer config.
+        # The config may have changed since the snapshot, and the subnet be from the new network.
+        if not config.admits(acquired.subnet):
             config = self._parse(await self._subnets.read())
         if previous and previous != acquired.subnet:
             self._say(f"warning: the subnet changes from {previous} to {acquired.subnet}")
@@ -241,7 +249,9 @@ class Controller:
             self._say(f"the lease of {previous} was lost, and has been acquired again")
         known = self.state.leases if self.state else _values(snapshot)
         if has_lease:  # This machine's previous lease must not be routed as a peer's.
-            known = tuple(item for item in known if leases.subnet_of(item[0]) != previous)
+            known = tuple(
+                (name, value) for name, value in known if leases.subnet_of(name) != previous
+            )
         self.state = State(self._options, config, acquired.subnet, known)
         self._written_at, self.must_claim = acquired.revision, False
         self._paths.settled.touch()
@@ -312,7 +322,9 @@ class Controller:
     async def _renew(self, lease: int) -> None:
         """Renew the etcd lease of this machine's subnet if that is due.
 
-        `lease` is its ID, or 0 for a reservation, which never expires.
+        `lease` is its ID, or 0 for a reservation, which never expires. With the default margin of
+        60 minutes, a lease of 24 hours is due after 23. One that is no longer than the margin is
+        due after half of its time.
         """
         now = asyncio.get_running_loop().time()
         if lease and (lease != self._renewed or now >= self._renew_at):
@@ -322,7 +334,7 @@ class Controller:
             self._renew_at = now + max(_RETRY.first, ttl - margin if ttl > margin else ttl / 2)
 
     def _report(self, notes: Sequence[str]) -> None:
-        """Say each note once, for as long as it holds."""
+        """Log the notes that the previous pass did not have."""
         for note in dict.fromkeys(notes):
             if note not in self.notes:
                 self._say(note)

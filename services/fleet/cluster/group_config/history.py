@@ -126,16 +126,19 @@ class History:
             for r in self.revisions
         ]
         while len(older) >= MAX_REVISIONS:
-            del older[1 if older[0] is self.good else 0]
+            oldest_removable = 1 if older[0] is self.good else 0
+            del older[oldest_removable]
         new = Revision(number, digest, now, author, restores=restores)
         return replace(self, revisions=(*older, new))
 
     def previous(self) -> Revision | None:
         """Return the revision that a rollback goes back to, or None for no config at all.
 
-        If the newest revision is pending or has failed, that is the good revision, if there is one.
-        If the newest revision is the good one, it is the last applied revision with another config.
-        Raises GroupError if there is no such revision.
+        Suppose that revisions 1 and 2 were applied. If revision 3 is pending or has failed, the
+        result is the good revision, 2. It is None if no revision was ever applied.
+
+        If the newest revision, 2, is itself the good one, the result is 1: the last applied
+        revision with another config. Raises GroupError if there is no such revision.
         """
         if self.revisions[-1] is not self.good:
             return self.good

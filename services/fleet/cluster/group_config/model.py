@@ -1,11 +1,15 @@
 """The values that the leader and a machine exchange, and the protocol that they follow.
 
-1. Whenever a machine gets a new lease, it writes its status and its `live` key.
-2. A target is an order that is carried out once: only if its serial is greater than that of the
-   machine's status. A missing or older target changes nothing, so an empty or restored etcd takes
-   nothing away. After a factory reset, a machine has no stored status, but etcd may still have a
-   target from before. The machine copies that serial into its first status, and so does not carry
-   out the old target.
+The leader writes a *target* to etcd for a machine: an order, with a serial number, to run certain
+revisions of its groups' configs. The machine answers with its *status*, which has the serial of the
+last target that it took.
+
+1. Whenever a machine gets a new etcd lease, it writes its status and its `live` key. That key is
+   attached to the lease, and so tells the leader that the machine is up.
+2. A machine carries out a target only if its serial is greater than the one in the status. So an
+   empty or restored etcd, in which the target is missing or older, takes no config away. After a
+   factory reset, a machine has no stored status, but etcd may still have a target from before. The
+   machine copies that serial into its first status, and so does not carry out the old target.
 3. The machine writes `APPLYING` before it changes anything, in a transaction that requires the
    target to be unchanged. The leader blames a config for a machine's silence only after that.
 4. The machine writes `APPLIED` once it is healthy. If it is not, or if it cannot write that in
@@ -117,8 +121,9 @@ def shadow(
 ) -> dict[str, str]:
     """Return the original values of the metadata keys that layers have changed.
 
-    `before` and `after` are the machine's metadata around one target, and `shadowed` is the
-    previous result. An empty value stands for a missing key.
+    `before` and `after` are the machine's metadata before and after it has carried out one target.
+    `shadowed` is this function's result for the target before that. An empty value stands for a
+    missing key.
 
     For example, if a layer changes `role` from `web` to `db` and adds `disk=ssd`, the result is
     `{"role": "web", "disk": ""}`. A key leaves the result once it has its original value again.

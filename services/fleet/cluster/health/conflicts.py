@@ -8,6 +8,9 @@ too.
 
 Neither side is told to stop, because the restore may have been a drill on spare machines, and then
 A is the one in production. Only the members of a secure cluster run this search.
+
+A *clone* is a machine that has booted from a copy of a running member's disk. It detects that by
+itself, and writes a key under `records.CLONES`, which this module only reports.
 """
 
 from __future__ import annotations
@@ -38,19 +41,22 @@ class ConflictSearch:
     async def read(self, store: Store) -> list[Problem]:
         """Note the former members, and return what others have reported. Raises StoreError."""
         state = await records.read(store, records.TRUST)
-        state.apply((await store.read(records.MACHINES))[0])
+        machines, _revision = await store.read(records.MACHINES)
+        state.apply(machines)
         self._trust = state.trust
         enrolled = {
             machine.address for machine in state.machines.values() if machine.role == MEMBER
         }
         self._former = enrolled - {"", *state.trust.members}
         found = []
-        for item in (await store.read(records.CLONES))[0]:
+        clones, _revision = await store.read(records.CLONES)
+        for item in clones:
             host = item.key.removeprefix(records.CLONES)
             original = (item.value or b"").decode(errors="replace")
             message = f"{host} is a clone of the member {original}, and has the CA's key"
             found.append(Problem("clone", message, f"give {host} a factory reset", subject=host))
-        for item in (await store.read(records.SUCCESSORS))[0]:
+        successors, _revision = await store.read(records.SUCCESSORS)
+        for item in successors:
             host = item.key.removeprefix(records.SUCCESSORS)
             message = (
                 f"this cluster was restored on {host}, so there are two, and units may run twice"
@@ -108,8 +114,8 @@ class ConflictSearch:
         it cannot be asked for its cluster ID. Its certificate can still be read.
         """
         with suppress(MembershipError, ValueError):
-            # `succession` has each later CA signed by the one before it, so its issuers are the
-            # earlier CAs.
+            # If the cluster has rotated from CA 1 to CA 2 to CA 3, `succession` has CA 2 signed by
+            # CA 1, and CA 3 signed by CA 2. So its issuers are the retired CAs, 1 and 2.
             later_cas = token.fingerprints(self._trust.succession).values()
             retired = {certificate.read(pem).issuer for pem in later_cas}
             if certificate.read(other.certificate_at(CLIENT_PORT)).issuer in retired:

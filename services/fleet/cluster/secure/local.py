@@ -1,4 +1,8 @@
-"""The services of the machine that runs a step: their settings, their restart, and its etcd."""
+"""The services of the machine that runs a step: their settings, their restart, and its etcd.
+
+`fleetctl secure` adds TLS and authentication to a running cluster, in steps that it runs on each
+machine over SSH. This module gives those steps access to the machine's etcd and fleetd.
+"""
 
 from __future__ import annotations
 

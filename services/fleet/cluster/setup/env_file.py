@@ -49,6 +49,12 @@ cluster_members=$(echo {request} | curl -gfsL -m 5 -K - | tr , '\\n' |
 cluster_members=$(cat "$cluster_dir/members" 2>/dev/null || true)
 [ -n "$cluster_members" ] || echo 'No member is known yet: source this file again later.' >&2
 cluster_members=${{cluster_members:-no-member-known.invalid}}"""
+"""The lines that ask a discovery service for the members, each time that the file is sourced.
+
+The answer is saved in the file `members`, which is also used while the service is down.
+`.discovered` keeps the last answer, and `members` is overwritten only when the answer changes. So
+the user's own edit of `members` lasts until then.
+"""
 
 
 def render(
@@ -62,7 +68,10 @@ def render(
     """Return the file for a directory that has `ca.crt`, `PERSON.crt` and `PERSON.key`.
 
     Not every shell tells a sourced file its path, and the directory may have been moved. So the
-    file tries the likely places, and recognizes itself by the CA's fingerprint.
+    file tries the likely directories, and takes the first whose file `env` contains the start of
+    `ca_fingerprint`. The file itself does, because that text is part of its `grep` command.
+
+    With the URL `discovery`, the file asks that discovery service instead of listing `members`.
     """
     if discovery:
         request = shlex.quote(f"url = {json.dumps(discovery)}")

@@ -1,4 +1,8 @@
-"""Test helpers: seeds, foreign CAs, a machine's surroundings, and TLS handshakes in memory."""
+"""Test helpers: seeds, foreign CAs, a machine's surroundings, and TLS handshakes in memory.
+
+A *seed* has all that a new machine needs to become a member: the cluster's name, the members'
+addresses and the CA with its key. A *foreign* CA is one that fleet has not created.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +44,11 @@ def member_seed(**fields: Any) -> MemberSeed:
 
 
 def on_machine(monkeypatch: pytest.MonkeyPatch, *addresses: str, **platform: str) -> None:
-    """Pretend to be a machine with these addresses, the first of which leads to all others."""
+    """Pretend to be a machine with these addresses.
+
+    They also serve, in their order, as the source addresses of its connections to other hosts.
+    `platform` has the addresses that the cloud platform reports for the machine.
+    """
     monkeypatch.setattr(interfaces, "_interface_addresses", lambda: list(addresses))
     monkeypatch.setattr(interfaces, "_platform_addresses", lambda: platform)
     monkeypatch.setattr(interfaces, "sources", lambda hosts: list(addresses[: len(hosts)]))
@@ -74,7 +82,11 @@ def foreign_ca(
 def handshake(
     directory: Path, trusted: str, server: str, client: str, host: str = MEMBERS[0]
 ) -> None:
-    """Run mutual TLS between two texts of certificates and a key. Raises ssl.SSLError."""
+    """Run a handshake of mutual TLS. Raises ssl.SSLError.
+
+    `server` and `client` are PEM texts, each with that side's certificate chain and private key.
+    Both sides trust the CAs in `trusted`, and the client expects the server to be `host`.
+    """
     there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
     contexts = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     for context, text in zip(contexts, (server, client), strict=True):
@@ -147,6 +159,7 @@ class FakeMembers:
         """Start a host's etcd, which catches up at once if there is a quorum."""
         self.up.add(host)
         if self.has_quorum:
+            # `is_founder` only says that the entry has a name, which every started member has.
             self._change(host, is_founder=True, has_started=True)
 
     @property
