@@ -11,6 +11,8 @@ a unit that it needs was not available". The problem ends with `systemctl start 
 The service of an active timer, path unit or socket is meant to be inactive. It is a problem while
 something would keep it from starting.
 
+The *wanted* units are the enabled ones that the caller wants checked.
+
 `manager[name]` has a unit's properties from `systemctl show`. `manager.time(name, event)` is the
 time of an event, or 0 if it has not happened in this boot: "InactiveExit" is when the last start
 began, "ActiveExit" when the last stop began, and "InactiveEnter" when that stop ended. A name with
@@ -142,6 +144,7 @@ def _blocked_job(name: str, trigger: str, manager: ServiceManager) -> Iterator[P
 
 
 def _is_down(name: str, manager: ServiceManager) -> bool:
+    """Return whether a unit is inactive without a good reason, and no start of it is queued."""
     values = manager[name]
     if values.get("ActiveState") != "inactive" or values["LoadState"] == "masked":
         return False
@@ -151,14 +154,18 @@ def _is_down(name: str, manager: ServiceManager) -> bool:
     was_skipped = values["ConditionResult"] == "no" and manager.time(name, "Condition") > 0
     is_one_off = values.get("Type") == "oneshot" and values["RemainAfterExit"] == "no"
     has_run = is_one_off and manager.time(name, "InactiveExit") > 0
-    is_excused = was_skipped or has_run or values.get("Result") == "exec-condition"
-    return not (values.get("Job") or starts_on_demand or is_excused)
+    was_skipped_by_command = values.get("Result") == "exec-condition"  # That is ExecCondition=.
+    is_excused = was_skipped or was_skipped_by_command or has_run
+    is_queued = bool(values.get("Job"))
+    return not (is_queued or starts_on_demand or is_excused)
 
 
 def _cause(
     name: str, manager: ServiceManager, events: Sequence[UnitEvent], *, is_in_cycle: bool
 ) -> _Cause | None:
     """Return why a unit is down, or None if that is no problem."""
+    # The unit's last start or stop job in the journal. It is None if there was no job in this boot,
+    # but also if the journal has been vacuumed.
     last = unit_history.last_job(name, events)
     has_run = manager.time(name, "InactiveExit") > 0
     if last is not None and last.kind == "start":

@@ -3,6 +3,8 @@
 systemd-sysctl skips most of them silently. So each setting in the owner's files is compared with
 /proc/sys, unless it is a pattern or begins with `-`. For example, a misspelled `vm.swapiness = 10`
 is reported with "the kernel has no such setting".
+
+The parameter `root` is the machine's root directory, which tests replace.
 """
 
 from __future__ import annotations
@@ -56,7 +58,10 @@ class _Setting(NamedTuple):
 
 
 def is_needed(root: Path) -> bool:
-    """Return whether a setting is not in force, or only root can tell."""
+    """Return whether `collect` has to be run with privileges. This test itself needs none.
+
+    That is so if a setting is not in force, or if this process may not read one of them.
+    """
     try:
         return any(_compare(root))
     except PermissionError:
@@ -94,14 +99,15 @@ def _why_not_in_force(
     None is also returned if the kernel does not show the value. `key` is the path below /proc/sys.
     `last` is the setting for that key that is applied last, which may be in a file of the image.
 
-    An unprivileged process that cannot read the value raises PermissionError, so that root is
-    asked.
+    An unprivileged process that cannot read the value raises PermissionError, so that `is_needed`
+    asks for a privileged run.
     """
     path = root / "proc/sys" / key
     if not path.exists():
         return _why_missing(root, key, setting.value)
     try:
-        present = path.read_text(errors="replace") if path.stat().st_mode & 0o400 else None
+        is_write_only = not path.stat().st_mode & 0o400
+        present = None if is_write_only else path.read_text(errors="replace")
     except OSError:
         if os.geteuid():
             raise PermissionError from None
@@ -197,9 +203,9 @@ def _settings(root: Path) -> Iterator[_Setting]:
 def _is_owners(root: Path, path: Path) -> bool:
     """Return whether the owner has written or changed a file.
 
-    A file in /usr/lib belongs to the image or to an extension. A link there can still lead to one
-    of the owner's, such as /etc/sysctl.conf. The image has files outside /usr/lib too. All of its
-    files have the time of the build, so one with another time was written by the owner.
+    A regular file in /usr/lib never is the owner's: it belongs to the image or to an extension. Any
+    other file may be, and so may the target of a link in /usr/lib, such as /etc/sysctl.conf. For
+    those, the modification time decides, because all files of the image have the time of the build.
     """
-    is_writable = path.is_symlink() or not path.is_relative_to(root / "usr/lib")
-    return is_writable and path.stat().st_mtime != system.build_time(root)
+    may_be_owners = path.is_symlink() or not path.is_relative_to(root / "usr/lib")
+    return may_be_owners and path.stat().st_mtime != system.build_time(root)

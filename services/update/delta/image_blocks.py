@@ -67,6 +67,7 @@ class Layout:
             magic, blocks, salt_size, salt = _SUPERBLOCK.unpack_from(superblock)
         except (gpt.GptError, ValueError, struct.error) as error:
             raise IntegrityError("the image has no data and hash tree partitions") from error
+        # The data blocks must fit their partition, and the tree must fit behind the superblock.
         if (
             magic != b"verity\0\0"
             or not 1 < blocks <= data.bytes // BLOCK
@@ -82,7 +83,10 @@ class Layout:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """The hash tree of the new image, and the local blocks that can be reused."""
+    """The hash tree of the new image, and the local blocks that can be reused.
+
+    `leaves` is the tree's lowest level, which has the digest of each data block.
+    """
 
     layout: Layout
     tree: bytes
@@ -182,16 +186,20 @@ def _digest(digests: bytes, number: int) -> bytes:
 
 
 def _missing(digests: bytes, local: _Index) -> list[tuple[int, int]]:
-    """Return the ranges to download, as (first block, count). Short gaps are included."""
+    """Return the ranges to download, as (first block, count).
+
+    Short gaps are included. If blocks 10 and 13 are missing, the result is the range (10, 4).
+    """
     runs: list[tuple[int, int]] = []
     for number in range(len(digests) // DIGEST):
         if _digest(digests, number) in local:
             continue
-        # The sum of a range's first block and its count is the end of that range.
-        if runs and number - sum(runs[-1]) <= _MAX_MERGE_GAP:
-            runs[-1] = (runs[-1][0], number + 1 - runs[-1][0])
-        else:
-            runs.append((number, 1))
+        if runs:
+            first, count = runs[-1]
+            if number - (first + count) <= _MAX_MERGE_GAP:
+                runs[-1] = (first, number + 1 - first)
+                continue
+        runs.append((number, 1))
     return runs
 
 

@@ -1,4 +1,4 @@
-"""What operators set: a group's policy and a rollout's plan."""
+"""What operators set: a group's policy and a rollout's plan. All durations are in seconds."""
 
 from __future__ import annotations
 
@@ -77,19 +77,22 @@ class Ramp:
 class Plan:
     """How a rollout proceeds: in stages, as a ramp or, with neither, to all machines at once.
 
-    Failures can *stop* a rollout, which lasts until an operator resets it. They can also put it *on
-    hold*, which ends when the machines work again. Holds are judged for each variant (a flavor of
-    x86-64, or another architecture). The two `stop_*` fields are the thresholds for both:
+    An update can fail in three ways: the machine reports an error, it goes silent, or it boots the
+    new version and rolls back. Only a rollback can *stop* a rollout, which lasts until an operator
+    resets it. Other failures can put it *on hold*, which ends when the machines work again. Holds
+    are judged for each variant (a flavor of x86-64, or another architecture).
+
+    The two `stop_*` fields are the thresholds for both stops and holds:
 
     - If neither is set, the first rollback stops the rollout. A variant is on hold while at least
-      three of its updates, and more than 5 % of them, have an error or have ended in silence.
+      three of its updates, and more than 5 % of them, have an error or a silent machine.
     - If a threshold is set, a rollback stops the rollout once the failures have reached it. With
       `stop_after_failures=3`, two errors and then a rollback stop the rollout, but three errors
       only put it on hold.
 
     Attributes:
-        stop_after_failures: the rollout stops when this many updates have failed.
-        stop_above_percent: it stops when more than this share of the updates has failed.
+        stop_after_failures: a threshold that is reached when this many updates have failed.
+        stop_above_percent: one that is reached when more than this share of the updates has failed.
         downgrade: whether machines with a newer version also take this one.
         canaries: the machines that every stage includes. Each entry is an ID, an alias or a label
             `KEY=VALUE`, in which `*` stands for any text.

@@ -5,8 +5,10 @@ when 402.0.0 appears, 401.0.0 still goes through its stages, and a machine gets 
 whose stage includes it. `Group.earlier` lists such versions. A replaced rollout ends in these
 cases:
 
-- It was stopped or cancelled, or an operator may have held it back by a pause or a percentage.
-- It is below 100 %, and the new release is its hotfix, or a newer rollout has reached 100 %.
+- It was stopped, cancelled or paused.
+- The group is paused or limited to less than 100 % when the rollout is replaced. The operator may
+  have done that because of this version.
+- It is below 100 %, and either the new release is its hotfix or a newer rollout has reached 100 %.
 - It is a downgrade below 100 %, or the group moves to an older version.
 
 A stop or a cancellation *halts* the version in the group, and that outlasts the rollout. A
@@ -52,15 +54,17 @@ def retire(
     group = rollouts.remember(group, rollout, now, current=False)
     version, versions = rollout.version, set(group.earlier)
     if rollouts.is_paused(rollout):
-        # If an operator paused this rollout, it ends. But an automatic rollout is also created
-        # paused when the one before it was paused. That pause was meant for another version, so
-        # this version stays in `earlier` if it is there.
+        # If an operator paused this rollout, it ends. But an automatic rollout can also inherit its
+        # pause, and is then halted from the moment of its creation. For example, 401.0.0 goes on
+        # behind 402.0.0, which is paused and then withdrawn. The channel returns to 401.0.0, whose
+        # new rollout starts paused. That pause was meant for 402.0.0, so 401.0.0 still goes on.
         is_automatic = rollout.created_by == rollouts.AUTOMATIC
         is_inherited = is_automatic and rollout.halted_at == rollout.created_at
         if not is_inherited:
             versions.discard(version)
     elif rollout.state in rollouts.SERVING:
         if rollout.plan.downgrade and rollout.percent >= 100:
+            # Machines that still run a version which the downgrade left must go on being sent back.
             group = halts.recall(group, version)
         # An operator may have paused or limited the group because of this version.
         is_held = group.paused_at is not None or group.policy.percent < 100
@@ -80,16 +84,18 @@ def _still_useful(earlier: list[Rollout], new: Rollout) -> tuple[str, ...]:
         # A complete rollout counts as overtaken too, so that it is not listed twice.
         is_overtaken = bool(complete) and not above(rollout.version, complete[-1].version)
         has_hotfix = new.cohort == (rollout.cohort or rollout.version)
-        is_tried = rollout.succeeded > 0 or rollout in earlier[-_MAX_UNTRIED:]
-        if is_tried and not is_overtaken and not has_hotfix:
+        is_tried = rollout.succeeded > 0
+        is_recent = rollout in earlier[-_MAX_UNTRIED:]
+        if (is_tried or is_recent) and not is_overtaken and not has_hotfix:
             staged.append(rollout)
     return tuple(rollout.version for rollout in complete[-_MAX_COMPLETE:] + staged[-_MAX_STAGED:])
 
 
 def adopt(catalog: Catalog, group: Group, rollout: Rollout) -> Group:
     """Return the group with `rollout` as its current one. The rollouts of newer versions end."""
-    # When the channel returns to an earlier version, the automatic rollout resumes the plan that
-    # this version had. That old plan must not become the plan of the group's next rollouts.
+    # An automatic rollout normally gets the group's `next_plan`. If it has another, the channel has
+    # returned to an earlier version, and the rollout resumes the plan that this version had.
+    # Neither that old plan nor a downgrade's plan may become the plan of the next rollouts.
     is_continued = rollout.created_by == rollouts.AUTOMATIC and rollout.plan != group.next_plan
     return replace(
         group,
@@ -105,7 +111,9 @@ def default_version(catalog: Catalog, group: Group, current: Rollout | None) -> 
 
     A new rollout lifts its version's halt, which must not happen by accident. So if the channel's
     version is halted, and the group has been downgraded or has a rollout of another version, the
-    operator has to name the version.
+    operator has to name the version. For example, the channel has 402.0.0, from which the group was
+    downgraded to 401.0.0. A rollout without a version is refused, since it would bring 402.0.0
+    back.
 
     Raises:
         InvalidError: the channel has no version.
@@ -140,8 +148,10 @@ def choose(catalog: Catalog, group: Group, previous: Rollout | None, rollout: Ro
     if not rollout.plan.downgrade:
         return group
     source, left_behind = catalog.source(group.channel), {}
+    # The newest version that the group has reached: in its channel, or by the previous rollout.
     newest = max(group.followed or "", previous.version if previous else "", key=version_key)
     for version, package in catalog.packages.items():
+        # In an application without signed metadata, every version counts as part of the channel.
         in_channel = source in package.offers or not catalog.application.signed
         if in_channel and above(version, rollout.version) and not above(version, newest):
             halt = group.halts.get(version) or Halt(version, 0, cancelled=True)
@@ -164,7 +174,8 @@ def steered(group: Group, old: Rollout, new: Rollout) -> Group:
     """Return a group whose rollout an operator has changed.
 
     A reset, or the approval of an operator's rollout, lifts the version's halt. A stop or a
-    cancellation adds one.
+    cancellation adds one. An approval does not lift the halt if the rollout has a `note`, which
+    says why its version was stopped before. That takes a reset.
     """
     approved = new.approved_by != old.approved_by and new.created_by != rollouts.AUTOMATIC
     if new.resets != old.resets or (approved and not new.note):
