@@ -87,6 +87,7 @@ def metal_steps(
 ):
     """Define the disk `metal`, and the other targets of that flavor, such as `metal-iso`.
 
+    `brand` is the address of the brand's files, and `debs` are the package sets of its image.
     `tree_inputs` and `tree_params` are what the brand adds to its tree step. `architecture` is None
     for x86-64. `is_only` means that the brand has no default flavor. The metal flavor then gets
     every image format, and takes over the default flavor's names:
@@ -99,7 +100,9 @@ def metal_steps(
     disk = "metal"
     variant_params = {"flavor": "metal"}
     packages_dir = "os/packages"
-    bios, boot_debs, sbom_target = ["os/image:bios"], [], "papers"
+    bios = ["os/image:bios"]
+    boot_debs = []
+    sbom_target = "papers"  # The name of the step that writes the SBOMs, on x86-64.
     base = metal_base(debs)
     if architecture:
         base = f":{architecture}-base"
@@ -107,7 +110,9 @@ def metal_steps(
         variant_params["architecture"] = architecture
         packages_dir = f"{packages_dir}/{architecture}"
         # Only x86-64 boots with a BIOS. Another architecture has its own EFI programs and shim.
-        bios, boot_debs, sbom_target = [], [f"{packages_dir}:efi", f"{packages_dir}:shim"], "sbom"
+        bios = []
+        boot_debs = [f"{packages_dir}:efi", f"{packages_dir}:shim"]
+        sbom_target = "sbom"
     debs = [*debs, f"{packages_dir}:metal"]
     prefix = "" if is_only else f"{disk}-"
     special_names = {"base": f"{disk}-base", "image": "image" if is_only else disk}
@@ -184,7 +189,8 @@ def metal_steps(
         ],
         [*IMAGE_OUTPUTS, "initrd"],
     )
-    # The SBOMs of carried container images are built once: by the default flavor, if there is one.
+    # A brand's image may have container images built in. Their SBOMs are the same for all flavors,
+    # so the metal flavor writes them only if the brand has no default flavor.
     carried = sorted((tree_params or {}).get("images", ())) if is_only else []
     sbom_inputs = ["3rdparty/python:locks", f"{packages_dir}:notices.json", *package_files(debs)]
     step(
@@ -206,15 +212,16 @@ def metal_steps(
     live = [tree, slot, uki, *release, templates]
     step("live", "tools.formats.live_step", live, list(LIVE_OUTPUTS), debs=boot_debs)
     inputs = [f":{disk}", *release, "os/image/formats:formats.toml", templates]
-    initrd = f":{disk}-initrd"
-    # The third format is PXE on x86-64, and qcow2 on other architectures.
-    for name, extra_inputs, outputs in (
+    # Each format has a name, its inputs besides those above, and its outputs.
+    formats = [
         ("ec2", [], ["register.sh"]),
         ("iso", [f":{disk}-live", uki, *bios], ["system.iso"]),
-        ("qcow2", [], ["disk.qcow2"])
-        if architecture
-        else ("pxe", [initrd], ["vmlinuz", "root.cpio.zst", "boot.ipxe"]),
-    ):
+    ]
+    if architecture:
+        formats.append(("qcow2", [], ["disk.qcow2"]))
+    else:
+        formats.append(("pxe", [f":{disk}-initrd"], ["vmlinuz", "root.cpio.zst", "boot.ipxe"]))
+    for name, extra_inputs, outputs in formats:
         step(name, "tools.formats.step", inputs + extra_inputs, outputs, "formats", format=name)
 
 
@@ -223,7 +230,9 @@ def architecture_steps(
 ):
     """Define all targets of an architecture besides x86-64, such as `arm64` and `arm64-docker`.
 
-    The keyword arguments are those of `brand_image`.
+    `packages` says that the brand adds Debian packages. With `dpkg`, dpkg installs them and runs
+    their scripts. Otherwise they are only unpacked. `extensions` names the brand's own system
+    extensions, and `without` names the optional parts that the brand removes.
     """
     locked = f"os/packages/{architecture}"
     debs, own = [f"{locked}:image"], {"flavor": "metal", "architecture": architecture}
@@ -268,7 +277,7 @@ def architecture_steps(
         "cockpit",
         ["cockpit"],
         ["os/image:cockpit", "services/console:pages", "services/fleet/api:static"],
-        "console",
+        program="console",
         archive=True,
         payload=CONSOLE_SERVICES,
     )

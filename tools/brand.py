@@ -41,6 +41,7 @@ _ID = StringFormat(
 LINE = StringFormat(
     r"[^\x00-\x1f\x7f-\x9f\u2028\u2029]*\S[^\x00-\x1f\x7f-\x9f\u2028\u2029]*", "one line of text"
 )
+"""Text that is not blank and has no control characters. It is unrelated to the class `Line`."""
 _COLOUR = StringFormat(
     r"[0-9]{1,3}(;[0-9]{1,3}){0,7}", "an ANSI colour code such as 38;5;75, see os-release(5)"
 )
@@ -481,8 +482,8 @@ def render_files(brand: Brand, version: Version, flavor: str = flavors.DEFAULT) 
     }
     if brand.oldest_slot_mib != DEFAULT_SLOT_MIB or brand.slot_mib != DEFAULT_SLOT_MIB:
         files[SLOT_SIZES] = f"{brand.slot_mib} {brand.oldest_slot_mib}\n".encode()
-    # The list of published extensions has the brand's own, and as `-NAME` each standard extension
-    # that the brand removes.
+    # This file tells a machine how the brand's extensions differ from the standard ones. A brand
+    # that adds the extension `agent` and removes `docker` has the lines `agent` and `-docker`.
     removed = [f"-{name}" for name in brand.removed.parts if name in extension_names.STANDARD]
     if brand.extensions or removed:
         names = "".join(f"{name}\n" for name in (*brand.extensions, *removed))

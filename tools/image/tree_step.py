@@ -1,13 +1,23 @@
 """Build step that customizes base.tar into the complete root tree, and checks it.
 
-Inputs: `base` (the outputs of base_step), `overlay` (files that override those from packages),
-`tree.toml`, `setuid.toml`, `brand` (a brand's directory) and `version` (version.toml). The optional
-input `payload` holds the services for /usr/lib/strake/python (the outputs of payload_step). The
-optional input `compiled` holds etcd's compiled modules (the outputs of tools.native.step). The
-optional input `policy` holds the sources of the SELinux policy. The optional input `containerfile`
-holds the layer of a brand's Containerfile. With the parameter `flavor`, the input `changes` holds
-that flavor's own overlay and tree.toml, and the optional input `modules` a brand's kernel modules.
-The optional input `installed` holds the layer of a brand's packages (the outputs of tools.install).
+The inputs:
+
+    base           the outputs of base_step
+    overlay        files that override those from packages
+    tree.toml      the rules for the tree, such as removals and modes
+    setuid.toml    the policy for privileged files
+    brand          a brand's directory
+    version        version.toml
+
+The optional inputs:
+
+    payload        the services for /usr/lib/strake/python, from payload_step
+    compiled       etcd's compiled modules, from tools.native.step
+    policy         the sources of the SELinux policy
+    installed      the layer of a brand's packages, from tools.install
+    containerfile  the layer of a brand's Containerfile
+    changes        with the parameter `flavor`, that flavor's own overlay and tree.toml
+    modules        with the parameter `flavor`, a brand's kernel modules
 
 Some checks apply only to the default brand, such as the check that no symlink dangles. Another
 brand may have removed the link's target, or added packages that have dangling links.
@@ -20,8 +30,12 @@ input that has it. The files that load these images on a machine are in the inpu
 `unchecked`, the step skips the final checks and the container images. That is for the preliminary
 tree on which a brand's Containerfile runs.
 
-Outputs: layer.tar and layer.json (see `stack`), tree.json (the origin, owner, mode and hash of
-every path), elf.json, and the files of `excerpt`.
+The outputs:
+
+    layer.tar, layer.json  the files that base.tar lacks or has in another form, and their index
+    tree.json              the origin, owner, mode and hash of every path
+    elf.json               the report of the check of libraries and privileges
+    those of `excerpt`     what `strake push` must know to change files without a build
 """
 
 from __future__ import annotations
@@ -95,7 +109,7 @@ def build(step: guest.Step) -> None:
     # The base, and then the flavor. Later files replace earlier ones.
     merge.drop(tree, rules.remove)
     apply.apply_tree_config(tree, rules)
-    packaged = {*base.members, *tree}
+    packaged = {*base.members, *tree}  # The paths so far, so that `excerpt` sees what is replaced.
     brand = load_brand(step.inputs["brand"])
     overlay = from_directory(step.inputs["overlay"], "overlay")
     apply.overlay(tree, (_rebranded(node, brand) for node in overlay))
@@ -120,9 +134,13 @@ def build(step: guest.Step) -> None:
     units.enable(tree, units.SYSTEM)
     units.enable(tree, units.USER)
     if packages or state:
+        # Add the copies of the files for STATE, and the tmpfiles.d file that puts them there. The
+        # programs among them that come from `origins` stay in the image, and STATE gets links.
         origins = ("brand", *(packages.report.packages if packages else ()))
         apply.overlay(tree, list(state_files.nodes(state.values(), tree, origins)))
     if packages:
+        # install.lock records the privileged files of the brand's packages, and the IDs of their
+        # users and groups.
         ids = install_lock.load(brand.directory / install_lock.FILE)
         installed.require_allowed(packages, ids)
         known = sysusers.defined(_sysusers_files(tree), rules.ids)

@@ -34,6 +34,7 @@ _QUADLET = re.compile(
     r"(?:usr/share|etc)/containers/systemd/(?P<stem>[^/]+)\.(container|kube)(?P<drop_in>\.d/.+)?"
 )
 _RELOADS = re.compile(r"(usr/lib|etc)/systemd/system.*|.*/containers/systemd/.*")
+"""The paths whose change needs a daemon-reload."""
 _OWN_DIRECTORY = re.compile(
     r"(?:etc|usr/(?:lib|libexec|share))/(?!(?:strake|systemd|containers|udev|[^/]*\.d)/)([^/]+)/"
 )
@@ -53,6 +54,8 @@ _READERS = {
 """Patterns of systemd's own settings, each with the service that reads them."""
 _NEVER = re.compile(r".*\.target|dbus\..*|(user|user-runtime-dir|sshd?|(serial-)?getty)@.*")
 """A restart of these would stop other units or end sessions."""
+# What is searched in the text of unit files and scripts: paths in /usr and /etc, the programs that
+# `Exec…=` lines name without a directory, and Python modules such as services.health.
 _PATH = re.compile(r"(?<![\w.])/((?:usr|etc)/[\w@.+/-]+)")
 _PROGRAM = re.compile(r"^Exec\w+=[-@:+!]*([\w.+-]+)", re.MULTILINE)
 _MODULE = re.compile(r"\bservices(?:\.\w+)+")
@@ -195,7 +198,9 @@ def _is_used(path: str, unit: str, named: set[str]) -> bool:
     """Return whether a unit uses a path. `named` are the paths that it names or imports."""
     if found := _UNIT_FILE.fullmatch(path):
         if found["drop_in"]:
-            return f"/{found['unit']}.d" in unit_path.drop_in_directories(unit, ("",))
+            # With "" as the only directory, the results are bare, as in "/acme-web.service.d" and
+            # "/acme-.service.d" for acme-web.service.
+            return f"/{found['unit']}.d" in unit_path.drop_in_directories(unit, directories=("",))
         return found["unit"] in unit_path.names(unit)
     if found := _QUADLET.fullmatch(path):
         return unit == f"{found['stem']}.service"

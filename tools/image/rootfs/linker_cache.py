@@ -1,8 +1,9 @@
 """/etc/ld.so.cache, which libc-bin's trigger would create. `ldconfig -p` fails without it.
 
 ld.so also needs it for the directories that /etc/ld.so.conf adds, such as /usr/local/lib or a
-package's /opt/acme/lib. Those two are on STATE, a machine's writable partition, so the tree has
-their files below var/local and var/opt. The cache still has the paths that ld.so.conf gives.
+package's /opt/acme/lib. /usr/local and /opt are links to STATE, a machine's writable partition. So
+the tree has a library such as var/opt/acme/lib/libx.so.1, but the cache lists it under the path
+that ld.so.conf gives, /opt/acme/lib/libx.so.1.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ from tools.image.tree.nodes import Kind, Node, content, file, real_path
 
 CACHE = "etc/ld.so.cache"
 _INPUTS = re.compile(r"lib|etc/ld\.so\.conf(\.d/[^/]+)?|usr/lib/([^/]+-linux-gnu/)?[^/]+\.so[^/]*")
+"""The paths that the real ldconfig needs: the link /lib, its config, and the default libraries."""
 _LIBRARY = re.compile(r"(lib|ld-)[^/]*\.so[^/]*")
 _HEADER, _ENTRY = struct.Struct("<20s2IB19x"), struct.Struct("<3I12x")
 _LITTLE_ENDIAN = 2
