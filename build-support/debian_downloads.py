@@ -80,7 +80,9 @@ class Selection:
       STRAKE_DEBIAN_SNAPSHOT gives its URL.
     - Either mirror together with STRAKE_DEBIAN_SNAPSHOT=off.
 
-    If the user has set no mirror, and the host's mirror is a directory, the host is offline too.
+    If the user has set no mirror, the list begins with the host's mirror. If that is a directory,
+    it is treated like a STRAKE_DEBIAN_MIRROR that is one. Otherwise all sources are used, and
+    STRAKE_DEBIAN_SNAPSHOT=off removes only the snapshot archive.
 
     Attributes:
         mirrors: the user's mirrors and the host's, as functions that map a package to its URL.
@@ -92,21 +94,28 @@ class Selection:
         # If the user's config file has this setting, build-support/setup.sh has exported it.
         name = "STRAKE_DEBIAN_SNAPSHOT"
         snapshot_setting = (env.get(name) or os.environ.get(name, "")).rstrip("/")
+        is_snapshot_off = snapshot_setting == "off"
         content, debian = _named_mirrors(store, env)
         user_set_mirror = bool(content or debian)
+        allows_other_mirrors = not user_set_mirror or (_is_http(debian) and not is_snapshot_off)
+
         archives = [debian] if debian else []
-        is_on_server = debian.startswith(("http://", "https://"))
-        if not user_set_mirror or (is_on_server and snapshot_setting != "off"):
+        if allows_other_mirrors:
             archives += _host_mirrors()
         self.mirrors = [_by_content(_url(content))] if content else []
         self.mirrors += [_by_name(urls) for urls in dict.fromkeys(map(_archive_urls, archives))]
 
-        is_online = archives[0].startswith(("http://", "https://")) if archives else not content
-        self.uses_public = is_online and not (user_set_mirror and snapshot_setting == "off")
-        if snapshot_setting == "off" or (content and not debian):
+        has_only_content_mirror = bool(content) and not debian
+        is_online = _is_http(archives[0]) if archives else not has_only_content_mirror
+        self.uses_public = is_online and allows_other_mirrors
+        if is_snapshot_off or has_only_content_mirror:
             self.snapshot = ""
         else:
             self.snapshot = snapshot_setting or (SNAPSHOT_URL if is_online else "")
+
+
+def _is_http(location):
+    return location.startswith(("http://", "https://"))
 
 
 def _named_mirrors(store, env):
@@ -146,21 +155,25 @@ def _apt_urls():
     for entry in entries:
         if re.search(r"(?mi)^enabled:\s*(no|false|0|off|without)\b", entry):
             continue
-        # Vendors' URLs also end in /debian. A source that names its key is Debian's if the key is.
-        # Otherwise the suite decides: vendors like `stable` and `any-version`. Those suites are
-        # accepted only if the host also has `stable-updates`, as one that follows Debian's stable
-        # does.
-        if "signed-by" in entry.lower():
-            is_debian = "debian-archive-" in entry
-        else:
-            has_vendors_suite = re.search(r"\s(stable|any-version)\s", entry)
-            is_debian = "stable-updates" in text or not has_vendors_suite
-        if not is_debian:
+        if not _seems_debian(entry, follows_stable="stable-updates" in text):
             continue
         for word in entry.split():
             # Cloud images use mirror+file:, which names a file with one URL per line.
             listed = read_text(word[len("mirror+file:") :]) if word.startswith("mirror+") else word
             yield from re.findall(r"^(?:https?|file|copy):\S+", listed, re.M)
+
+
+def _seems_debian(entry, follows_stable):
+    """Return whether an apt source seems to be Debian's own, and not a vendor's.
+
+    The URL does not tell, because vendors' URLs end in /debian too. A source that names its key is
+    Debian's if the key's name has `debian-archive-`. Otherwise the suite decides. Vendors often
+    call theirs `stable` or `any-version`, so a source with one of those is taken for a vendor's.
+    The exception is a host that `follows_stable`: its Debian source has the suite `stable` too.
+    """
+    if "signed-by" in entry.lower():
+        return "debian-archive-" in entry
+    return follows_stable or not re.search(r"\s(stable|any-version)\s", entry)
 
 
 def public_mirrors(deb):
@@ -245,9 +258,10 @@ def read_text(path):
 def proxies(store, env):
     """Return proxies by scheme, from the environment, else mirror.json, else apt's config.
 
-    The first of these that sets any proxy supplies all of them. The key `no` has the first
-    `no_proxy` in that place or an earlier one. Of `http_proxy` and `HTTP_PROXY`, the lowercase one
-    wins.
+    All proxies come from the first of these places that sets any. The hosts that bypass the proxy
+    are returned under the key `no`, and may come from an earlier place: `no_proxy` in the
+    environment also applies to a proxy from apt's config. Of `http_proxy` and `HTTP_PROXY`, the
+    lowercase one wins.
     """
     bypass, found = "", {}
     for settings in (env, _recorded(store), _apt_proxies()):
@@ -273,7 +287,7 @@ def _apt_proxies():
     lines = re.findall(r'^Acquire::(https?)::Proxy(::\S+)? "(.+)";', output.decode(), re.M | re.I)
     found = {scheme + "_proxy": url for scheme, host, url in lines if not host and "://" in url}
     direct = [host[len("::") :] for _, host, word in lines if host and word.upper() == "DIRECT"]
-    return dict({"https_proxy": found.get("http_proxy")}, no_proxy=",".join(direct), **found)
+    return {"https_proxy": found.get("http_proxy"), "no_proxy": ",".join(direct), **found}
 
 
 # Downloading and verifying packages.
@@ -396,6 +410,8 @@ class Downloader:
     def _try_mirror(self, mirror, package, part, target):
         """Return why a mirror did not deliver the package, or an empty string if it did.
 
+        The download goes to the file `part`, which is renamed to `target` once it is verified.
+
         A refusal, such as status 404 or a missing local file, ends the attempts at once. Any other
         failure, such as a timeout or status 503, is retried. A mirror that fails all attempts is
         marked as down, and later packages try it last.
@@ -461,10 +477,15 @@ class SnapshotClient:
     def _with_retries(self, base, package, part, target):
         """Download a package. Return why that failed, or an empty string.
 
-        A busy archive (status 503, for example) gets SNAPSHOT_ATTEMPTS. Any other HTTP error, such
-        as 404, is not retried, and concerns only this package. All other failures get ATTEMPTS. If
-        the retries are used up, or the archive asks for a pause above LONGEST_PAUSE_S, it is
-        considered down, and later packages fail at once with the same reason.
+        The number of attempts depends on the failure:
+
+        - A busy archive (status 503, for example) gets SNAPSHOT_ATTEMPTS.
+        - Any other HTTP error, such as 404, concerns only this package, and is not retried.
+        - All other failures, such as a timeout, get ATTEMPTS.
+
+        In the first and the last case, the archive is considered down once the attempts are used
+        up, or if it asks for a pause above LONGEST_PAUSE_S. Later packages then fail at once, with
+        the same reason.
         """
         for attempt in range(1, SNAPSHOT_ATTEMPTS + 1):
             problem = "it has no file with sha256 " + package["sha256"]

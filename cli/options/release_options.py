@@ -73,9 +73,10 @@ class RepositoryPath(CallerPath):
                 return value if isinstance(value, Path) else path_at(text)
             except BucketError as error:
                 self.fail(f"{error.message}; {error.hint}", param, context)
-        # A user may export STRAKE_REPOSITORY=https://… for the commands that only read. That must
-        # not break this command, which may never open the repository. So such a URL is refused here
-        # only if it was given on the command line.
+        # Only a command that reads can use a mirror's URL, such as https://example.org/releases.
+        # A user may have exported STRAKE_REPOSITORY with such a URL for those commands, and the
+        # running command may never open the repository. So a mirror's URL is refused here only if
+        # it was given on the command line.
         given_by = context.get_parameter_source(param.name or "") if context and param else None
         is_mirror = given_by is ParameterSource.ENVIRONMENT and trust.is_url(text)
         if (scheme := _SCHEME.match(text)) and not is_mirror:
@@ -152,7 +153,7 @@ def repository_dir(given: Path | None, brand: str) -> Path:
     """
     if given:
         return given
-    brand_dir(brand)
+    brand_dir(brand)  # This only checks that the brand exists.
     own = REPOSITORY if brand == DEFAULT_BRAND else f"{REPOSITORY}-{brand}"
     return (repo_root() / own).resolve()  # in a product, this resolves to the product's directory
 
@@ -199,14 +200,17 @@ def open_repository(repository: Path | None, keys: Path | None, brand: str) -> C
 def _with_keys(directory: Path, keys: Path | None, brand: str) -> CommandRepository:
     """Open a repository for signing, and connect it to the checkout and to the running command.
 
-    When the command ends, its changes are copied to the servers from which machines read, and
-    checked there. `PublishingCheckout` has the callbacks through which the repository asks the
-    checkout:
+    When the command ends, its changes are copied to the servers from which machines read, and the
+    repository's public URL is checked.
+
+    Before a change, the repository needs some answers from the *checkout*, the git work tree in
+    which the command runs. `PublishingCheckout` has a callback for each:
 
         gates        the rules that the checkout's files set for each channel
         obstacle     why those rules must not be published, such as uncommitted edits, or ""
         seen_states  the states that the repository is known to have reached, to detect an old copy
-        facts        the test results and regressions of a release to which machines would fall back
+        facts        the test results and regressions of a published release. If 402.0.0 is paused,
+                     machines get 401.0.0 instead, so the rules ask about 401.0.0
     """
     key_directory, store = open_keys(keys, brand), Store(directory)
     checkout, write_pages = open_checkout(repo_root(), brand), _page_writer(directory, brand)

@@ -5,7 +5,7 @@ copy. A repository cannot know by itself that it was restored from a backup. The
 elsewhere:
 
 - Each host remembers the last timestamp version that it has published.
-- A release's git tag names the repository's ID, and the timestamp version that first had it.
+- A release's git tag has the repository's ID, and the timestamp version that published the release.
 - A mirror or a backup has the marker file `.copy`.
 
 For example, the tag v402.0.0 says `Repository: 3f9a… 57`. A directory with that ID and timestamp
@@ -38,8 +38,8 @@ RESTORED = "x-strake-restored"
 ANCESTORS = "x-strake-ancestors"
 """The snapshot's field with short digests of the snapshots before it.
 
-The garbage collector removes their files. The digests still show that a mirror's snapshot is one
-that this repository once had.
+The files of old snapshots are deleted after a while. If a mirror is far behind, the digests still
+show that the mirror's snapshot is one that this repository once had.
 """
 COPY = ".copy"
 """The file that marks a mirror or a backup, in which nobody may publish."""
@@ -59,6 +59,7 @@ class LastSeen:
 
     Attributes:
         identity: the repository's ID.
+        version: the timestamp version.
         witness: where the evidence comes from, for messages.
         withdrawn: the reason of each withdrawal, by channel and version.
         carried: the versions that each channel is known to have had.
@@ -105,8 +106,9 @@ class LastSeen:
         as `Hotfix: 400.2.0 stable`. Other tags name no channel, because their release may be
         promoted after the tag is written.
         """
-        holders = [name for name, versions in self.carried.items() if str(version) in versions]
-        lines = [f"Hotfix: {version} {name}" for name in holders if version.branch]
+        is_hotfix = bool(version.branch)
+        channels = [name for name, versions in self.carried.items() if str(version) in versions]
+        lines = [f"Hotfix: {version} {name}" for name in channels] if is_hotfix else []
         return "\n".join([*lines, f"Repository: {self.identity} {self.version}"])
 
 
@@ -182,7 +184,9 @@ def descends_from(store: Store, state: State, name: str, snapshot: bytes) -> boo
 def lowest_version(state: State) -> int:
     """Return the lowest version that new metadata may have.
 
-    That is 1, unless a restore has skipped ahead, past the versions that the lost states used.
+    That is 1, unless the repository has been restored from an old backup. If the backup has version
+    51, machines may have seen 57 already, and would refuse 52. So the restore skips far ahead, and
+    records the version at which it went on.
     """
     restored = state.snapshot.signed.unrecognized_fields.get(RESTORED, (0, 1))  # Before, after.
     return int(restored[1])

@@ -167,27 +167,33 @@ def load_state(store: Store, roots: Sequence[Root]) -> State | None:
     state = State(timestamp, snapshot, targets)
     # Load the channel and archive roles before the release roles that they delegate to.
     for name in sorted(metas, key=lambda name: (name not in _listing_roles(name), name)):
-        channel = name.partition("-")[0]
-        if name in _listing_roles(name):
-            delegators, verify_as = [targets.signed], channel
-        else:
-            parents = [
-                state.roles[parent].signed
-                for parent in _listing_roles(name)
-                if parent in state.roles
-            ]
-            delegators, verify_as = (
-                [parent for parent in parents if name in delegates(parent)],
-                name,
-            )
+        delegators, verify_as = _delegators(state, name)
         state.roles[name] = _load_once(store, name, metas[name], delegators, verify_as)
     return state
+
+
+def _delegators(state: State, role: str) -> tuple[list[Targets], str]:
+    """Return the roles that say which keys must sign `role`, and the name under which they say so.
+
+    `alpha` and `alpha-archive` must both be signed with the keys that targets gives to `alpha`.
+    Any other role, such as `alpha-401.0.0`, is verified under its own name, by whichever of those
+    two delegates to it. For a withdrawn release, neither does, and the list is empty.
+    """
+    channel, archive = _listing_roles(role)
+    if role in (channel, archive):
+        return [state.targets.signed], channel
+    parents = [state.roles[name].signed for name in (channel, archive) if name in state.roles]
+    return [parent for parent in parents if role in delegates(parent)], role
 
 
 def _load_once(
     store: Store, role: str, meta: MetaFile, delegators: Sequence[Targets], verify_as: str
 ) -> Metadata[Targets]:
-    """Like `_load`, but cached. A command loads the state several times, and most roles stay."""
+    """Like `_load`, but cached, because a command loads the state several times.
+
+    A role is verified again only if its file, its hashes in the snapshot, or the keys that must
+    sign it have changed. `store.verified` holds pairs of a file's bytes and its verified document.
+    """
     name = f"{meta.version}.{role}.json"
     signers = (delegator.get_delegated_role(verify_as) for delegator in delegators)
     key = (

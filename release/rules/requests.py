@@ -4,6 +4,11 @@ The rules do no I/O. So a command first collects `ReleaseFacts`, such as test re
 them in its request, along with the `Overrides` that the user has given. For example, `promote
 402.0.0 beta stable --waive days` becomes an `AddRelease` for stable, with the source beta and a
 waiver of `days`. A request's `Policy` is the percentage and the update barrier that were asked for.
+
+A *loss* is something that a channel's machines have, and would lose by an update to a new release.
+The rules refuse such a release, unless the user waives each loss by its name, KIND:WHAT. For
+example, `package:podman` is a downgrade of podman, and `architecture:arm64` is a release that has
+no build for arm64.
 """
 
 from __future__ import annotations
@@ -26,9 +31,12 @@ PACKAGE, VULNERABILITY, COMMIT, UNKNOWN = REGRESSIONS = (
 )
 FLAVOR, ARCHITECTURE, LINE = "flavor", "architecture", "line"
 LOSS_KINDS = (*REGRESSIONS, FLAVOR, ARCHITECTURE, LINE)
-"""A waiver names a loss as KIND:WHAT. No check has a colon in its name."""
+"""The values of KIND. `LINE` is the loss that `Overrides.move_line` describes.
+
+No check has a colon in its name, so the colon tells a waived loss from a waived check.
+"""
 ANY = "*"
-"""As WHAT, it stands for every loss of a kind."""
+"""The WHAT that stands for every loss of a kind, as in `package:*`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,7 +146,7 @@ class Overrides:
 
 
 def variant_loss(name: str) -> str:
-    """Return what a waiver calls the end of a flavor or an architecture."""
+    """Return the name of the loss of a variant: `flavor:metal`, or `architecture:arm64`."""
     return f"{FLAVOR if variants.named(name).is_x86 else ARCHITECTURE}:{name}"
 
 
@@ -182,7 +190,8 @@ class WithdrawRelease:
 
     Attributes:
         allow_stranding: whether machines may be left without a path to the current release.
-        is_lost: whether the channels no longer list the release, because a restore has lost it.
+        is_lost: whether the release is newer than the backup from which the repository was
+            restored. The withdrawal is then recorded although the channels do not list the release.
     """
 
     version: Version
@@ -219,7 +228,7 @@ class RecordDecisions:
         seen: the digests of all decisions in the checkout's git history. A published decision that
             is in `seen` but not in `decisions` was removed on purpose.
         obstacle: why the checkout must not change the published decisions, or "" if it may.
-        why: the reason to publish if the request undoes another checkout's change.
+        why: the user's reason, which is published if the request undoes another checkout's change.
     """
 
     channels: tuple[str, ...]

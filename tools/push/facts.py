@@ -1,4 +1,8 @@
-"""What a machine says about itself; see `services.update.push.facts`."""
+"""What a machine says about itself to `./strake push`.
+
+That command puts a developer's changed files, or a whole development image, on a running machine.
+`services.update.push.facts` collects these facts there.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,8 @@ class Facts:
         brand: the ID in its os-release.
         cpu: the kernel's name for its architecture.
         extensions: the system extensions that are enabled or loaded.
-        pushed: the digest of each path that differs from the running image.
+        pushed: the digest of each path that has been pushed over the running image. The digest is
+            "" if that push did not finish.
     """
 
     boot_id: str

@@ -18,18 +18,19 @@ The parts, from top to bottom:
     launch                   prepares a machine's directory, disk, SSH key and firmware, and starts
                              it
     console, prompt          attach a terminal to the serial console; wait for the login prompt
-    kept                     the disks that a machine keeps, and their move to another image
+    kept                     the disks that a machine keeps between runs, and the move of their
+                             data to another image
     tpm                      an emulated TPM, with swtpm
     state                    the names and locks of running machines
     machine                  runs and controls one QEMU process
     arm64, firmware, first_boot, uefivars
-                             AAVMF, OVMF and their variables
+                             the UEFI firmware (AAVMF for arm64, OVMF for x86-64) and its variables
     image, accel             the disks; the choice of KVM or emulation
     ssh, qmp                 SSH access, and QEMU's monitor
     probe                    measurements inside the guest
     programs, tree           QEMU and other tools, from the locked tools tree
-    spec, relay              QEMU's arguments; the connections of guestfwd
-    serial, lines, evidence  read the serial console; split it into lines; keep copies
+    spec, relay              QEMU's arguments; relays a guest's connections to a server on the host
+    serial, lines, evidence  read the serial console; split it into lines; save it for `qualify`
     errors                   the exceptions
 """
 

@@ -199,6 +199,7 @@ def _variant_names(flavor: str | None, arch: str | None) -> tuple[str, ...]:
 
 
 def _lacking(title: str, variant_names: Sequence[str]) -> AuditError:
+    """Return the error for a release or a brand that has none of the selected variants."""
     first = variants.named(variant_names[0])
     option = "--flavor" if first.is_x86 else "--arch"
     return AuditError(f"{title} has no {first.title}", f"leave out {option}")
@@ -267,21 +268,22 @@ def _subjects(
                 continue
             channel, version = _locate(session(), name)
             if version not in found:
-                if channel:
-                    published = contents.of_published(session(), channel, version, variant_names)
-                else:
-                    published = contents.of_withdrawn(session(), version, variant_names)
-                found[version] = replace(
-                    _subject(
-                        str(version) if channel else f"{version} (withdrawn)",
-                        published,
-                        variant_names,
-                    ),
-                    baseline=_baseline(session, version),
-                )
-            if name == channel:
+                subject = _published_subject(session(), channel, version, variant_names)
+                found[version] = replace(subject, baseline=_baseline(session, version))
+            if name == channel:  # The argument was a channel, so the report names that channel.
                 found[version] = replace(found[version], channels=(*found[version].channels, name))
     return list(found.values())
+
+
+def _published_subject(
+    session: Session, channel: str, version: Version, variant_names: Sequence[str]
+) -> _Subject:
+    """Read a release from the repository. `channel` is "" if the release has been withdrawn."""
+    if channel:
+        offered = contents.of_published(session, channel, version, variant_names)
+        return _subject(str(version), offered, variant_names)
+    withdrawn = contents.of_withdrawn(session, version, variant_names)
+    return _subject(f"{version} (withdrawn)", withdrawn, variant_names)
 
 
 def _baseline(session: Callable[[], Session], version: Version) -> AuditBaseline:
@@ -315,8 +317,10 @@ def _subject(title: str, found: tuple[Contents, ...], variant_names: Sequence[st
 
 
 def _directory(name: str) -> Path:
+    """Return the directory that an argument names. A word such as `stabel` is a UsageError."""
     path = resolve_from_caller(Path(name))
-    if not (name and (os.sep in name or path.is_dir())):
+    is_meant_as_directory = bool(name) and (os.sep in name or path.is_dir())
+    if not is_meant_as_directory:
         raise click.UsageError(
             f"{name!r} is not a channel ({', '.join(CHANNELS)}), a version or a directory"
         )
@@ -363,8 +367,8 @@ def _work_tree(name: str, variant_names: Sequence[str]) -> _Subject:
     def artifacts() -> Iterator[Artifact]:
         for spec in needed:
             yield replace(describe_file(paths[spec.name], spec.kind), name=spec.name)
-        # A manifest has a variant if it lists its slot (the root file system image). An audit does
-        # not read slots, so they are listed with a dummy digest, and not built.
+        # A variant is audited only if the manifest lists that variant's slot (its root file system
+        # image). An audit never reads a slot, so slots get a dummy digest, and are not built.
         slots = {variant.kind(Kind.SLOT) for variant in chosen}
         yield from (
             Artifact(spec.name, "0" * 64, 0, spec.kind) for spec in specs if spec.kind in slots

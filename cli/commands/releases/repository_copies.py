@@ -90,7 +90,7 @@ def copy(
     state = source.state()
     assert state is not None
     done = send_copy(source.store, state, place, backup=backup, checksum=checksum, dry_run=dry_run)
-    if not dry_run:
+    if not dry_run:  # If DESTINATION is one of the served copies, record that it is up to date.
         served_copies.note_arrival(source.store, place, state)
     if not (backup or dry_run) and may_be_served_elsewhere(source.store):
         command = f"./strake repository configure --served {shlex.quote(destination)}"
@@ -146,17 +146,18 @@ def restore(
     here = resolve_from_caller(Path())
     copies = [ShellDirectory.parse(text, here) for text in (served, backup) if text is not None]
     repo = (open_or_create_repository if copies else open_repository)(repository, keys, brand)
-    # Without options, the user has put a backup in place by hand. The file COPY also marks the
-    # directory as a backup or a mirror. Its list of served copies may then be out of date.
+    # The repository's directory may itself be a backup that the user has put in place by hand. That
+    # is so if no copy is given to read from, or if the directory has the marker file COPY. A
+    # backup's list of served copies may be out of date, so the list is deleted.
     came_from_copy = not copies or (repo.store.directory / COPY).exists()
     if came_from_copy and served_copies.forget(repo.store):
         log("note: the list of served copies may have come with the backup, so it is not restored")
-    names: set[str] = set()
+    paths_in_copies: set[str] = set()
     for origin in copies:
         log(f"read {origin}")
         with DelayedProgressBar("copying") as bar:
             sizes = origin.sizes()
-            names.update(sizes)
+            paths_in_copies.update(sizes)
             bar.set_total(sum(sizes.values()))
             is_served = bool(served) and origin is copies[0]
             statements_to_list = recovery.take_copy(
@@ -164,7 +165,7 @@ def restore(
             )
             for path in statements_to_list:
                 _list_statement(repo, path)
-    if lost := recovery.lost_packages(repo, names):
+    if lost := recovery.lost_packages(repo, paths_in_copies):
         log(f"warning: the package archive, which hotfixes need, has {_describe_damage(lost)}")
     else:
         _warn_without_archive(repo)
@@ -239,9 +240,12 @@ def _list_statement(repository: Repository, path: str) -> None:
 def _suggest_resuming(channel: ChannelState) -> None:
     """Print the commands that resume a channel's rollouts, oldest first.
 
-    `channel` is the state before the restore paused everything. Two kinds of release need resuming:
-    those that some machines took as their newest (`live`), and barriers, which older machines must
-    install on their way to a later release.
+    `channel` is the state before the restore paused everything. A release that was paused even then
+    gets no command. Of the others, two kinds need resuming:
+
+    - The `live` releases, to which machines update. If 402.0.0 is offered to 10 %, and 401.0.0 and
+      400.0.0 to 100 %, they are 402.0.0 and 401.0.0.
+    - Update barriers, which older machines must install on their way to a later release.
     """
     live = list(live_offers(channel))
     barriers = {offer.barrier for offer in channel.offers}

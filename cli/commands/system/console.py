@@ -135,7 +135,9 @@ def _enable(tunnel: Tunnel, brand: str | None) -> None:
 def built_extension(brand: str = "strake") -> Path:
     """Build a brand's extension, and return the directory of its outputs."""
     image = image_target(brand)
-    target = _TARGET if image == IMAGE else f"{image.partition(':')[0]}:cockpit"
+    # Strake's own extension is `_TARGET`. Another brand's is in the same BUILD file as its image.
+    directory, _, _ = image.partition(":")
+    target = _TARGET if image == IMAGE else f"{directory}:cockpit"
     output = run_build(target).artifacts[0]
     return output if output.is_dir() else output.parent
 

@@ -59,7 +59,10 @@ Debian installs these helpers by default, so packages use them without depending
 """
 _HOST = step.OTHER_HOST.encode()
 _SYSTEMD_TEST = b"/run/systemd/system"
-"""A cron job that mentions this directory leaves its work to a timer."""
+"""A cron job that mentions this directory does nothing under systemd, and so needs no cron.
+
+Its package has a timer for the same work.
+"""
 
 
 def record(
@@ -70,6 +73,9 @@ def record(
     replaced: Iterable[str],
 ) -> list[str]:
     """Try the locks of each architecture, and write install.lock. Return notes for the vendor.
+
+    `resolved` has the brand's package lock for each architecture. `replaced` names the base's
+    packages that are left out of the image, because one of the brand's packages conflicts.
 
     Raises:
         StrakeError: the installation fails, or gives another result each time.
@@ -173,8 +179,9 @@ class Trial:
         """Write the inputs that Pants would give the step, except the .deb files."""
         base = locks.load(commands.lock_path(self.root, self.architecture))
         own = self.resolved[self.architecture]
+        # For each package set that the step reads, the lock that has it. The tools must be first.
         sets = {step.TOOLS: own, step.IMAGE: base, step.BRAND: own}
-        if self.architecture != NATIVE:
+        if self.architecture != NATIVE:  # The emulator runs on the host's architecture.
             sets[step.EMULATOR] = self.resolved[NATIVE]
         for name, lock in sets.items():
             (work / f"{name}.json").write_text(locks.dump_packages(lock.subset(name)))
@@ -245,7 +252,12 @@ def differs(first: Node | None, second: Node | None) -> bool:
 
 
 def with_hostname(second: Installed, replaced: Collection[str]) -> Iterator[str]:
-    """Yield a note if the image would have files with the host name of the build."""
+    """Yield a note if the image would have files with the host name of the build.
+
+    A real build's host name is localhost, a word that many files contain anyway. So such files are
+    found in the `second` installation, which has a distinctive host name. The paths in `replaced`
+    are skipped, because the brand's overlay overwrites them.
+    """
     if found := [
         f"/{path}"
         for path, node in sorted(second.nodes.items())
@@ -258,6 +270,7 @@ def with_hostname(second: Installed, replaced: Collection[str]) -> Iterator[str]
 
 
 def _has_hostname(node: Node) -> bool:
+    """Return whether a script may have written the second installation's host name into a file."""
     is_generated = node.origin == installed.SCRIPTS or node.path.startswith(("etc/", "var/"))
     return is_generated and node.blob is not None and _HOST in node.blob.read()
 

@@ -107,8 +107,10 @@ class Job:
 
     Attributes:
         channel: the value of the input `channel` that selects it, or empty if it always runs.
-        is_scheduled: whether it runs when its pipeline's schedule fires. The job for a brand's own
-            channel, such as lts2027, does not, if the input `channel` selects it.
+        is_scheduled: whether it runs when its pipeline's schedule fires. It is False only if
+            `channel` is set, and is not alpha, beta or stable. So the nightly `qualify` runs
+            qualify-beta, while qualify-lts2027 runs only when a user chooses that channel.
+        pushes: whether it pushes to git.
         logins: where it logs in with its ID token: vault, aws, google, azure or sigstore.
         variables: the settings, none of them secret, that the user defines on the platform.
         optional: the variables or secrets that it uses if the user defines them.
@@ -304,6 +306,7 @@ class _Jobs:
         return self._job(f"pause-{channel}", identity, [command], channel, minutes=30)
 
     def withdraw(self, channel: str) -> Job:
+        """Return the job for one channel. The job for `ALL_CHANNELS` has every channel's key."""
         if channel != ALL_CHANNELS:
             command = f'./strake withdraw --channel {channel} "$@" -- "$INPUT_VERSION"'
             return self._approved("withdraw", channel, _WITHDRAW, command)
@@ -312,7 +315,11 @@ class _Jobs:
         return self._job("withdraw", identity, lines, channel)
 
     def rules(self, channel: str) -> Job:
-        """Return the job that changes a channel's rules. With no input, it passes `--publish`."""
+        """Return the job that changes a channel's rules.
+
+        `"$@"` has the options from the user's inputs. The shell's `${@:-DEFAULT}` gives `--publish`
+        if there are none.
+        """
         return self._approved(
             "rules", channel, _RULES, f'./strake rules {channel} "${{@:---publish}}"'
         )
@@ -374,6 +381,8 @@ class _Jobs:
             "aws": identity.keys_in(AWS),
             "sigstore": identity.is_keyless,
         }
+        # The job logs in to the services that hold its keys, and to the cloud of the bucket. With
+        # `s3_secrets`, it has access keys for the bucket instead.
         cloud = "" if settings.s3_secrets else settings.cloud
         key_logins = [login for login, is_used in used.items() if is_used]
         logins = tuple(dict.fromkeys(filter(None, (*key_logins, cloud))))

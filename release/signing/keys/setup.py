@@ -166,12 +166,12 @@ def require_key_directory(directory: Path) -> None:
 
 
 def has_own_keys(directory: Path) -> bool:
-    """Return whether the directory has a ceremony with any non-test key. Raises KeysError."""
+    """Return whether any root or the keyring has a key that is no test key. Raises KeysError."""
     for path in directory.glob("*.root.json"):
         try:
             root = Metadata[Root].from_bytes(path.read_bytes()).signed
         except RepositoryError:
-            return True  # The file is unreadable, so it is not safe to remove.
+            return True  # It may have real keys, which `discard_test_keys` must not remove.
         if not all(map(is_test_key, labelled_keys(root).values())):
             return True
     if not (directory / FILE).exists():

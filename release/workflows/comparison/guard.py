@@ -18,6 +18,11 @@ promoting it to stable gives the loss `package:openssl`.
 `Guard.lacking` makes the same comparison between the channels' current releases, for `./strake
 channels`. A version is BUILD.BRANCH.PATCH. BRANCH is 0 for a release that was cut into alpha, and
 any other BRANCH marks a hotfix. A *line* is a brand's own channel, with the releases of one BUILD.
+
+An `Offer` is a release in a channel. Its `since` is when it entered the channel, and its `rollout`
+is the percentage of machines that get it. `checkout.own` is the git repository in which the user
+works, and `checkout.built` is the one whose commits releases name. The two differ only for a
+product, whose own commits are merged with Strake's sources for a build.
 """
 
 from __future__ import annotations
@@ -45,6 +50,8 @@ from tools.debian.lock import LockedPackage
 
 _MAX_EARLIER = 5
 _NOT_COMPARED = "cannot be compared: "
+
+_InChannel = tuple[Channel, Offer]
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,6 +170,7 @@ class Guard:
         For example, stable has the hotfix 400.2.0, and beta has 401.0.0, which was cut before it.
         """
         for (older, old), (newer, new) in _pairs_to_compare(state):
+            # A channel with a lower BUILD is simply behind, and is expected to lack newer fixes.
             if old.version == new.version or old.version.build > new.version.build:
                 continue
             try:
@@ -181,6 +189,8 @@ class Guard:
         except DamagedError as error:
             return [_unknown(offer.version, error.message)]
         packages = older_packages(old, new)
+        # An assessment lists a release's vulnerabilities. Those of the releases before `old` show
+        # which ones `old` has fixed. They are read only if `new` has assessments to compare.
         earlier = (
             contents.assessments(self.store, state, channel.name, version)
             for version in (_earlier(channel, old.version) if new.assessments else ())
@@ -196,9 +206,9 @@ class Guard:
     def _withdrawn_losses(self, state: State, channel: Channel, new: Contents) -> Iterator[Loss]:
         """Yield the losses from the withdrawn releases that machines may still run.
 
-        A withdrawn release may no longer be readable. For a hotfix, that is a loss of the kind
-        `UNKNOWN`, because a hotfix has commits on a branch of its own, which `new` may lack. For
-        any other release, the failed comparison is ignored.
+        The comparison may be impossible, as when the release's files and its tag are gone. For a
+        hotfix, that is a loss of the kind `UNKNOWN`, because a hotfix has commits on a branch of
+        its own, which `new` may lack. For any other release, the failed comparison is ignored.
         """
         for gone in withdrawn_predecessors(channel, new.version):
             found = self._compare_withdrawn(state, channel.name, gone, new)
@@ -342,7 +352,7 @@ def withdrawn_predecessors(channel: Channel, version: Version) -> Iterator[Versi
             yield gone.version
 
 
-def _pairs_to_compare(state: State) -> list[tuple[tuple[Channel, Offer], tuple[Channel, Offer]]]:
+def _pairs_to_compare(state: State) -> list[tuple[_InChannel, _InChannel]]:
     """Return pairs of (channel, release), in which the second needs the fixes of the first.
 
     There are three kinds of pairs:
@@ -350,36 +360,47 @@ def _pairs_to_compare(state: State) -> list[tuple[tuple[Channel, Offer], tuple[C
     1. The current releases of any two channels, in the order of `_age`: beta needs stable's fixes.
     2. A line needs the newest hotfix of its own BUILD in another channel. If the line lts has
        400.0.0, and stable has had 400.2.0 before 401.0.0, lts needs the fixes of 400.2.0.
-    3. Machines may still get a hotfix that is not their channel's current release. That is so if
-       the current release is in a partial rollout, or if the hotfix entered later. Every current
-       release with a higher BUILD needs the fixes of that hotfix.
+    3. Stable's current release is 401.0.0, but stable also has the hotfix 400.2.0. Machines may
+       still get that hotfix if 401.0.0 is in a partial rollout, or if the hotfix entered after
+       401.0.0. Every channel's current release with a BUILD above 400 then needs its fixes.
     """
     channels = filter(None, map(state.channel, state.channel_names()))
     current = [(channel, channel.current) for channel in channels if channel.current]
     current.sort(key=lambda pair: _age(pair[0].name, pair[1]))
-    pairs = list(combinations(current, 2))
-    for (line, newest), (other, _) in combinations(current, 2):  # the second kind
-        build = newest.version.build
-        hotfixes = [o for o in other.offers if o.version.build == build and o.version.branch]
-        if line.name not in CHANNELS and hotfixes:
-            pairs.append(((other, hotfixes[0]), (line, newest)))
-    for channel, newest in current:  # the third kind
+    return [*combinations(current, 2), *_pairs_for_lines(current), *_pairs_for_hotfixes(current)]
+
+
+def _pairs_for_lines(current: Sequence[_InChannel]) -> Iterator[tuple[_InChannel, _InChannel]]:
+    """Yield the second kind of `_pairs_to_compare`. In `current`, the lines come first."""
+    for (channel, newest), (other, _) in combinations(current, 2):
+        is_line = channel.name not in CHANNELS
+        hotfixes_newest_first = [
+            offer
+            for offer in other.offers
+            if offer.version.build == newest.version.build and offer.version.branch
+        ]
+        if is_line and hotfixes_newest_first:
+            yield (other, hotfixes_newest_first[0]), (channel, newest)
+
+
+def _pairs_for_hotfixes(current: Sequence[_InChannel]) -> Iterator[tuple[_InChannel, _InChannel]]:
+    """Yield the third kind of `_pairs_to_compare`."""
+    for channel, newest in current:
         for offer in replaced(channel, newest.version):
-            if offer.version.branch and (newest.rollout < 100 or offer.since > newest.since):
-                pairs += (
-                    ((channel, offer), pair)
-                    for pair in current
-                    if pair[1].version.build > offer.version.build
-                )
-    return pairs
+            is_still_served = newest.rollout < 100 or offer.since > newest.since
+            if offer.version.branch and is_still_served:
+                for other, release in current:
+                    if release.version.build > offer.version.build:
+                        yield (channel, offer), (other, release)
 
 
 def _earlier(channel: Channel, version: Version) -> list[Version]:
     """Return the releases whose vulnerabilities `version` may have fixed.
 
-    These are the channel's lower versions of the same BUILD, or the oldest `_MAX_EARLIER` of them:
-    for the hotfix 400.2.1, they are 400.2.0 and 400.0.0. If there are none, the result is the
-    channel's next lower version. Withdrawn releases are included.
+    These are the channel's lower versions of the same BUILD: for the hotfix 400.2.1, they are
+    400.2.0 and 400.0.0. If there are more than `_MAX_EARLIER`, the oldest are returned. If there
+    are none, as for 401.0.0, the result is the channel's next lower version. Withdrawn releases are
+    included.
     """
     known = {offer.version for offer in channel.offers}
     known |= {withdrawal.version for withdrawal in channel.withdrawn}
@@ -416,8 +437,8 @@ def _remedy(lost: Regression) -> str:
         )
     if lost.kind is Kind.VULNERABILITY:
         return "bring the fix to this release's branch and cut again"
-    # The comparison was impossible. The messages about a missing commit or tag, and about a shallow
-    # clone, are those with this word.
+    # The comparison was impossible. The details "this clone lacks …" and "this is a shallow clone"
+    # are both recognized by the word "clone".
     if " clone" in lost.detail:
         return "push the tag from the clone that cut it, or run git fetch --unshallow here"
     return "repair the cause"

@@ -13,7 +13,8 @@ is taken to have a commit in each of these cases:
 
 A commit and its revert are both ignored, in either release. So is a commit that changes only other
 brands or `_BOOKKEEPING` files, such as the version file and the package locks. Package updates are
-compared by their versions elsewhere.
+compared by their versions elsewhere. The commit with which every hotfix branch starts, whose
+subject is `CARRY_SUBJECT`, is ignored too.
 """
 
 from __future__ import annotations
@@ -51,20 +52,21 @@ def missing(tree: WorkTree, old: str, new: str, brand: str) -> list[Change]:
     new_patch_ids = {patches[change.id] for change in overlapping if change.id in patches}
     new_dates_and_subjects = {(change.authored, change.subject) for change in only_in_new}
     new_names = {name for change in only_in_new for name in _names(change)}
-    # A message may abbreviate a commit ID, so IDs are compared as prefixes below.
     differing_paths = tree.differing_paths(old, new)
-    return [
-        change
-        for change in reversed(only_in_old)
-        if patches.get(change.id) not in new_patch_ids
-        and (change.authored, change.subject) not in new_dates_and_subjects
-        and not any(
+
+    def is_in_new(change: Change) -> bool:
+        has_same_diff = patches.get(change.id) in new_patch_ids
+        has_same_date_and_subject = (change.authored, change.subject) in new_dates_and_subjects
+        # A message may abbreviate a commit ID, so IDs are compared as prefixes.
+        is_cherry_picked = any(
             old_id.startswith(new_id) or new_id.startswith(old_id)
             for old_id in _names(change)
             for new_id in new_names
         )
-        and differing_paths.intersection(_relevant(change.paths, brand))
-    ]
+        has_same_files = not differing_paths.intersection(_relevant(change.paths, brand))
+        return has_same_diff or has_same_date_and_subject or is_cherry_picked or has_same_files
+
+    return [change for change in reversed(only_in_old) if not is_in_new(change)]
 
 
 def _names(change: Change) -> list[str]:
@@ -73,8 +75,8 @@ def _names(change: Change) -> list[str]:
 
 
 def _in_effect(newest_first: Sequence[Change]) -> list[Change]:
-    """Return the commits without each revert and the commits of the list that it undoes."""
-    undone = reverts(newest_first)
+    """Return the commits, but leave out those that are reverted, and the reverts that undo them."""
+    undone = reverts(newest_first)  # For each revert, the commits of the list that it undoes.
     void = set(undone).union(*undone.values())
     return [change for change in newest_first if change.id not in void]
 

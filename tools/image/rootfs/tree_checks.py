@@ -47,8 +47,8 @@ def for_vendor(
     `debian` and `own` name the packages that the brand has added: those from Debian, and its own.
     The rules are:
 
-    - A missing library is accepted if it is among the files for STATE, a machine's writable
-      partition, or in the linker's cache. The ELF check looks in neither place.
+    - A missing library is accepted if the linker's cache lists it, or if it is among the files that
+      the image copies to STATE, a machine's writable partition. The ELF check looks in neither.
     - Violations in the added packages are accepted. Debian's packages declare what they need, and a
       plug-in often relies on the libraries that its program has loaded.
     - As an exception, a program in one of the `own` packages is reported if it needs a library that
