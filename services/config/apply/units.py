@@ -6,6 +6,9 @@ commands, such as `command: start`, are returned separately, because they run la
 For example, a Butane config has app.service with `enabled: true`. The plan writes
 /etc/systemd/system/app.service, enables it, reloads systemd, and starts the boot's targets again,
 which starts app.service. A cloud-config starts a unit only through its `command`.
+
+`desired.first_boot_only` tells the two apart: it is True for an Ignition or Butane config, and
+False for a cloud-config. A unit's `enabled` and `masked` are None if the config does not set them.
 """
 
 from __future__ import annotations
@@ -39,7 +42,11 @@ BOOT_TARGETS = tuple(
 that it has already reached.
 """
 _FIRST_BOOT = "/run/systemd/first-boot"
-"""Makes `ConditionFirstBoot=` true. systemd does not create it when /etc/machine-id is empty."""
+"""The file that makes `ConditionFirstBoot=` true.
+
+systemd does not create it on a machine that boots with an empty /etc/machine-id. So the plan does,
+if one of an Ignition config's units has that condition.
+"""
 _IMAGE = UNIT_DIRECTORIES[-1]
 """The directory of the units that the read-only image ships."""
 _INSTALL = re.compile(r"^\s*(WantedBy|RequiredBy|UpheldBy)\s*=(.*)$", re.MULTILINE)
@@ -187,7 +194,9 @@ def _unaliased(unit: Unit, desired: DesiredState, machine: MachineView) -> Unit:
     """
     path = f"{_IMAGE}/{unit.name}"
     node = machine.node(path)
-    if node is None or node.kind != "link" or not (unit.command or unit.enabled) or unit.content:
+    is_alias = node is not None and node.kind == "link"
+    is_meant_to_run = unit.command or unit.enabled
+    if not (is_alias and is_meant_to_run) or unit.content:
         return unit
     target = machine.readlink(path)
     if not any(other.masked and other.name == target for other in desired.units):
@@ -199,7 +208,9 @@ def _should_stop(unit: Unit, machine: MachineView) -> bool:
     """Return whether the config disables or newly masks a unit, which may already be running."""
     if "@." in unit.name:  # A template, such as app@.service, cannot run itself.
         return False
-    return not _was_masked(unit, machine) if unit.masked else unit.enabled is False
+    if unit.masked:
+        return not _was_masked(unit, machine)
+    return unit.enabled is False
 
 
 def _is_wanted(unit: Unit) -> bool:
@@ -319,6 +330,7 @@ def _restarts(units: Sequence[Unit], machine: MachineView, paths: Sequence[str])
     since the config has said what is to happen to that unit.
     """
     paths = [path for path in paths if path.startswith(UNIT_DIRECTORIES)]
+    # Both …/app.service and …/app.service.d/10-limits.conf give app.service.
     changed = {re.sub(r"\.d/[^/]*$", "", path).rpartition("/")[2] for path in paths}
     commanded = {unit.name for unit in units if unit.command or unit.masked}
     names = [

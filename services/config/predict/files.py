@@ -151,25 +151,36 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
 def _why_unread(path: str, setup: ProvisionedMachine) -> str:
     """Return why nothing on the machine reads a file, or "" if something may."""
     machine = setup.machine
-    # For /etc/cron.d/backup, these are that path and /etc/cron.d, but neither /etc nor /.
-    places = [path, *map(str, PurePosixPath(path).parents)][:-2]
     for prefix, name in _DAEMON_USERS.items():
         user = machine.accounts.users.get(name)
         if user and path.startswith(prefix) and (obstacle := machine.obstacle(user, path, os.R_OK)):
             return f"the user {name} may not read {obstacle}: use mode 0644, or the group {name}"
     directory, _, name = path.rpartition("/")
+    # For /etc/cron.d/backup, these are that path and /etc/cron.d, but neither /etc nor /.
+    places = [path, *map(str, PurePosixPath(path).parents)][:-2]
     if setup.words.intersection((*places, f"./{name}")):
         return ""  # a container or program of the config reads it
+    # The only program that reads this path, such as cron, or "" if `_READERS` has none.
     program = next((_READER_OF[place] for place in places if place in _READER_OF), "")
-    paths = [f"{place}/{program}" for place in _PROGRAM_DIRECTORIES]
-    is_present = any(machine.stat(binary) or binary in setup.words for binary in paths)
-    if program and not is_present and not setup.extension_may_have(program):
-        advice = _READERS[program][1]
-        return f"the image has no {program}" + (advice and f": {advice}")
+    if program and not _may_have_program(program, setup):
+        _, advice = _READERS[program]
+        return f"the image has no {program}" + (f": {advice}" if advice else "")
     if not program and (reason := foreign_settings.why_unread(path, setup)):
         return reason
     if name in setup.words:  # A unit or script mentions the file's name, and so may read it.
         return ""
+    return _why_wrong_suffix(directory, name)
+
+
+def _may_have_program(program: str, setup: ProvisionedMachine) -> bool:
+    """Return whether a program exists, is used by the config, or may come from an extension."""
+    paths = [f"{directory}/{program}" for directory in _PROGRAM_DIRECTORIES]
+    is_present = any(setup.machine.stat(path) or path in setup.words for path in paths)
+    return is_present or setup.extension_may_have(program)
+
+
+def _why_wrong_suffix(directory: str, name: str) -> str:
+    """Return which suffix a file's name needs in order to be read, or "" if the name is fine."""
     for pattern, suffixes in _SUFFIXES:
         if re.fullmatch(pattern, directory) and not name.endswith(suffixes):
             wanted = (
@@ -192,7 +203,12 @@ def _link(path: str, setup: ProvisionedMachine) -> Iterator[Notice]:
 
 
 def _secrets(setup: ProvisionedMachine) -> Iterator[Notice]:
-    """Name the secrets of etcd, updates and WireGuard that every local user can read."""
+    """Name the secrets of etcd, updates and WireGuard that every local user can read.
+
+    Only the first secret of each file is examined. A secret in a unit's `Environment=` is always
+    reported, because `systemctl show` prints it whatever the file's mode. Any other secret is
+    reported if its file is world-readable, and is not below /root or /etc/wireguard.
+    """
     for path, text in setup.texts.items():
         node = setup.machine.node(path)
         for match in islice(_SECRET.finditer(text), 1):
@@ -221,7 +237,7 @@ def _homes(setup: ProvisionedMachine) -> Iterator[Notice]:
     users = (
         user
         for user in machine.accounts.users.values()
-        if 1000 <= user.uid != 65534 or user.name == DEFAULT_USER
+        if (user.uid >= 1000 and user.uid != 65534) or user.name == DEFAULT_USER
     )
     homes = {machine.resolve(user.home): user for user in users}
     found: dict[str, tuple[str, str]] = {}
@@ -236,8 +252,11 @@ def _homes(setup: ProvisionedMachine) -> Iterator[Notice]:
             continue
         user = homes[home]
         root_owned = [name for name, info in chain if name.startswith(f"{home}/") and info.uid == 0]
-        if root_owned and (node.uid == user.uid or root_owned[-1].endswith(_USER_DIRECTORIES)):
-            found.setdefault(user.home + root_owned[-1].removeprefix(home), (user.name, path))
+        if not root_owned:
+            continue
+        outermost = root_owned[-1]
+        if node.uid == user.uid or outermost.endswith(_USER_DIRECTORIES):
+            found.setdefault(user.home + outermost.removeprefix(home), (user.name, path))
     for directory, (name, path) in found.items():
         text = (
             f"{directory} belongs to root, so {name} cannot write to it, which breaks programs "
@@ -265,6 +284,7 @@ def _extensions(setup: ProvisionedMachine) -> Iterator[Notice]:
 
 def _docker(setup: ProvisionedMachine) -> Iterator[Notice]:
     """Report the uses of Docker Engine's bridge and options on a machine that runs podman."""
+    # A config that sets up a bridge of its own, or the subnet 172.17, may use those names rightly.
     has_bridge = _OWN_BRIDGE.search(setup.everything)
     for path, text in (*setup.texts.items(), ("", setup.scripts)):
         code = re.sub(r"(?m)^[ \t]*#.*", "", text)

@@ -8,7 +8,9 @@ For example, web-1 runs on host1 with port 4000, and the count of web rises to 2
 host and port. web-2 goes to host2, which has the fewest instances of web, and gets the lowest free
 port there from 4000 up.
 
-A *site* is a host, or a whole fleet cluster. An instance's `on` is the key of its site.
+A *site* is a host, or a whole fleet cluster. An instance's `on` is the key of its site, or "" if it
+has none yet. A *component*, such as web, is a service of the description, and web-1 is one of its
+instances. A port's `external` is the port on the host, and 0 means that gear chooses it.
 """
 
 from __future__ import annotations
@@ -69,8 +71,9 @@ def choose_instances(
 ) -> Description:
     """Return the description with `count` instances of each component.
 
-    Existing instances are reused: those that the file lists, as a result file does, and those that
-    are `deployed`. If both have web-1, the file's host and ports win. New instances fill up the
+    Existing instances are reused. They are those that are `deployed`, and those that the user's
+    file lists: a *result file*, which an earlier deployment wrote, lists each instance with its
+    host and ports. If both have web-1, the file's host and ports win. New instances fill up the
     count. An instance that is new, or whose host is not among the `sites`, gets an empty `on`.
     """
     known = {
@@ -124,6 +127,7 @@ def assign_hosts(
         raise Invalid(f"the deployment has no instance {min(unknown)}", f"use one of {names}")
     host_of = {instance.id: moves.get(instance.id, instance.on) for instance in wanted.instances}
     was_on = {instance.id: instance.on for instance in deployed}
+    # The group of each instance that must share its host with another instance.
     tied = {
         name: group
         for group in groups
@@ -131,7 +135,7 @@ def assign_hosts(
         for name in group.ids
     }
     for group in groups:
-        if group.is_split:
+        if group.is_split:  # Its instances stay apart. Only those without a host go to the data.
             host_of |= {name: group.data_host for name in group.ids if not host_of[name]}
         else:
             host_of |= dict.fromkeys(group.ids, _host_of(group, host_of, was_on, moves))
@@ -161,76 +165,102 @@ def assign_ports(
     `leaving` has (machine, name) for each container that the deployment deletes or moves away. A
     port that the file fixes may be taken over from such a container.
     """
-    port_owners = {machine: dict(site.ports) for machine, site in sites.items()}
-    chosen: dict[tuple[str, int], int] = {}
-    assigned_now: set[tuple[str, int]] = set()
-
-    def take(instance: Instance, internal: int, external: int) -> None:
-        port_owners[instance.on][external] = instance.id
-        chosen[instance.id, internal] = external
-        assigned_now.add((instance.on, external))
-
-    for instance in wanted.instances:
-        for port in wanted.components[instance.component].mapped_ports:
-            internal, external = port.internal, port.external
-            if not external:
-                continue
-            owner = port_owners[instance.on].get(external, instance.id)
-            is_free = (
-                owner == instance.id
-                or (instance.on, owner) in leaving
-                or _gives_up(wanted, owner, external)
-            )
-            # A port at one address, such as 127.0.0.1:80, may be free although port 80 is taken at
-            # another. The host checks that later. In a cluster, fleet finds a machine that has the
-            # port free.
-            if not (is_free or port.address or sites[instance.on].is_cluster):
-                user = f"the container {owner}" if owner else "another program"
-                message = f"port {external} on {sites[instance.on].label} is taken by {user}"
-                raise Conflict(message, _port_hint(wanted, instance.component, external))
-            take(instance, internal, external)
-    unfixed_ports = [
-        (instance, port.internal)
+    ports = _PortChoices(wanted, sites)
+    published = [
+        (instance, port)
         for instance in wanted.instances
         for port in wanted.components[instance.component].mapped_ports
-        if not port.external
     ]
-    for instance, internal in unfixed_ports:
-        old = _mapping(instance, internal).external
-        is_own = port_owners[instance.on].get(old, instance.id) == instance.id
-        is_own |= sites[instance.on].is_cluster
-        allowed = wanted.components[instance.component].port_ranges.get(internal, range(1, 65536))
-        if old in allowed and is_own and (instance.on, old) not in assigned_now:
-            take(instance, internal, old)
-    for instance, internal in unfixed_ports:
-        if (instance.id, internal) not in chosen:
-            pool = _CLUSTER_PORTS if sites[instance.on].is_cluster else _EXTERNAL_PORTS
-            pool = wanted.components[instance.component].port_ranges.get(internal, pool)
-            free = next((port for port in pool if port not in port_owners[instance.on]), 0)
-            if not free:
-                raise Conflict(
-                    f"{sites[instance.on].label} has no free port from {pool[0]} to {pool[-1]}"
-                )
-            take(instance, internal, free)
+    for instance, port in published:
+        if port.external:
+            ports.take_fixed(instance, port, leaving)
+    unfixed = [(instance, port.internal) for instance, port in published if not port.external]
+    for instance, internal in unfixed:
+        ports.take_previous(instance, internal)
+    for instance, internal in unfixed:
+        if (instance.id, internal) not in ports.chosen:
+            ports.take_lowest_free(instance, internal)
 
     def with_ports(instance: Instance) -> Instance:
         internals = (port.internal for port in wanted.components[instance.component].mapped_ports)
-        ports = (
-            _mapping(instance, number)._replace(external=chosen[instance.id, number])
+        mappings = (
+            _mapping(instance, number)._replace(external=ports.chosen[instance.id, number])
             for number in internals
         )
-        return replace(instance, ports=tuple(ports))
+        return replace(instance, ports=tuple(mappings))
 
     return replace(wanted, instances=tuple(map(with_ports, wanted.instances)))
+
+
+class _PortChoices:
+    """The external ports that `assign_ports` has chosen so far, with a method for each pass."""
+
+    def __init__(self, wanted: Description, sites: Mapping[str, Site]) -> None:
+        self._wanted, self._sites = wanted, sites
+        self._owners = {machine: dict(site.ports) for machine, site in sites.items()}
+        self._assigned_now: set[tuple[str, int]] = set()
+        self.chosen: dict[tuple[str, int], int] = {}
+        """The external port, by the instance's ID and the internal port."""
+
+    def take_fixed(
+        self, instance: Instance, port: Port, leaving: Collection[tuple[str, str]]
+    ) -> None:
+        """Give an instance the port that the file names. Raises Conflict if it is taken."""
+        site, external = self._sites[instance.on], port.external
+        owner = self._owners[instance.on].get(external, instance.id)
+        is_free = (
+            owner == instance.id
+            or (instance.on, owner) in leaving
+            or _gives_up(self._wanted, owner, external)
+        )
+        # A port at one address, such as 127.0.0.1:80, may be free although port 80 is taken at
+        # another. The host checks that later. In a cluster, fleet finds a machine that has the port
+        # free.
+        if not (is_free or port.address or site.is_cluster):
+            user = f"the container {owner}" if owner else "another program"
+            message = f"port {external} on {site.label} is taken by {user}"
+            raise Conflict(message, _port_hint(self._wanted, instance.component, external))
+        self._take(instance, port.internal, external)
+
+    def take_previous(self, instance: Instance, internal: int) -> None:
+        """Let an instance keep the port that it had, if the file allows that and it is not taken.
+
+        A new instance had the port 0, which is in no range, so it gets nothing here.
+        """
+        old = _mapping(instance, internal).external
+        ranges = self._wanted.components[instance.component].port_ranges
+        is_allowed = old in ranges.get(internal, range(1, 65536))
+        is_own = self._owners[instance.on].get(old, instance.id) == instance.id
+        is_available = is_own or self._sites[instance.on].is_cluster
+        if is_allowed and is_available and (instance.on, old) not in self._assigned_now:
+            self._take(instance, internal, old)
+
+    def take_lowest_free(self, instance: Instance, internal: int) -> None:
+        """Choose from the file's range, as in `8000-8010:80`, or else from gear's own range."""
+        site = self._sites[instance.on]
+        pool: Sequence[int] = _CLUSTER_PORTS if site.is_cluster else _EXTERNAL_PORTS
+        pool = self._wanted.components[instance.component].port_ranges.get(internal, pool)
+        free = next((port for port in pool if port not in self._owners[instance.on]), 0)
+        if not free:
+            raise Conflict(f"{site.label} has no free port from {pool[0]} to {pool[-1]}")
+        self._take(instance, internal, free)
+
+    def _take(self, instance: Instance, internal: int, external: int) -> None:
+        self._owners[instance.on][external] = instance.id
+        self.chosen[instance.id, internal] = external
+        self._assigned_now.add((instance.on, external))
 
 
 def _gives_up(wanted: Description, owner: str, external: int) -> bool:
     """Return whether the container `owner` releases an external port in this run.
 
     For example, a Compose file moves port 80 from the service web to the service proxy. shop-web-1
-    still has the port, but proxy may take it. This applies only to Compose projects.
+    still has the port, but proxy may take it. This applies only to Compose projects (`one_host`).
+    A service of an `inactive` profile is left alone, and so keeps its ports.
     """
-    for instance in wanted.instances if wanted.one_host else ():
+    if not wanted.one_host:
+        return False
+    for instance in wanted.instances:
         if instance.id == owner and instance.component not in wanted.inactive:
             ports = wanted.components[instance.component].mapped_ports
             return all(port.external != external for port in ports)

@@ -98,11 +98,14 @@ class _History:
         self.confirmed = ""
         """The database's content so far. Each row makes this text longer."""
         self.copies: set[tuple[str, str]] = set()
-        """The hosts and places that the owner has filled, and that nothing has used since."""
+        """The copies on which no database has run yet, as a host's address and a mount's source."""
         self.is_ordinary = True
         """Whether the owner has done nothing since the last deployment that justifies a refusal."""
         self.longest = 0
-        """The greatest length that the content has had. The mocks use length as write time."""
+        """The greatest length that the content has had.
+
+        The mock hosts report a content's length as the time of its last write, so longer is newer.
+        """
         self.last_place = ("", "")
         """The host's address and the source of the mount to which the database last wrote."""
         self.log = [f"seed {seed}"]
@@ -121,7 +124,11 @@ class _History:
         )
 
     def run(self, operation: str, place: tuple[str, str, str], fault: str) -> None:
-        """Run one operation, first as a dry run, and then with a fault if one is given."""
+        """Run one operation, first as a dry run, and then with a fault if one is given.
+
+        A refusal must come in the dry run, and change nothing. Once the dry run has passed, only
+        the fault may make the real run fail.
+        """
         host, checkout, data = place
         image = "bad:1" if fault == "unhealthy" else f"web:{self.random.randint(1, 2)}"
         options: dict[str, Any] = {"moves": {"shop": Host(host)}}
@@ -183,9 +190,10 @@ class _History:
 
     def _copy(self, kind: str, place: tuple[str, str, str]) -> None:
         """A proper copy is made after `gear stop`, and a stale one while the database runs."""
-        for host in (self.hosts.one, self.hosts.two) if kind == "copy" else ():
-            for name in host.containers:
-                host.answer("PUT", ["container", name, "stopped"], None, {})
+        if kind == "copy":
+            for host in (self.hosts.one, self.hosts.two):
+                for name in host.containers:
+                    host.answer("PUT", ["container", name, "stopped"], None, {})
         name, checkout, data = place
         source = "shop_rows" if data == "rows" else f"{checkout}/data"
         self.hosts.named(Host(name)).storage(source)[source] = self.confirmed
@@ -205,7 +213,9 @@ class _History:
                     has_warned = any(line.endswith("is older") for line in self.log)
                     self._check("warned", has_warned, "db gets an older copy without a warning")
                     self.confirmed = rows
-                    self.copies.add(self.last_place)  # An undo returns to the original.
+                    # If gear undoes the move, the database returns to its previous place. The rows
+                    # there now differ from the expected ones, so that place counts as a copy.
+                    self.copies.add(self.last_place)
                 self.last_place = (host.address, source)
                 self.copies.discard(self.last_place)
                 self._check("row", rows == self.confirmed, f"db lacks confirmed rows in {source}")

@@ -2,11 +2,14 @@
 
 `operations` is the interface for other packages, and `routes` offers it through the API. Each
 operation takes the host's lock, checks the request against the records (`store`, `allocation`),
-and hands the old and the new definition to `change`. That writes the derived files in a
-`transaction`, restarts what differs, waits for `health`, and saves the record last. If a step
-fails, it restores the files and the old container, unless the new one is only slow and can write
-data. `handover` keeps a socket-activated container's requests flowing meanwhile, and `clean`
-finishes what a power cut has interrupted.
+and hands the old and the new definition to `change`. `change` writes the derived files in a
+`transaction`, restarts what differs, waits for `health`, and saves the record last. `handover`
+keeps a socket-activated container's requests flowing meanwhile, and `clean` finishes what a power
+cut has interrupted.
+
+If a step fails, `change` restores the files and the old container. The exception is a new container
+that can write data, and is still running but not healthy in time. It may be migrating a database,
+so it keeps running.
 
 The parts, from top to bottom:
 

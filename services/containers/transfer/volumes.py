@@ -87,9 +87,10 @@ def receive(request: Request) -> Response:
         incoming.mkdir()
         _unpack(request.upload, incoming)
         _sync_file_system(incoming)
-        # Check again, because the transfer may have taken long. For example, if the user interrupts
-        # a restore, the client starts the containers again while this request still runs. gear's
-        # lock keeps such a start from falling between the check and the exchange.
+        # A container may have begun to use the volume during the transfer, so check again. For
+        # example, if the user interrupts a restore, the client starts the containers again while
+        # this request still runs. Holding gear's lock ensures that gear starts no container between
+        # this check and the exchange.
         paths.make_directory(paths.LOCK.parent)
         with locks.held(paths.real(paths.LOCK), create=0o600):
             directory = _replaceable(name, replace=replace)

@@ -106,6 +106,7 @@ def update(args: Namespace, client: Client) -> int:
     only slow and can write data. A Compose project is updated as by `gear deploy --pull`.
     """
     _default_to_project(args, client)
+    # A scheduled update skips the project-wide deployment. None stands for all names in `args`.
     others = None if args.scheduled else _change_projects(args, client, remove=False)
     query = _flags(scheduled=args.scheduled)
     return show(_each(args, client, "POST", "/update", query=query, targets=others), args)
@@ -142,7 +143,11 @@ def _default_to_project(args: Namespace, client: Client) -> None:
 
 
 def _change_projects(args: Namespace, client: Client, *, remove: bool) -> list[Locator]:
-    """Update or remove the projects among the names, and return the other names."""
+    """Update or remove the projects among the names, and return the other names.
+
+    A project that has been removed already counts only for `gear delete --volumes`, which then
+    removes the volumes that the project has left.
+    """
     targets = locators(args, stopping=remove)
     hosts = dict.fromkeys(parse_locator(name).host for name in args.names)
     # An unreachable host is not reported here. Its names are returned as those of containers, and
@@ -203,7 +208,8 @@ def ps(args: Namespace, client: Client) -> int:
         members = projects.members(client, target, services=True)
         if not members:  # The name may be a container's. This request raises NotFound if it is not.
             client.request(target.host, "GET", f"/container/{check_name(target.name)}")
-        rows = [row for row in rows if target._replace(name=row["Id"]) in (members or [target])]
+        wanted = members or [target]
+        rows = [row for row in rows if target._replace(name=row["Id"]) in wanted]
     return _list(args, outcomes, rows)
 
 
@@ -309,9 +315,8 @@ def clean(args: Namespace, client: Client) -> int:
             print(": ".join(filter(None, parts)))
     elif all(outcome.value for outcome in outcomes):
         print("Nothing to clean")
-    return report_errors(outcomes) or int(
-        any(finding["Outcome"] == "failed" for finding in findings)
-    )
+    has_failure = any(finding["Outcome"] == "failed" for finding in findings)
+    return report_errors(outcomes) or int(has_failure)
 
 
 def add_env_file(parser: ArgumentParser) -> None:

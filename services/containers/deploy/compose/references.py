@@ -8,7 +8,8 @@ is the base. Where both set the same value, worker's wins. Likewise, an includin
 the file that it includes.
 
 A `Value` is a part of the YAML with its file and line. An error in a `collected` block is noted,
-and reading goes on.
+and reading goes on. `entries_and_resets` returns a mapping's entries, including those with the tag
+`!reset`, by which an override file removes a key. Those must survive until the files are merged.
 """
 
 from __future__ import annotations
@@ -99,8 +100,8 @@ class ProjectLoader:
             item.file.variables
         )
         files = LocalFiles(directory)
-        # The project's variables win over those of the included file's `.env`. They are chained and
-        # not copied, because COMPOSE_PROJECT_NAME is added to them only after all files are read.
+        # The project's variables win over those of the included file's `.env`. A ChainMap is used,
+        # and no copy, because the project gets COMPOSE_PROJECT_NAME only after all files are read.
         like = ComposeFile("", ChainMap(self.document.variables, included_variables), files, files)
         return self.joined(self.read(paths["path"], like), includers)
 
@@ -140,6 +141,11 @@ class ProjectLoader:
         return merge.with_entries(service, own)
 
     def _services_in(self, reference: Value) -> dict[str, Value]:
+        """Return the services of the file that `extends` names.
+
+        That file gets the referring file's variables, but its paths are relative to its own
+        directory (`neighbours`).
+        """
         path = _local_path(reference)
         if (key := (reference.file, path)) not in self._extended:
             like = replace(reference.file, neighbours=LocalFiles(path.parent))
