@@ -67,7 +67,8 @@ _MACHINE_POLL_S = 2.0
 _LEASE_FRACTION = 0.9
 """The lease TTL as a fraction of the setting `agent_ttl`.
 
-etcd extends all leases when its leader fails. The shorter TTL leaves a margin for that.
+When etcd's leader fails, etcd extends all leases, so a dead machine is noticed later. The shorter
+TTL leaves a margin for that.
 """
 _DELAY_PER_UNIT_S, _MAX_DELAY_S = 0.00025, 0.2
 """The delay between reconciliations: per assigned unit, and at most."""
@@ -222,8 +223,9 @@ class Agent:
 
         The event loop's clock does not advance during system suspend, so CLOCK_BOOTTIME is polled.
         """
-        has_deadline = any(unit.cut_off is CutOff.STOP for unit in self._units.local.values())
-        has_deadline = has_deadline and self._time_to_cut_off() > 0
+        has_stop_units = any(unit.cut_off is CutOff.STOP for unit in self._units.local.values())
+        # If the deadline has passed already, only a change ends the wait, or the loop would spin.
+        has_deadline = has_stop_units and self._time_to_cut_off() > 0
         while not self._wakeup.is_set() and not (has_deadline and self._time_to_cut_off() <= 0):
             with suppress(TimeoutError):
                 async with asyncio.timeout(
@@ -233,7 +235,10 @@ class Agent:
         self._wakeup.clear()
 
     def _time_to_cut_off(self) -> float:
-        """Return the seconds left until the `CutOff=stop` units must be stopped."""
+        """Return the seconds left until the `CutOff=stop` units must be stopped.
+
+        The last `STOP_FRACTION` of the lease's TTL is reserved for stopping them.
+        """
         return self._expires - STOP_FRACTION * self._ttl - now()
 
     # Lease and assignments
@@ -324,7 +329,8 @@ class Agent:
             if self.leases.current != self._lease:
                 self.leases.begin(self._lease)
         if self._time_to_cut_off() <= 0:
-            self._wakeup.set()  # The `CutOff=stop` units may run again.
+            # The `CutOff=stop` units were stopped for the old expiry, and may now run again.
+            self._wakeup.set()
         self._expires = self._record.lease = max(self._expires, sent + self._ttl)
 
     def _clone_address(self, address: str) -> str:
@@ -335,9 +341,11 @@ class Agent:
         own:
 
         - If this machine has registered 10.0.0.1 since it booted, the registration is its own.
-        - If it did so in an earlier boot, it may also be a copy of the disk of a machine that still
-          runs there. A registration that nobody renews soon expires. So this raises StoreError for
-          the agent's first three TTLs, and takes a registration that outlasts them for a clone's.
+        - If 10.0.0.1 was registered in an earlier boot, there are two possibilities. The machine
+          has moved, and the old registration will soon expire. Or its disk is a copy, and the
+          original still runs at 10.0.0.1 and renews the registration. To tell which, this raises
+          StoreError during the agent's first three TTLs, and the agent keeps retrying. A
+          registration that still exists after that time is another machine's.
         """
         if not (address and self._last_address and address == self._last_address.address):
             return address
@@ -463,45 +471,49 @@ class Agent:
 
     async def _report(self, reports: Sequence[UnitState], releases: Mapping[str, int]) -> None:
         """Write unit states to the registry, and release the units that have been unloaded."""
-        lease = self._lease
         try:
             if reports:
-                kept = self._loss_guard.kept
-                await until_first_error(
-                    *map(self._registry.finish, filter(self._has_finished, reports)),
-                    *(self._record_run(state) for state in reports if state.last_run),
-                )
-                await self._store.commit(
-                    [changes.report(state, lease, state.name in kept) for state in reports]
-                )
-                if lease == self._lease:
-                    self._reported.update({state.name: state for state in reports})
+                await self._write_states(reports)
             if releases:
-                machine_id = self._registered.id
-                # Each release has two transactions. The first also gives up the ownership of the
-                # unit, and applies only if this machine is the owner. Otherwise the second is used.
-                alternatives = [
-                    changes.release(name, machine_id, revision)
-                    for name, revision in releases.items()
-                ]
-                applied = await self._store.commit([as_holder for as_holder, _ in alternatives])
-                fallbacks = [
-                    fallback
-                    for (_, fallback), done in zip(alternatives, applied, strict=True)
-                    if not done
-                ]
-                if fallbacks:
-                    await self._store.commit(fallbacks)
-                self._released.update(
-                    {
-                        name: revision
-                        for name, revision in releases.items()
-                        if name in self._assigned
-                    }
-                )
+                await self._release(releases)
         except StoreError as error:
             log.info("cannot report unit states: %s", error)
             await asyncio.sleep(RETRY_DELAY_S)
         finally:
             self._reporting = False
             self._wakeup.set()
+
+    async def _write_states(self, reports: Sequence[UnitState]) -> None:
+        lease, kept = self._lease, self._loss_guard.kept
+        await until_first_error(
+            *map(self._registry.finish, filter(self._has_finished, reports)),
+            *(self._record_run(state) for state in reports if state.last_run),
+        )
+        await self._store.commit(
+            [changes.report(state, lease, state.name in kept) for state in reports]
+        )
+        # The states vanish with their lease. If it was replaced meanwhile, they are reported again.
+        if lease == self._lease:
+            self._reported.update({state.name: state for state in reports})
+
+    async def _release(self, releases: Mapping[str, int]) -> None:
+        """Release units. `releases` has the revision of each unit's assignment.
+
+        Each release has two transactions, which both delete the assignment. The first also gives up
+        the ownership of the unit, and applies only if this machine is the owner. If the first does
+        not apply, the second is used.
+        """
+        machine_id = self._registered.id
+        alternatives = [
+            changes.release(name, machine_id, revision) for name, revision in releases.items()
+        ]
+        applied = await self._store.commit([as_owner for as_owner, _ in alternatives])
+        fallbacks = [
+            fallback for (_, fallback), done in zip(alternatives, applied, strict=True) if not done
+        ]
+        if fallbacks:
+            await self._store.commit(fallbacks)
+        # Until the watch shows that an assignment is gone, remember not to release it again.
+        self._released.update(
+            {name: revision for name, revision in releases.items() if name in self._assigned}
+        )

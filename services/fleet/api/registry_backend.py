@@ -134,9 +134,9 @@ class RegistryBackend:
     async def restart(self, name: str) -> None:
         """Restart a unit on every machine that runs it.
 
-        An agent restarts a unit whose request has a later time stamp than the unit's start. The
-        stamp is set just after the latest reported start, not to the current time, so it does not
-        matter if the machines' clocks differ.
+        A request to restart is a time stamp. An agent restarts a unit that it started before that
+        time. The stamp is not the current time, because the machines' clocks may differ. If the
+        latest start that a machine has reported was at 1000.0, the stamp is 1000.001.
         """
         with _translate_errors():
             await self._registry.restart(name, await self._next_request(name))
@@ -146,6 +146,7 @@ class RegistryBackend:
         with _translate_errors():
             unit = await self._registry.unit(name)
             states = await self._registry.states(name)
+            # `since` is the time of the unit's last start on that machine, or 0 if it had none.
             dead = [state for state in states if state.since and state.active in _DEAD]
             if unit is None or not dead:
                 return
@@ -289,10 +290,13 @@ class RegistryBackend:
     ) -> None:
         """Settle the named units that machines keep running although the registry has lost them.
 
-        Each such machine announces the unit and its file under `kept/NAME/MACHINE`. The unit is
-        submitted again from that file. With `discard`, the announcement is marked instead, and the
-        machine then obeys the registry. Announcements that workers have left behind, for units that
-        they no longer keep, are deleted first.
+        For example, web.service was started after the backup from which the registry is restored.
+        Its machine announces the unit and its file under `kept/web.service/MACHINE`, and the unit
+        is submitted again from that file. With `discard`, the announcement gets the field `discard`
+        instead. The machine then obeys the registry, and stops web.service.
+
+        Announcements that workers have left behind, for units that they no longer keep, are deleted
+        first.
         """
         store = self._registry.store
         with _translate_errors():
@@ -312,7 +316,7 @@ class RegistryBackend:
                     continue
                 if discard:
                     value = changes.dump(changes.load(item.value) | {"discard": True})
-                    # The lease removes the request if its machine is lost before it has obeyed.
+                    # If the machine dies before it has obeyed, this lease removes the announcement.
                     lease, guard = await store.grant(_DISCARD_TTL_S), Guard(item.key, exists=True)
                     await store.commit([Change((guard,), ((item.key, value),), (), lease)])
                 else:
@@ -348,7 +352,8 @@ class RegistryBackend:
         item = (await self._registry.get(key)).get(key)
         if item and changes.decode_assignment(item.value or b"").desired is JobState.INACTIVE:
             # The restored registry tells the machine to give the unit up, and the engine waits for
-            # it to confirm that. A machine that keeps the unit never does, so confirm in its place.
+            # the machine's confirmation. A machine that keeps the unit never sends one, so this
+            # writes the confirmation for it.
             await self._registry.store.commit(changes.release(unit.name, machine, item.revision))
         # The registry has the unit on another machine. Take it away from there.
         if registered and registered.machine not in ("", machine):

@@ -82,7 +82,7 @@ COMMANDS = (
 
 def set_configs(client: Client, flags: Arguments) -> int:
     """Validate and store configs, all or none, and wait for their rollouts."""
-    files = pairs(flags.args)
+    files = pairs(flags.args)  # the file's name, by group
     data = {name: config_files.read(name) for name in dict.fromkeys(files.values())}
     if sum(map(len, set(data.values()))) > MAX_CONFIG_BYTES:
         raise FleetError(*too_large(len(data)))
@@ -95,8 +95,10 @@ def set_configs(client: Client, flags: Arguments) -> int:
             raise
         # The server has found a config invalid. Each line of its message begins with a group, as in
         # "role=web: line 3: ...". Put the name of that group's file there instead.
-        lines = (line.partition(": line ") for line in error.message.split("\n"))
-        named = (config_files.label(files.get(head, head)) + "".join(rest) for head, *rest in lines)
+        named = []
+        for line in error.message.split("\n"):
+            group, separator, text = line.partition(": line ")
+            named.append(config_files.label(files.get(group, group)) + separator + text)
         raise FleetError("\n".join(dict.fromkeys(named)), error.hint) from error
     for edit in edits:
         name = config_files.label(files[edit["group"]])
@@ -168,7 +170,8 @@ def rollback(client: Client, flags: Arguments) -> int:
     group, rest = split(flags.args, 1)
     body = {"author": _user(), "revision": parse_number(rest[0]) if rest else None}
     edit = call(client, "POST", f"{_path(group)}/rollback", body)
-    # Without a revision number, the server changes nothing if the newest revision has failed.
+    # If the newest revision has failed, the machines have already returned to the one before it. A
+    # rollback without a revision number then changes nothing.
     if not (rest or edit["changed"]):
         print(
             f"{group}: the last revision failed and is undone; to go further back, name one",
@@ -206,10 +209,11 @@ def diff(client: Client, flags: Arguments) -> int:
     group, rest = split(flags.args, 2)
     if not rest:
         last = _status(client, group)["groups"][0]["revisions"][-2:]
-        # A side is a name and a text. A first revision is compared with an empty one.
-        sides = [("/dev/null", ""), *(_side(client, group, r["revision"]) for r in last)][-2:]
         if not last:
             raise FleetError(f"the registry has lost the revisions of {group}")
+        sides = [_side(client, group, entry["revision"]) for entry in last]
+        if len(sides) == 1:  # A first revision is compared with an empty file.
+            sides.insert(0, ("/dev/null", ""))
     elif len(rest) == 2:
         sides = [_side(client, group, parse_number(number)) for number in rest]
     elif rest[0].isdecimal():
@@ -285,7 +289,11 @@ def _without_removed(found: Sequence[Json]) -> list[Json]:
 
 
 def list_groups(client: Client, flags: Arguments) -> int:
-    """List the groups in the order in which their configs apply."""
+    """List the groups in the order in which their configs apply.
+
+    MACHINES shows how many of a group's machines run the revision that they should. That includes
+    those that are `reverted`, which have returned to it after a newer revision failed on them.
+    """
     if flags.args:
         raise UsageError("config list takes no arguments")
     found = [

@@ -37,8 +37,10 @@ async def serve_until_cancelled(
 def shared_gate(users: Users, access: Callable[[], Access], paths: Paths) -> SharedGate:
     """Return the access check for the API's other sockets on a machine of a secure cluster.
 
-    These are all sockets but `API_PORT`. The check gives a certificate of the cluster no more
-    rights there than it has on `API_PORT`.
+    These are all sockets but `API_PORT`. They have access rules of their own, and may also trust
+    the cluster's CA. A caller with a certificate of the cluster then gets the lower of two roles:
+    the one that the socket's rules give, and the one that the certificate has on `API_PORT`. So a
+    viewer's certificate cannot change units through another socket.
     """
     return SharedGate(users, access, partial(_ca_names, paths))
 

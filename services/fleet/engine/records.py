@@ -27,7 +27,10 @@ from services.fleet.model import (
 from services.lib.text.sizes import mebibytes
 
 FULL_LOAD = 1000
-"""The load of a fully used machine, relative to a load of 1 for each unit."""
+"""What a utilization of 100 % adds to a machine's load. Each unit adds 1.
+
+So a machine with 3 units and a utilization of 50 % has the load 503.
+"""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -112,10 +115,14 @@ class MachineRecord:
         """Recompute `load` from the number of units and the utilization of the scarcest resource.
 
         `declared_cpu` is what the units have requested, and `cpu` also includes what they were
-        measured to use beyond that. Memory has the same two fields. The measured amount counts only
-        above half of the capacity, and from there twice, so that a full machine reaches 100 %. For
-        example, without any requests, 2 of 4 CPUs in use give 0 %, and 3 of 4 give 50 %. Units
-        without requests are thus balanced by count while there is capacity, as in fleet 1.0.
+        measured to use beyond that. The utilization of the CPUs is the higher of two values:
+
+        - The requested share of the capacity.
+        - A value for the measured use, which is 0 % up to half of the capacity, and then rises
+          evenly to 100 %. On 4 CPUs, 2 in use give 0 %, 3 give 50 %, and 4 give 100 %.
+
+        Memory is treated in the same way. While machines are less than half full, units without
+        requests are thus balanced by their number alone, as in fleet 1.0.
         """
         capacity, utilization = self.machine.capacity, 0.0
         if capacity.cpu:
@@ -219,7 +226,10 @@ class Job:
 
     @property
     def has_one_version(self) -> bool:
-        """Whether no machine is meant to run another version than the current one."""
+        """Whether no machine is meant to run another version than the current one.
+
+        An assignment that tells a machine to release the unit has the hash "".
+        """
         return all(found.hash in ("", self.unit.hash) for found in self.assignments.values())
 
     def is_wanted_on(self, host: MachineRecord) -> bool:
@@ -241,8 +251,10 @@ class Job:
     def is_converged(self, machine_id: str) -> bool:
         """Return whether a machine reports the current version of the unit in its desired state.
 
-        A state's `since` is the time of the unit's last start, or 0. A run from before the latest
-        `fleetctl restart` does not count. A launched unit that has started and ended again does.
+        A state's `since` is the time of the unit's last start, or 0 if it has never started. A unit
+        that started before the latest `fleetctl restart` is not converged. A launched unit is
+        converged if it is running, or if it has run and ended without a failure, as a one-shot
+        service does.
         """
         state = self.states.get(machine_id)
         if state is None or state.hash != self.unit.hash or state.since < self.unit.restarted:
@@ -261,7 +273,7 @@ class Job:
         if not self.is_converged(machine_id):
             return False
         outcome = self.states[machine_id].outcome
-        if self.states[machine_id].health:
+        if self.states[machine_id].health:  # `Health.OK` is "".
             return False
         if outcome is Outcome.SKIPPED:
             return self.unit.requirements.is_global

@@ -77,7 +77,8 @@ class EventDecoder:
     def _event(self, kind: str, name: str, value: bytes | None, revision: int) -> Event | None:
         if kind == "units":
             return UnitGone(name) if value is None else UnitSet(decode_unit(name, value), revision)
-        if kind in ("machines", "changed") and "/" not in name:  # fleet 1.0 keys are nested.
+        # Keys of the form machines/MACHINE/… are left over from fleet 1.0, and are ignored.
+        if kind in ("machines", "changed") and "/" not in name:
             return self._machine(
                 self._machines if kind == "machines" else self._changed, name, value
             )

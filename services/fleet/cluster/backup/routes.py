@@ -2,6 +2,9 @@
 
 A *member* is a machine that runs etcd. A backup consists of a snapshot of etcd and a manifest. The
 manifest has the member's *seed*: the cluster's settings, its members, and its CA with the key.
+
+`trust` is the record of the cluster's CAs in etcd. Its `cas` are those that are trusted now, by
+fingerprint, `issuer` is the one that signs new certificates, and `retired` are the earlier ones.
 """
 
 from __future__ import annotations
@@ -127,6 +130,7 @@ class Backups:
         return self._reply(await self._scheduler.run_now())
 
     async def _resume(self, request: Request) -> HttpResponse:
+        """Go on with the schedule of backups, which a restore has paused."""
         request.require_json()
         return reply({"destination": (await self._scheduler.resume_schedule()).destination})
 
@@ -136,8 +140,8 @@ class Backups:
         except ValueError as error:
             raise RequestError(400, str(error)) from None
         settings.check(schedule)
-        # The client does not decide `mounted`. The first backup finds out whether the destination
-        # is on a file system of its own.
+        # `mounted` says that the destination is on a file system of its own. A client's value is
+        # ignored: replacing the schedule runs a first backup, which finds that out.
         outcome = await self._scheduler.replace_schedule(replace(schedule, mounted=False))
         return self._reply(outcome, "the schedule has not been changed")
 

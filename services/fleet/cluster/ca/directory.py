@@ -91,12 +91,18 @@ class Directory:
             raise RequestError(429, "too many requests with unknown credentials", "try again")
 
     async def role_of(self, peer: Peer) -> Role:
-        """Return the role of a verified certificate. Raises StoreError."""
+        """Return the role of a verified certificate. Raises StoreError.
+
+        A certificate with the name `ADMIN_NAME` needs no enrollment. Any other name has the role of
+        its enrollment, or none if that is missing or revoked.
+        """
         name = peer.common_name
         if name == ADMIN_NAME:
             return Role.ADMIN
         found, key = self.state.enrollment(name), records.enrollment_key(name)
-        if (found is None or found.revoked) and key and self._lookups.allow():
-            # Another member may have admitted the caller a moment ago, and `state` may be behind.
+        would_be_refused = found is None or found.revoked
+        # Another member may have admitted the caller a moment ago, so read etcd before refusing.
+        # `key` is "" if the name is neither a machine's nor a person's, and has no enrollment.
+        if would_be_refused and key and self._lookups.allow():
             found = (await records.read(self._store, key)).enrollment(name)
         return Role.NONE if found is None or found.revoked else _ROLES.get(found.role, Role.NONE)

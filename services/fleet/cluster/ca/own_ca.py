@@ -25,6 +25,9 @@ def adopt(
 ) -> ClusterCa:
     """Return a cluster CA whose certificates also verify against the owner's CA.
 
+    Normally the cluster gets a new CA with a key of its own. The owner's key only cross-signs that
+    CA, and is not part of the result.
+
     Args:
         certificates: the owner's CA, and optionally the CAs above it, in any order.
         dedicated: sign with the owner's key itself, and not with a new key below it. The members
@@ -45,10 +48,10 @@ def adopt(
     _check(chain, now, below=0 if dedicated else 1)
     above = pki.encode_certificates(chain)
     if dedicated:
-        # Servers accept only a self-signed certificate as the end of a chain, and the owner's CA
-        # may be an intermediate one. So the cluster trusts a self-signed copy, with the same
-        # subject and key. An intermediate CA's real chain is kept, for clients that trust only its
-        # root.
+        # The owner's CA may be an intermediate one, but servers accept only a self-signed
+        # certificate as the end of a chain. So the cluster trusts a self-signed copy, with the same
+        # subject and key. For an intermediate CA, the owner's certificates are kept too, for the
+        # clients that trust only the owner's root CA.
         key_id = pki.extension(owners_ca, x509.SubjectKeyIdentifier)
         anchor = self_sign(owners_ca.subject, private, now, key_id)
         intermediate = owners_ca.issuer != owners_ca.subject

@@ -91,29 +91,33 @@ class Zone:
     def _look_up_port(self, name: Name, labels: list[str], type_: int) -> Answer:
         """Answer for a name that has a protocol as its first or second label.
 
-        `service` is the label before the protocol, and `rest` has the labels after it:
+        `prefix` is the label before the protocol, and `rest` has the labels after the protocol:
 
             _http._tcp.web  both: the TCP port `http` of `web`. A number, such as `_80`, works too
-            _web._tcp       only `service`: all TCP ports of `web`
+            _web._tcp       only `prefix`: all TCP ports of `web`
             _tcp.web        only `rest`: no records, but the name exists if `web` has a TCP port
             _tcp            neither: no records, but the name always exists
         """
-        service = "" if labels[0] in _PROTOCOLS else labels.pop(0)
+        prefix = "" if labels[0] in _PROTOCOLS else labels.pop(0)
         protocol, *rest = labels
-        if not (service or rest):
+        if not (prefix or rest):
             return self._existing(())
+        if prefix and not prefix.startswith("_"):  # as in `http._tcp.web`
+            return Answer(Code.NXDOMAIN, authority=(self._soa,))
+        names_one_port = bool(prefix and rest)
 
         def matches(port: Port) -> bool:
             # A port without a name is compared as `_0`, so that a bare `_` does not match it.
-            named = not (service and rest) or service in (f"_{port.number}", f"_{port.name or 0}")
-            return named and port.protocol == _PROTOCOLS[protocol]
+            spellings = f"_{port.number}", f"_{port.name or 0}"
+            is_selected = not names_one_port or prefix in spellings
+            return is_selected and port.protocol == _PROTOCOLS[protocol]
 
-        copies = self._copies(rest or [service[1:]]) if service[:1] in ("", "_") else []
+        copies = self._copies(rest or [prefix.removeprefix("_")])
         copies = [copy for copy in copies if any(map(matches, copy.ports))]
         if not copies:
             return Answer(Code.NXDOMAIN, authority=(self._soa,))
         # `_tcp.SERVICE` has no records, but it exists because names below it do (RFC 8020).
-        if not service or type_ not in (Type.SRV, Type.ANY):
+        if not prefix or type_ not in (Type.SRV, Type.ANY):
             return self._existing(())
         return self._srv_answer(name, copies, matches)
 
@@ -126,6 +130,7 @@ class Zone:
         if any("." in label for label in labels):
             return []
         name = ".".join(labels)
+        # A copy's `name` is like `1.web`, and its `target` is like `3f2a9c1b.1.web`.
         return [
             copy
             for copy in records

@@ -1,5 +1,8 @@
 """The reasons not to begin securing a cluster.
 
+`fleetctl secure` gives a running cluster TLS and authentication, with the CA that `cluster init`
+has made. An interrupted attempt can be repeated. *Members* are the machines that run etcd.
+
 These fields of the facts need an explanation:
 
 - A machine's `origin` is the fingerprint of the CA that it has from an earlier attempt, or "".
@@ -34,8 +37,8 @@ def of_machines(
             yield f"{host} does not run fleet.service, which renews its certificates: start it"
     if not any(machines[host].runs_engine for host in members):
         yield "only members run the engine in a secure cluster: remove disable_engine from one"
-    has_work = not all(machines[host].is_closed for host in members)
-    if len(members) < _MIN_MEMBERS and has_work and not allow_outage:
+    needs_restarts = not all(machines[host].is_closed for host in members)
+    if len(members) < _MIN_MEMBERS and needs_restarts and not allow_outage:
         yield (
             "with fewer than three members, etcd is unavailable while one restarts, although the"
             " units keep running: pass --allow-outage"
@@ -61,8 +64,8 @@ def of_cluster(
             )
         elif member_id in cluster.learners:
             yield f"{host} is a learner: run `etcdctl member promote {int(member_id):x}`"
-    # This procedure enables authentication only after every member has the CA. If a member lacks
-    # the CA, the owner has enabled it, for users with passwords.
+    # `fleetctl secure` enables authentication only after every member has the CA. So if it is
+    # enabled while a member lacks the CA, the owner has enabled it, for users with passwords.
     if cluster.has_auth and not all(machines[host].origin for host in members):
         yield "etcd's authentication is enabled, and its passwords would stop working: disable it"
     given = {facts.machine_id: host for host, facts in machines.items()}

@@ -61,7 +61,8 @@ def find_original(own: Identity, sleep: Callable[[float], None] = time.sleep) ->
         return twin
     if not _reached_by(witness):
         return ""
-    # The connection may be left over from this machine's own old address, so ask again later.
+    # If this machine has just moved, the witness may still have a stale connection to its old
+    # address. Only a connection that outlasts `_STALE_CONNECTION_S` leads to a running original.
     sleep(_STALE_CONNECTION_S)
     return _reached_by(witness)
 
@@ -76,6 +77,7 @@ def twin_among(own: Identity, hosts: Iterable[str]) -> str:
             with suppress(MembershipError, pki.PkiError):
                 etcd = Etcd(host, own.paths)
                 has_key = pki.describe(etcd.certificate_at(port)).public_key == key
+                # A floating IP or NAT can lead back to this machine, which is no twin of itself.
                 if has_key and not etcd.is_this_machine(port):
                     return host
     return ""
@@ -111,6 +113,7 @@ def is_clone(own: Identity, sleep: Callable[[float], None]) -> bool:
     """Return whether this machine has ever found its original running, and record that."""
     if markers.CLONE.get(own.paths):
         return True
+    # A member that still has its recorded address is never taken for a clone.
     if not (own.is_member and interfaces.is_elsewhere(own.address)):
         return False
     if original := find_original(own, sleep):

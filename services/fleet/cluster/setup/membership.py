@@ -69,23 +69,22 @@ def enter(address: str, hosts: Sequence[str], token: str, paths: Paths) -> Initi
     if surveyed.quorum:
         etcd, members = surveyed.quorum
         own = _member_at(address, members)
-        if own and own.has_started:
-            _check_is_gone(etcd, own, members)
-        if own and (own.has_started or (own.is_founder and not may_found)):
-            # If the entry has started, its votes and its log are lost, so this machine needs a new
-            # ID. It also needs one if the entry is a founder's and this machine may not found the
-            # cluster. Such a machine may be a survivor of an earlier cluster with the same IDs,
-            # and the members may then have heard from its old etcd under this ID.
-            etcd.remove(own)
-            members.remove(own)
-            own = None
         if own is None:
-            _check_voters(members, paths)
-            _check_no_learner(members)
-            members = etcd.add_learner(address)
-        elif own.is_founder and may_found:
+            return _join_as_learner(etcd, address, members, paths)
+        if own.has_started:
+            _check_is_gone(etcd, own, members)
+        elif not own.is_founder:
+            return _existing(members)  # The entry has been added for this machine already.
+        elif may_found:
             return founding
-        return _existing(members)
+        # Two cases are left, and in both this machine needs a new ID:
+        # - The entry has started, and this machine has lost its votes and its log.
+        # - The entry is a founder's, but this machine may not found the cluster. The machine may be
+        #   a survivor of an earlier cluster with the same IDs, and the members may have heard from
+        #   its old etcd under this ID.
+        etcd.remove(own)
+        members.remove(own)
+        return _join_as_learner(etcd, address, members, paths)
     # No member has a quorum, so the member list cannot be changed. This machine may start only if
     # every running etcd lists it as a member that has never started. It also waits for a host that
     # refuses TLS or runs only fleetd, because that host may belong to a cluster that has run.
@@ -108,15 +107,25 @@ def enter(address: str, hosts: Sequence[str], token: str, paths: Paths) -> Initi
     return founding
 
 
+def _join_as_learner(
+    etcd: Etcd, address: str, members: Sequence[Member], paths: Paths
+) -> InitialCluster:
+    _check_voters(members, paths)
+    _check_no_learner(members)
+    return _existing(etcd.add_learner(address))
+
+
 def confirm(address: str, hosts: Sequence[str], prefix: str, paths: Paths) -> tuple[str, ...]:
     """Return the voters once this machine's etcd is one of them, and has a quorum.
 
-    A learner is promoted on the way. `prefix` is the registry's. Raises MembershipError.
+    If its etcd is still a learner, and has caught up, this promotes it first. `prefix` is that of
+    fleet's keys in etcd. Raises MembershipError.
     """
     try:
         return _voters(Etcd(LOOPBACK, paths).members())
     except MembershipError as error:
-        # etcd opens its client port when it has caught up.
+        # etcd opens its client port when it has caught up. So any response, even an error such as a
+        # learner's refusal, shows that it has.
         has_caught_up = not isinstance(error, UnreachableError)
     others = [host for host in hosts if host != address]
     surveyed = survey.take(others, paths)

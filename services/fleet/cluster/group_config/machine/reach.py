@@ -1,7 +1,11 @@
 """Tests the paths on which the cluster's own services depend, before and after a config.
 
-A firewall usually spares the loopback and established connections. So a member has other machines
-connect to its ports, and the container network is tested from inside running containers.
+A config may add a firewall. A test from the machine to itself would not notice that, because a
+firewall usually spares the loopback interface and established connections. So a *member*, which is
+a machine that runs etcd, has other machines connect to its ports. And the container network is
+tested from inside running containers.
+
+`host.identity` has the machine's certificates, and is None in an *open* cluster, which has no TLS.
 """
 
 from __future__ import annotations
@@ -64,7 +68,7 @@ async def _ports(host: FeatureHost, others: Sequence[FleetMachine], is_member: b
     served = (CLIENT_PORT, API_PORT) if identity else (CLIENT_PORT,)
     address = (identity.address if identity else "") or host.machine().address
     ask = partial(_ask_to_connect, host, address)
-    found = await until_first_error(
+    from_members, from_workers = await until_first_error(
         ask(
             "the other members",
             [machine for machine in others if machine.address in members],
@@ -74,7 +78,7 @@ async def _ports(host: FeatureHost, others: Sequence[FleetMachine], is_member: b
             "the workers", [machine for machine in others if machine.address not in members], served
         ),
     )
-    return found[0] | found[1]
+    return from_members | from_workers
 
 
 async def _ask_to_connect(
@@ -87,7 +91,8 @@ async def _ask_to_connect(
     """Have some `machines` connect to this one's ports. `who` names them in the results."""
 
     async def ask(machine: FleetMachine) -> list[int]:
-        with suppress(TimeoutError):  # A worker's response needs a member's API too.
+        # A worker sends its response through a member's API. If that is blocked, none arrives.
+        with suppress(TimeoutError):
             return await journal_relay.open_ports(host.registry.store, machine.id, address, ports)
         return []
 
@@ -194,8 +199,9 @@ def _reaches_any(addresses: Sequence[str]) -> bool:
             while (left := end - time.monotonic()) > 0:
                 sock.settimeout(left)
                 packet, (sender, _) = sock.recvfrom(256)
-                # An echo reply has the ICMP type 0, which follows the IP header.
-                if sender in addresses and packet[4 * (packet[0] & 15) :][:1] == b"\0":
+                ip_header_bytes = 4 * (packet[0] & 15)
+                is_echo_reply = packet[ip_header_bytes:][:1] == b"\0"  # the ICMP type
+                if sender in addresses and is_echo_reply:
                     return True
     with suppress(ConnectionRefusedError):
         socket.create_connection((addresses[0], _DISCARD_PORT), TIMEOUT_S).close()
