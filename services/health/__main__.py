@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+# For a fast start, this must run before the other imports. It makes rarely used modules, such as
+# argparse, load only at their first use, and starts `systemctl list-units` in the background.
 if __name__ == "__main__":
     from services.health import startup
 

@@ -206,7 +206,7 @@ class Session:
         self._cache = cache
         self._source = source
         if isinstance(source.fetcher, OciFetcher):
-            source.fetcher.forget(cache.directory)
+            source.fetcher.forget(cache.directory)  # It must read the registry's tag again.
         self._fetcher = _TrackingFetcher(source.fetcher, self._listed_sha256)
         try:
             self._updater = Updater(
@@ -230,12 +230,12 @@ class Session:
 
     @property
     def freshness(self) -> Freshness:
-        """The age of the metadata that has been loaded so far."""
+        """When the timestamp was signed, and when the first loaded role expired, if any has."""
         signed_at = self.timestamp.unrecognized_fields.get(SIGNED_AT)
-        first = min(role.expires for role in self._trusted)
+        first_expiry = min(role.expires for role in self._trusted)
         return Freshness(
             None if signed_at is None else parse_time(signed_at),
-            first if first <= self._now else None,
+            first_expiry if first_expiry <= self._now else None,
         )
 
     def report_freshness(self) -> None:
@@ -293,9 +293,9 @@ class Session:
         """Return the releases and withdrawals of a channel.
 
         Args:
-            running: the version that the machine runs, for an update check. If it is given, the
-                result has only the newest releases, unless the update needs an older one from the
-                archive: `wanted`, or a release that has to be installed on the way to a newer one.
+            running: the version that the machine runs. An update check passes it to avoid the
+                download of the archive. The result then has only the newest releases, unless the
+                archive has `wanted`, or a release that the machine must install on its way.
             wanted: the version that the machine was asked to install, if any.
 
         Raises:
@@ -494,6 +494,7 @@ class Session:
 
     @contextmanager
     def _explained(self) -> Iterator[None]:
+        """Turn python-tuf's exceptions into TrustError. The source may set the hint for expiry."""
         try:
             with explained(self._now, self._fetcher.name):
                 yield

@@ -23,6 +23,7 @@ def problems(snapshot: Snapshot) -> Iterator[Problem]:
     # `./strake push` has put a development image or files on the machine.
     if snapshot.modified:
         yield Problem("modified", *development.describe(snapshot.modified))
+    # `demand` is the setting that requires independent rebuilders, which has an error of its own.
     for error in filter(None, (*snapshot.errors, snapshot.settings.demand.error)):
         yield Problem("update-settings", f"updates stand still: {error.message}", error.hint)
     if failure := snapshot.failure:
@@ -45,10 +46,12 @@ def problems(snapshot: Snapshot) -> Iterator[Problem]:
     if reboot.postponed is not None:
         message = f"the reboot is postponed: {reboot.postponed.message}"
         yield Problem("reboot-postponed", message, reboot.postponed.hint or _STATUS)
+    # No reboot is scheduled (`at`), and the update server is not holding it back (`held`).
     elif reboot.pending and reboot.at is None and not reboot.held:
         purpose = f" to start {snapshot.status.version}" if snapshot.status.version else ""
         message = f"a reboot is needed{purpose}, and automatic reboots are off"
         yield Problem("reboot-needed", message, "when you are ready: sudo systemctl reboot")
+    # The machine has not given back the cluster's reboot lock that it took for its last reboot.
     if reboot.holding is not None:
         yield Problem("reboot-lock-held", reboot.holding.message, reboot.holding.hint or _STATUS)
     for entry in snapshot.extensions.entries:

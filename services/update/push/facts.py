@@ -27,12 +27,13 @@ _DIRECTORIES = [name for name in unit_path.SEARCH_PATH if not name.endswith("tra
 def machine(_: object, root: Path = _ROOT) -> dict[str, Any]:
     """Return the fields of `tools.push.facts.Facts`."""
     release = (root / "usr/lib/os-release").read_text().splitlines()
+    brand_ids = (line.removeprefix("ID=").strip('"') for line in release if line.startswith("ID="))
     loaded = (root / "usr/lib/extension-release.d").glob(f"{_RELEASE_FILE}*")
     enabled = (root / "run/strake/extensions/enabled").glob("*")
     return {
         "boot_id": (root / "proc/sys/kernel/random/boot_id").read_text().strip(),
         "command_line": (root / "proc/cmdline").read_text(),
-        "brand": next((line[3:].strip('"') for line in release if line.startswith("ID=")), ""),
+        "brand": next(brand_ids, ""),
         "cpu": os.uname().machine,
         "extensions": sorted(
             {file.name.removeprefix(_RELEASE_FILE) for file in (*loaded, *enabled)}
@@ -93,9 +94,10 @@ def finish_boot(_: object) -> bool:
 def last_errors(_: object, before: str) -> list[str]:
     """Return the last errors of a pushed image's failed boot, after the machine has fallen back.
 
-    They are those of the previous boot in the journal. But if the image did not get far enough to
-    write a journal, the previous boot is the one in which it was pushed. `before` is the ID of that
-    boot, and its errors are left out.
+    There are three boots: the one in which the image was pushed, whose ID is `before`, the failed
+    one, and the current one. The journal's previous boot is normally the failed one. But if the
+    image did not get far enough to write a journal, the previous boot is `before`. Its errors have
+    nothing to do with the image, so the result is then empty.
     """
     argv = ["journalctl", "--boot=-1", "--priority=err", "--lines=10", "--output=json"]
     entries = map(json.loads, proc.run(argv, check=False).text.splitlines())

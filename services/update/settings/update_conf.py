@@ -34,7 +34,7 @@ MAX_AGE = "MAX_METADATA_AGE"
 KEEP_RELEASES = "KEEP_RELEASES"
 FLAVOR = "FLAVOR"
 UPDATE_SERVER_KEYS = ("UPDATE_SERVER", "UPDATE_GROUP")
-TOKEN = "UPDATE_SERVER_TOKEN"  # - the name of a key
+TOKEN = "UPDATE_SERVER_TOKEN"
 WINDOW_KEYS = tuple(f"LOCKSMITHD_REBOOT_WINDOW_{name}" for name in ("START", "LENGTH", "ZONE"))
 RELEASE_KEYS = tuple(
     f"{system}_RELEASE_{name}"
@@ -137,8 +137,8 @@ def checked(
     A `shared` source, such as a unit's environment, may also hold variables for other purposes.
     There, an unknown key is ignored unless it seems to be about updates.
 
-    A key such as SERVER_LTS2027 is known if that channel is among `brand_channels`, the image's
-    channels besides the built-in ones, or if the source's own GROUP names it.
+    `brand_channels` are the image's channels besides alpha, beta and stable. A key such as
+    SERVER_LTS2027 is known if lts2027 is among them, or if the same source has GROUP=lts2027.
     """
     known = {_OLD_NAMES[key]: value for key, value in values.items() if key in _OLD_NAMES}
     servers = {
@@ -248,8 +248,8 @@ def _value(text: str) -> str:
 def _excerpt(line: str) -> str:
     """Quote a malformed line for a message, or return "" if the line may hold a secret.
 
-    A line that has nothing to do with updates is not quoted either: it could be the second half of
-    a password.
+    `REBOOT_STRATEGY off` is quoted. A line with PASS or TOKEN in it is not. Nor is a line that has
+    nothing to do with updates, because it could be the second half of a password.
     """
     secret = re.search("PASS|TOKEN", line.upper())
     return f" ({line[:60]})" if is_about_updates(line) and not secret else ""

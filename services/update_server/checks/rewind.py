@@ -41,7 +41,7 @@ async def rewind(db: Database, clock: Callable[[], float]) -> None:
         pass
     async with db.write() as conn:
         now, samples, deliveries = clock(), schema.samples, schema.deliveries
-        # The charts' samples from the future are deleted, and not moved.
+        # The charts' samples that are more than an hour ahead are deleted, and not moved.
         await conn.execute(samples.delete().where(samples.c.time > int(now) + _FARTHEST_DUE))
         records = schema.participants
         ahead = records.update().where(records.c.changed_at > now + rules.TOLERANCE)

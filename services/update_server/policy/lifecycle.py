@@ -8,9 +8,11 @@
 4. It decides the update check. If the decision has a package, that *grants* the update.
 
 An update's outcome counts once, in the rollout of the group that granted it, even if the machine
-has left that group. A `Participant` record holds what a machine has contributed to a rollout. Its
-version is the *goal*: a machine that must install an update barrier first has that barrier as its
-`target`, and the rollout's version as its goal.
+has left that group. A `Participant` record holds what a machine has contributed to a rollout.
+
+A machine's *goal* is the version of the rollout, and its `target` is the version that it was last
+granted. The two differ if there is an update barrier: on its way to the goal 410.0.0, a machine
+may first have the target 400.0.0. A `Participant` record belongs to a goal.
 
 For example, web-1 runs 400.0.0, is granted 401.0.0, and reports that it has installed it. If its
 next request comes from 401.0.0, the update is complete. If it comes from a new boot of 400.0.0, the
@@ -20,7 +22,8 @@ An *order* is an operator's instruction to install a version on one machine. *Cl
 that share one ID, and their record has `shared_at` set. These fields of the record are used here:
 
 - `granted_by` and `granted_for`: the group and the goal of its last grant.
-- `installed_in`: the boot in which it installed `target`. It is None once that has an outcome.
+- `installed_in`: the ID of the boot in which it installed `target`, or "" if it sends no boot ID.
+  It is None before the installation, and once the update has an outcome.
 - `cleared`: whether it has been allowed to reboot into `target`.
 - `left_version`: the version from which an operator ordered it back.
 
@@ -28,7 +31,8 @@ Only Strake's agent sends `report.channel`. It also lists what it has staged and
 for other clients that has to be inferred. Throughout, `state` is the machine's group, `known` is
 its record before the request, and `change.machine` is the copy that the functions modify.
 `above(a, b)` says that version a is newer than b, and `catalog.runs(a, b)` that a machine which
-reports a has the version b. `BUSY` machines are those that count towards the group's limits.
+reports a has the version b. `BUSY` machines are those that count towards the group's limits: each
+holds one of the group's *slots*. An update is *staged* if it is installed, and awaits the reboot.
 """
 
 from __future__ import annotations
@@ -282,9 +286,8 @@ def _apply_event(state: GroupState, change: Change, event: Event) -> None:
         event = replace(event, detail=error_name(event.error_code or 0))
     event = change.log(replace(event, target=version))
     if kind is EventKind.ROLLED_BACK:
-        if version in state.catalog.packages and (
-            under_way or not _has_rolled_back(machine, version)
-        ):
+        is_repeated = not under_way and _has_rolled_back(machine, version)
+        if version in state.catalog.packages and not is_repeated:
             _fail(state, change, event, State.ROLLED_BACK)
         return
     if is_about_target and kind is EventKind.DECLINED:
@@ -299,8 +302,16 @@ def _apply_event(state: GroupState, change: Change, event: Event) -> None:
     installed = kind in (EventKind.INSTALLED, EventKind.DEFERRED)
     if installed:
         machine.installed_in = machine.boot_id
-    if not under_way:
-        return
+    if under_way:
+        _apply_progress(change, event, installed=installed)
+
+
+def _apply_progress(change: Change, event: Event, *, installed: bool) -> None:
+    """Give a machine whose update is under way the state that follows from an event.
+
+    A `HELD` machine that reports a download or an installation stays held.
+    """
+    machine, kind = change.machine, event.kind
     if kind is EventKind.DECLINED:
         change.enter(State.WAITING)
         # If the server has given the machine a reason to wait, the machine only obeys that.
@@ -336,7 +347,8 @@ def _has_rolled_back(machine: MachineRecord, version: str) -> bool:
 def _booted_old_version(change: Change, known: MachineRecord, report: Report) -> bool:
     """Return whether a machine that had installed its update has rebooted without it."""
     machine = change.machine
-    if machine.installed_in is None or machine.target in (report.staged, machine.version):
+    still_has_update = machine.target in (report.staged, machine.version)
+    if machine.installed_in is None or still_has_update:
         return False
     if report.channel:
         # Strake's agent may also discard a staged update, so a new boot without the update proves
@@ -365,7 +377,7 @@ def _missed_rollback(state: GroupState, machine: MachineRecord, report: Report) 
         return None
     record = state.participants.get((rollout.version, machine.id))
     if record and record.failure not in ("", State.SILENT):
-        return None
+        return None  # The rollout has counted an error or a rollback of this machine already.
     source = state.catalog.source(state.group.channel)
     step = state.catalog.next_step(source, machine.version, rollout.version)
     if isinstance(step, Wait) or step not in report.failed:
@@ -400,9 +412,8 @@ def _fail(state: GroupState, change: Change, event: Event, outcome: State) -> No
     # A machine with a full disk fails with every release. If it has an error from another release,
     # and has not updated since, its next error says little about this release.
     last_failed = machine.failed_version
-    is_unresolved = above(last_failed, machine.version) and not _has_rolled_back(
-        machine, last_failed
-    )
+    was_error = not _has_rolled_back(machine, last_failed)
+    is_unresolved = was_error and above(last_failed, machine.version)
     machine.target = machine.failed_version = version
     machine.failed_at, machine.installed_in = change.now, None
     machine.error_code, machine.error_text = event.error_code, event.detail
@@ -425,7 +436,7 @@ def _apply_version(state: GroupState, change: Change, report: Report, last_seen:
     if not is_only_respelled:
         machine.updated_at = change.now
     record = state.participants.get((previous, machine.id))
-    # The earlier rollout still needs to know how long the machine ran its version.
+    # The rollout of `previous` may still go on, and needs to know how long the machine ran it.
     if record and previous_since is not None and above(version, previous):
         ran_for = max(last_seen - previous_since, 0)
         state.participants[previous, machine.id] = replace(record, ran_for=ran_for)
@@ -436,14 +447,10 @@ def _apply_version(state: GroupState, change: Change, report: Report, last_seen:
         return
     change.log(Event(EventKind.VERSION_CHANGED, detail=f"from {previous} to {version}"))
     abandoned = _abandoned(state, machine, previous)
-    is_soon = previous_since is not None and change.now - previous_since < _RETURN_IS_ROLLBACK
-    predates_rollout = state.rollout and (previous_since or 0) < state.rollout.created_at
-    # In a downgrade, a move up can be a rollback. But a machine that had the older version before
-    # the rollout began never took the downgrade, and so cannot have rolled it back.
-    if predates_rollout and above(version, previous):
-        is_soon = False
-    # A client that names its channel lists its rollbacks. For others, a quick return counts as one.
-    is_rollback = abandoned in report.failed or (is_soon and not report.channel)
+    # Strake's agent lists its rollbacks. For other clients, a quick return counts as one.
+    is_rollback = abandoned in report.failed or (
+        not report.channel and _is_quick_return(state, change, previous, previous_since)
+    )
     is_clone = machine.shared_at is not None
     if abandoned and is_rollback and not is_clone and not _has_rolled_back(machine, abandoned):
         detail = f"the machine returned from {previous} to {version}"
@@ -452,6 +459,25 @@ def _apply_version(state: GroupState, change: Change, report: Report, last_seen:
         machine.installed_in = None
         change.enter(State.IDLE)
         change.explain(None)
+
+
+def _is_quick_return(
+    state: GroupState, change: Change, previous: str, previous_since: float | None
+) -> bool:
+    """Return whether a machine has left `previous` so soon that it seems to have rolled it back.
+
+    `previous_since` is when the machine changed to `previous`, or None if that is unknown.
+
+    During a downgrade from 402.0.0 to 400.0.0, a move up from 400.0.0 can be a rollback too. But a
+    machine that had 400.0.0 before the rollout began never took the downgrade, and so cannot have
+    rolled it back.
+    """
+    if previous_since is None:
+        return False
+    predates_rollout = state.rollout is not None and previous_since < state.rollout.created_at
+    if predates_rollout and above(change.machine.version, previous):
+        return False
+    return change.now - previous_since < _RETURN_IS_ROLLBACK
 
 
 def _settle_order(state: GroupState, change: Change, previous: str) -> None:
@@ -488,7 +514,9 @@ def _abandoned(state: GroupState, machine: MachineRecord, previous: str) -> str 
         return None
     if rollout and catalog.runs(previous, rollout.version):
         return rollout.version if needs(rollout, machine.version) else None
-    # A machine that goes back to its group's own version, or by a downgrade, follows the operator.
+    # In two cases, going back is what the operator wants. The machine now runs the version of the
+    # group's rollout. Or `previous` is halted, and the machine runs the version that the group went
+    # back to.
     if rollout and catalog.runs(machine.version, rollout.version):
         return None
     if (halt := state.group.halts.get(previous)) and halt.back_to == machine.version:
@@ -527,6 +555,7 @@ def _apply_decision(state: GroupState, change: Change, decision: Decision, repor
     """Give the machine the state and the reason to wait that follow from its check."""
     machine, wait = change.machine, decision.wait
     if decision.package:
+        # A machine that has put off its reboot for too long is held, and frees its slot for others.
         yields = decision.staged and yields_slot(state.group, machine, report, change.now)
         if yields and not wait:
             change.enter(State.HELD)
@@ -552,13 +581,16 @@ def _grant(state: GroupState, change: Change, decision: Decision, version: str) 
     """Grant a version, or renew its grant, and count that in the stage and the group's limits.
 
     Each check during an update renews the grant. The download is counted at the first grant. The
-    reboot is counted at the first decision without a wait, which sets `cleared`.
+    reboot is counted at the first decision without a wait, which sets `cleared`. A decision with
+    both a package and a wait means "install, but do not reboot".
     """
     machine = change.machine
     is_renewal = machine.target == version and (machine.state in BUSY or decision.staged)
     if rollout := state.rollout_of(decision.goal):
         record = state.participants.get((decision.goal, machine.id))
         rollout = stages.take_place(rollout, machine, record)
+        # If the version is a barrier that no earlier rollout has brought to all machines of this
+        # kind, the machine may become the one that tests the barrier for the others.
         if version != decision.goal and not state.is_proven(version, machine):
             rollout = stages.try_barrier(rollout, machine, version)
         state.put(rollout)
@@ -611,16 +643,15 @@ def _count_failure(
     """
     record, rollout = state.participants.get((goal, change.machine.id)), state.rollout_of(goal)
     old_strike = tally.in_this_round(record, rollout).strike if record else ""
-    # A second error ends a retry, whose place in the stage becomes free again.
+    # A stage admits only so many machines, and one that retries after an error takes such a place.
+    # If it fails again, its place becomes free for another machine.
     if rollout and event.kind is EventKind.FAILED and record and record.failure == State.FAILED:
         state.put(stages.end_retry(rollout, change.machine))
     rolled_back = event.target if event.kind is EventKind.ROLLED_BACK else ""
     fail = partial(tally.failed, event=event, failed_before=failed_before)
     _count(state, change, goal, fail, rolled_back)
-    if (
-        state.participants[goal, change.machine.id].strike != old_strike
-        and event not in change.alarms
-    ):
+    new_strike = state.participants[goal, change.machine.id].strike
+    if new_strike != old_strike and event not in change.alarms:
         change.alarms.append(event)
 
 
@@ -641,8 +672,9 @@ def _count(
     variant = architecture.counted_as(change.machine.variant)
     record = old or Participant(group.app_id, group.id, goal, machine_id, variant=variant)
     new = update(tally.in_this_round(record, rollout))
+    has_rolled_back_barrier = rolled_back not in ("", goal)
     # An unchanged record needs no recount, unless a barrier has to be noted as failed.
-    if new == old and rolled_back in ("", goal):
+    if new == old and not has_rolled_back_barrier:
         return
     # A repeated error does not renew the record's time, whatever its text.
     is_new_outcome = (
@@ -653,9 +685,11 @@ def _count(
         return
     is_current = rollout is state.rollout
     rollout = tally.recount(rollout, old, new)
-    if rolled_back not in ("", goal, *rollout.failed_barriers):
+    if has_rolled_back_barrier and rolled_back not in rollout.failed_barriers:
         rollout = replace(rollout, failed_barriers=(*rollout.failed_barriers, rolled_back))
     if rolled_back:
+        # After too many rollbacks, `brake` stops the current rollout. `remember` then halts the
+        # version in the group, and does so for a replaced rollout too.
         rollout = rollouts.brake(rollout, now) if is_current else rollout
         state.group = rollouts.remember(group, rollout, now, current=is_current)
     state.put(rollout)

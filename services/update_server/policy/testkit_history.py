@@ -13,6 +13,10 @@ rollout to stop, and from then on the rule "halt" expects that no machine is off
 
 A *fallback* is the version of a replaced rollout, offered to a machine that cannot have the current
 rollout's version. A *ramp* is a plan whose share of the group grows steadily with time.
+
+`world` is the policy under test, with a simulated clock. A stage passes only after its *soak* time,
+for which updated machines must keep running. A *substitute* is a machine outside a stage's share
+that gets the update in place of one that is missing.
 """
 
 from __future__ import annotations
@@ -415,8 +419,8 @@ class History:
             return False
         later = self.memory
         backup, self.memory = self.backup
-        # A restore reads from the database that it replaces which replaced rollouts still went on.
-        # Those versions may serve as fallbacks, even if the backup had them as held.
+        # The backup may have 2.0.0 as held, although its rollout was allowed to go on later. The
+        # restore learns that from the database that it overwrites, so 2.0.0 may be a fallback.
         self.memory.opened_later = (later.unfinished.keys() - later.held) | later.opened_later
         self.backup = None
         self.memory.held -= self.memory.opened_later
@@ -585,7 +589,7 @@ class History:
             self.expect("way back", version not in self.left_behind)
         if version < host.version:
             self.expect("downgrade", version in self.ways_back)
-        if goal != rollout.version:
+        if goal != rollout.version:  # The rule "held" covers only fallbacks that are upgrades.
             self.expect("held", goal < host.version or goal not in self.memory.held)
             return
         self.expect("pause", not self.memory.paused)
@@ -599,8 +603,8 @@ class History:
         are not checked.
         """
         rollout = self.world.state.rollout_of(goal)
-        is_recall = goal != self.world.rollout.version and goal in self.ways_back
-        if rollout is None or is_recall or goal in self.memory.forced:
+        is_replaced_downgrade = goal != self.world.rollout.version and goal in self.ways_back
+        if rollout is None or is_replaced_downgrade or goal in self.memory.forced:
             return
         plan = rollout.plan
         # The ramp in `_PLANS` has four steps, so its first is 25 %.
@@ -635,11 +639,15 @@ class History:
                 self.expect("proven", goal >= version)
 
     def _is_behind(self, version: str, variant: str) -> bool:
-        """Return whether a variant, despite its first proof, has some of its stages to go."""
+        """Return whether a replaced rollout has not yet reached 100 % of a variant's machines.
+
+        Each variant passes the stages on its own, so arm64 may be at 40 % in a finished rollout.
+        """
         own = self.world.state.earlier[version].by_variant.get(variant)
         return own is not None and own.percent < 100
 
     def _tick(self) -> None:
+        """Let some time pass, and check that the rollout has widened only if it was allowed to."""
         before = self.world.rollout
         self.world.wait(_TICK, _TICK)
         plan, version = before.plan, before.version
@@ -649,7 +657,8 @@ class History:
         if not widened:
             return
         self.expect("evidence", self.witnessed[version])
-        if not before.percent and not plan.downgrade:
+        has_left_canary_stage = not before.percent  # That stage has 0 %.
+        if has_left_canary_stage and not plan.downgrade:
             self.expect("canaries", {host.id for host in self.hosts} >= set(plan.canaries))
 
     def _observe(self) -> None:

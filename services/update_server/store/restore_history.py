@@ -25,14 +25,16 @@ class RestoreHistory:
         moved_to: the database that has replaced this one, or empty.
         first_audit_id: the lowest ID for new audit entries. A restore loses the entries that
             followed its backup, and sets this above their IDs, so that no ID is used twice.
-        pause_new_groups: whether the group of a new channel is created paused. A restore normally
-            pauses all groups, but its backup lacks the channels that were added later. This stays
-            set until the server has read the repository, and so has found those channels.
+        pause_new_groups: whether the group of a new channel is created paused. After a restore, a
+            channel may only seem new, because it is younger than the backup, and its group may have
+            had a stopped rollout. A restore that pauses the groups therefore sets this. It is
+            cleared once the server has read all channels of the repository.
         restored_at: the time of the last restore, or 0.
         heard_until: the time of the last machine's request that the restored backup contains.
-        lost_at: the time of the last restore that lost changes, or 0. A restore takes over later
-            stops and pauses from the database that it replaces. If that database is gone, or does
-            not continue the backup, those changes are lost.
+        lost_at: the time of the last restore that lost changes, or 0. Suppose that a rollout was
+            stopped on Tuesday, and Monday's backup is restored. The restore copies such stops and
+            pauses from the database that it replaces. They are lost if that database is gone, or
+            if it is not a later state of the backup's data.
     """
 
     loaded_at: float = 0.0
