@@ -96,7 +96,16 @@ def deploy(client: Client, order: DeployRequest, say: Progress) -> Report:
 class _Deployment:
     """One run. The constructor is stage 1, and `run` does the others.
 
-    `inherited` are the mounts of a removed project whose place this one takes.
+    `inherited` are the mounts of this project under an earlier name; see `deploy`.
+
+    These fields of the `scope` are used throughout:
+
+    - `stored`: the record as it was read from the hosts. `self._record` is the working version,
+      which also has the existing containers that the deployment takes over.
+    - `sites`: the machines on which instances may run. `self._machines` has all that were asked,
+      including those that the deployment is leaving.
+    - `wanted`: the deployment to run. `self._wanted` is the same, after its instances have got
+      their hosts and ports. Its `one_host` is true for a Compose project.
     """
 
     def __init__(
@@ -132,7 +141,8 @@ class _Deployment:
         warnings = list(dict.fromkeys(self._warnings(steps)))
         each(self._client, self._machines.values(), lambda machine: self._check(machine, steps))
         volumes = {name for step in steps for name in step.container.named_volumes}
-        is_new = not self._record.serial and not any(map(self._data.hosts_with, volumes))
+        was_ever_saved = bool(self._record.serial)
+        is_new = not was_ever_saved and not any(map(self._data.hosts_with, volumes))
         if volumes and is_new and self._order.hosts:
             self._say(
                 f"{self._record.name} is new on these hosts, so its volumes start empty; to move it"
@@ -211,6 +221,7 @@ class _Deployment:
         for machine in self._machines.values():
             for level, needed in by_level.items():
                 if needed and machine.level < level:
+                    # The user has not written the field OneHost. Every Compose project has it.
                     what = "Compose files" if needed[0] == "OneHost" else needed[0]
                     message = f"gear on {machine.host} is too old for {what}"
                     raise Conflict(message, "update that host first")
@@ -296,12 +307,13 @@ class _Deployment:
         }
         for name, context in built.items():
             yield f"{name} would be built from {context}, which may change more containers"
-        for name, item in {
+        not_built = {
             supply.name: supply for supply in supplies.values() if supply.name not in built
-        }.items():
-            if not item.id:
+        }
+        for name, supply in not_built.items():
+            if not supply.id:
                 yield f"no host has the image {name}, so it must be pulled"
-            elif item.fresh:
+            elif supply.fresh:
                 yield f"{name} would be pulled again, which may change more containers"
 
     def _inspect(self) -> None:
@@ -314,8 +326,9 @@ class _Deployment:
             *old_addresses.values(),
             *(machine.host.name for machine in self._machines.values()),
         }
-        # Each machine resolves these names, to show which of them links between hosts can use.
-        # A deployment on a single machine has no such links.
+        # A link from a container on host1 to one on host2 needs an address of host2 that works on
+        # host1. So each machine is asked to resolve the hosts' names. A deployment on a single
+        # machine has no such links.
         host_names = {
             name for name in host_names if name and not is_ipv4(name) and len(old_addresses) > 1
         }
@@ -335,6 +348,7 @@ class _Deployment:
         )
         owned = self._record.containers
         contacts = dict(old_contacts)
+        # Any SSH user of the hosts will do. `max` prefers a name to the local host's "".
         user = max(machine.host.user for machine in self._machines.values())
         for key, machine in self._machines.items():
             # Each machine was asked for all of the deployment's names. But if web-1 is deployed on
@@ -347,8 +361,9 @@ class _Deployment:
             peers = [self._machines[other] for other in self._scope.sites if other != key]
             address = link_address(machine, peers, old_addresses[key])
             locator = str(machine.host)
-            # The record is also read on other machines, so it should not call this one `localhost`.
-            # It keeps the stored name, or else uses the address with the other hosts' ssh user.
+            # The locator is the name by which gear connects to a machine, such as core@host1. The
+            # record is also read on other machines, where `localhost` would be wrong. So the local
+            # machine keeps its stored locator, or else gets one such as core@192.0.2.1.
             if machine.host.is_local:
                 own = Host(address, user) if address else machine.host
                 locator = old_contacts[key].locator if key in old_contacts else str(own)
@@ -416,8 +431,9 @@ class _Deployment:
     def _rejected_images(self, steps: Sequence[Step], *, is_undone: bool) -> frozenset[str]:
         """Return the record's rejected images for the time after this run. See `_kept_images`.
 
-        - A run with `--pull` that is undone adds the new images that it has tried.
-        - A rollback adds the images that it leaves, apart from those in `localhost/`.
+        - If a run with `--pull` is undone, the new images that it has tried become rejected.
+        - After a rollback from image B to image A, B is rejected, unless it was built locally
+          (`localhost/`).
         - An image that a successful run uses is no longer rejected.
         """
         rejected, current = self._record.rejected_images, self._record.current
@@ -492,7 +508,7 @@ class _Deployment:
             if transfer.is_tracked
         }
         pending = self._pending(steps, new_claims, arriving_volumes)
-        # These places have had the deployment's data, and the new version does not mount them.
+        # The deployment's data has been in these places, but the new version does not mount them.
         left_places = _places(pending.mounts | stored.mounts) - _places(mounts_of(steps))
         pending = replace(pending, former_places=stored.former_places | left_places)
         store.record = pending
@@ -541,9 +557,9 @@ class _Deployment:
                 f"{step.name} could not be deleted, but the rest is deployed: {failure.message}"
             )
             raise ApiError(message, "run the command again")
-        # A host that the deployment has left loses its copy of the record, unless it still has
-        # volumes or an image for a rollback. After `--remove`, no host counts as left, because the
-        # record must go on saying where the volumes are.
+        # If the deployment has moved from host1 to host2, `store.save` deletes the record on host1,
+        # unless host1 still has volumes or an image for a rollback. After `--remove`, which leaves
+        # no current version, no host is a former host: the record must still locate the volumes.
         former_hosts = self._machines.keys() - self._scope.sites if after.current else set()
         if after.claims or former_hosts:
             store.save(replace(after, claims=frozenset()), former_hosts)
@@ -557,7 +573,9 @@ class _Deployment:
     ) -> Record:
         """Return the record for the time in which the steps run.
 
-        A volume that is about to arrive counts as an outdated copy until it is complete.
+        `new_claims` are the containers that the steps will create, and `arriving_volumes` are the
+        volumes that they will copy to another host. Both are pairs of a machine ID and a name. An
+        arriving volume is listed in `copies` until it is complete.
         """
         stored, order, settled = self._scope.stored, self._order, self._data.settled()
         description = order.description
@@ -568,18 +586,24 @@ class _Deployment:
             copies=settled.copies | arriving_volumes,
             own_volumes=own_volumes,
         )
-        if description.components and not (order.rollback or order.remove):
+        deploys_file = description.components and not (order.rollback or order.remove)
+        if deploys_file:  # Remember the warnings about the file, so that later runs omit them.
             pending = replace(pending, warned=frozenset(self._warned) or stored.warned)
-        if stored.origin and not order.overrides:
-            # If this run fails or is killed, its containers may have written to their new places
-            # already. So those are recorded beside the old ones, and the next run compares both. In
-            # a first deployment, or with a flag such as `--allow-empty`, the new places are
-            # recorded only at the end, by `_finished`.
+        # Suppose that this run changes db-1 from /srv/a to /srv/b, and is killed after db-1 has
+        # written to /srv/b. The next run must compare both places, so /srv/b is recorded now,
+        # beside /srv/a. In a first deployment, or with a flag such as `--allow-empty`, the new
+        # places are recorded only at the end, by `_finished`.
+        was_deployed_before = bool(stored.origin)
+        if was_deployed_before and not order.overrides:
             pending = replace(pending, mounts=pending.mounts | mounts_of(steps))
         return pending
 
     def _with_new_volumes(self, record: Record, steps: Sequence[Step]) -> Record:
-        """Return a record that also knows the volumes which the steps have created."""
+        """Return a record whose `current_hosts` also has the volumes that the steps have created.
+
+        A new volume on a host belongs to a step if the step's container mounts it writable, or if
+        gear has named it after that container. An incomplete copy is not added.
+        """
         started = [step for step in steps if step.action not in (Action.KEEP, Action.DELETE)]
         # The hosts are asked for their volumes, because only they can see which ones a new image
         # declares. A step that only changes variables creates none.
@@ -602,8 +626,9 @@ class _Deployment:
     def _undone(self, record: Record, steps: Sequence[Step]) -> Record:
         """Return the record for when a run has been undone.
 
-        If the first run of a deployment is undone, the record has no version. `former` then lists
-        the components, so that the next run with this file finds the record and its volumes.
+        A run may find a record by the names of its components. If the first run of a deployment is
+        undone, the record has no version, and so no components. Their names are then kept in the
+        field `former`, so that the next run with this file still finds the record and its volumes.
         """
         after = self._with_new_volumes(record, steps)
         for key, volume in sorted(after.current_hosts - record.current_hosts):
@@ -655,8 +680,9 @@ class _Deployment:
     def _origin(self, record: Record) -> str:
         """Return the path or URL that the record stores as the deployment's file.
 
-        That is normally the file of this run. But a rollback, or a run from a result file (which
-        lists instances), only repeats an earlier deployment. The stored path then stays.
+        That is normally the file of this run. But two kinds of run only repeat an earlier
+        deployment, and leave the stored path as it is. One is a rollback. The other is a run from a
+        *result file*, which an earlier run has written, and which lists the instances.
         """
         repeats = self._order.rollback or self._order.description.instances
         return record.origin if repeats and record.origin else self._order.origin
@@ -683,9 +709,10 @@ def _placed(scope: Scope, record: Record, order: DeployRequest) -> Description:
         key: placement.Site(str(machines[key].host), machines[key].ports) for key in scope.sites
     }
     deployed = record.deployed
-    # If the user has deleted a container by hand, its instance is dropped here, and is placed like
-    # a new one. But it keeps its host if it has volumes, if it is a job (which never has a
-    # container), or if that host was not asked.
+    # `existing` are the instances that keep their hosts. If the user has deleted a container by
+    # hand, its instance is left out, and is placed like a new one. But a missing container changes
+    # nothing if the instance has volumes, or is a job (which never has a container). An instance on
+    # a host that was not asked stays there too.
     existing = [
         instance
         for instance in deployed.instances

@@ -35,7 +35,8 @@ class Installed(NamedTuple):
     history: Mapping[str, Any] | None = None
     """The container's previous version, or None from an older host.
 
-    An undo sends it back unchanged, so that `gear rollback` has the same target as before the run.
+    If a deployment is undone, this document is sent back to the host unchanged. `gear rollback`
+    then has the same target as before the deployment.
     """
     pending: tuple[str, ...] = ()
     """Why it needs a restart even if its settings stay, such as `unfinished change`."""
@@ -74,7 +75,7 @@ class Image(NamedTuple):
     created: int = 0
     """The Unix time in nanoseconds."""
     built: bool = False
-    """Whether the name is one in `localhost/`, which no registry has."""
+    """Whether the image was built on a host, and so has a name in `localhost/`."""
 
 
 @dataclass(eq=False)
@@ -101,11 +102,12 @@ class SurveyedHost:
     resolved: Mapping[str, Sequence[str]] = field(default_factory=dict)
     """The IP addresses that this host finds for the names of hosts."""
     volumes: frozenset[str] = frozenset()
+    """The names of podman's volumes. Docker Engine's are in `docker_volumes`."""
     mounts: Sequence[Mount] = ()
     members: Sequence[NetworkMember] = ()
     docker_volumes: Sequence[str] = ()
     places: Mapping[str, str] = field(default_factory=dict)
-    """Where the deployment's paths lead on this host, through their symbolic links."""
+    """The real path of each of the deployment's paths, such as /var/mnt/disk/db for /srv/db."""
     unmounted: frozenset[str] = frozenset()
     """The paths among the keys and values of `places` whose disk is not mounted."""
 
@@ -181,8 +183,8 @@ class Survey:
             machine.members = [NetworkMember(*fields) for fields in data.get("Aliases", ())]
             machine.docker_volumes = data.get("DockerVolumes", ())
             machine.places = data.get("Places", {})
-            losses = data.get("Losses", {}).items()
-            machine.unmounted = frozenset(place for place, loss in losses if _is_unmounted(loss))
+            complaints = data.get("Losses", {}).items()
+            machine.unmounted = frozenset(path for path, text in complaints if _is_unmounted(text))
 
         each(self._client, self.machines.values(), ask)
 
@@ -207,13 +209,13 @@ def contents_of(client: Client, machine: SurveyedHost, source: str) -> Contents 
     return Contents(files, modified, identity, is_unmounted=_is_unmounted(complaint))
 
 
-def _is_unmounted(loss: str) -> bool:
+def _is_unmounted(complaint: str) -> bool:
     """Return whether a host's complaint about a directory is that its disk is not mounted.
 
     A complaint is a sentence such as "the disk of /srv/db is not mounted", or "". A host with an
     earlier release also complains of directories that are gone or look smaller, which is ignored.
     """
-    return loss.endswith("is not mounted")
+    return complaint.endswith("is not mounted")
 
 
 def each(client: Client, items: Iterable[Item], function: Callable[[Item], Value]) -> list[Value]:

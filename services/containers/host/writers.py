@@ -1,7 +1,8 @@
 """Find what can write to a directory of the host.
 
-The kernel's tables (proc_pid_mountinfo(5) and proc_pid_fd(5)) show the containers of every engine
-and user, whatever link or volume they name the directory by.
+Running writers are found in the kernel's tables (proc_pid_mountinfo(5) and proc_pid_fd(5)). That
+works for the containers of every engine and user, and also if a container reaches the directory
+through a symbolic link or a named volume.
 
 For example, a container mounts /srv writable, and the directory in question is /srv/db. `find`
 returns that container, with `is_above` set. A process outside of containers counts only while it
@@ -62,7 +63,8 @@ def find(directories: Collection[str], *, with_stopped: bool = False) -> list[Wr
 def overlapping(directories: Collection[str], source: str, writer: Writer) -> Iterator[Writer]:
     """Yield a copy of `writer` for each directory that its mount of `source` can write to.
 
-    A mount of /srv/db can write to /srv/db, to a part of /srv, and to /srv/db/logs.
+    For a mount of /srv/db, those are /srv/db itself, a directory below it such as /srv/db/logs, and
+    a directory above it such as /srv, of which the mount covers a part.
     """
     for directory in directories:
         if _overlap(PurePosixPath(source), PurePosixPath(directory)):
@@ -115,6 +117,8 @@ def _with_mounts(
     mounts = of_process(process)
     for directory in directories:
         path = PurePosixPath(directory)
+        # The directory is on the host's mount with the longest path above it. Of two mounts at the
+        # same path, the later one hides the earlier one.
         above = [mount for mount in reversed(own_mounts) if path.is_relative_to(mount.point)]
         host_mount = max(above, key=lambda mount: len(mount.point.parts))
         path_on_device = host_mount.root / path.relative_to(host_mount.point)
@@ -137,9 +141,9 @@ def _with_mounts(
 def _identity(process: Path, mounts: Collection[KernelMount]) -> tuple[str, str]:
     """Return the name and the image of the container in which a process runs.
 
-    The container's ID appears in the source of its /etc/hostname, or in the name of its cgroup. It
-    is looked up in Docker's files, and then in podman. If neither has it, the result is a
-    description of the process, and an empty image.
+    The container's ID is part of the host's path of the file that is mounted at /etc/hostname, or
+    part of the name of the process's cgroup. The ID is looked up in Docker's files, and then in
+    podman. If neither knows it, the result is a description of the process, and an empty image.
     """
     texts = [str(mount.root) for mount in mounts if str(mount.point) == "/etc/hostname"]
     texts.append((process / "cgroup").read_text())

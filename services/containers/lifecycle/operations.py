@@ -9,9 +9,17 @@ For example, `gear install nginx:1.27 web` replaces a web that runs nginx:1.26. 
 image, and `_completed` adds what gear chooses, such as ports and addresses. When the new version is
 healthy, the record has 1.27 as current and 1.26 as previous. `roll_back` exchanges the two.
 
-`overrides` are the flags with which the user overrides a refusal, such as `--allow-empty`. A
-*release step* is a command that runs once before a new version starts, such as a migration. A
-*hold* is a container that never runs, and keeps `podman system prune` away from images and volumes.
+Some terms:
+
+- `overrides` are the flags with which the user overrides a refusal, such as `--allow-empty`.
+- A container is `started` if it is meant to run, now and after a reboot. Whether it really runs is
+  a separate question, which `network.process_of` answers.
+- A *release step* is a command that runs once before a new version starts, such as a migration.
+- A *canary* is a temporary container that answers requests while the real one is replaced.
+- A *hold* is a container that never runs, and keeps `podman system prune` away from images and
+  volumes. To *pin* an image is to give it a tag for the same purpose.
+- A volume is *used* once the container has run with it. If a used volume is missing at a later
+  start, the user is warned.
 """
 
 from __future__ import annotations
@@ -82,7 +90,8 @@ def install(request: InstallRequest, progress: Progress, *, watch: bool = False)
     Returns when the container is healthy. On a failure, the host is left as it was. The exception
     is `Slow`: the new version can write data and is not healthy yet, so it keeps running.
 
-    With `watch`, a first start must keep running for a moment, as a replacement must.
+    A container that replaces another counts as healthy only after it has kept running for a moment.
+    With `watch`, that also applies to a container's first start.
     """
     wanted = request.container
     check_host(wanted, request.create_paths, overrides=request.overrides)
@@ -151,8 +160,11 @@ def update(name: str, progress: Progress, *, scheduled: bool = False) -> Result:
         before, rejected_file = store.get(name), paths.rejected_image(name)
         if before.container.image != container.image:
             raise Conflict(f"another command has just changed {name}", "run this one again")
-        failed_or_left = (read(rejected_file), before.previous and before.previous.image_id)
-        if image.id == before.container.image_id or (scheduled and image.id in failed_or_left):
+        has_failed = image.id == read(rejected_file)
+        # A rollback makes the image that it leaves the previous one.
+        was_rolled_back = before.previous and image.id == before.previous.image_id
+        is_unwanted = scheduled and (has_failed or was_rolled_back)
+        if image.id == before.container.image_id or is_unwanted:
             return Result(before.container, changed=False, started=False)
         wanted = data.follow_links(before.container, before.container, progress)
         try:
@@ -235,7 +247,8 @@ def start(
             # The unit makes this check at each start too. But by then, the running container
             # would have been stopped for nothing.
             data.require_startable(new)
-        # The container gets its addresses, unless it runs and has stable ones (`has_identity`).
+        # Give the container its addresses, unless this only restarts one that has them already.
+        # `has_identity` is false if an older gear has installed it, and left the choice to podman.
         if launches and not (is_running and old.has_identity):
             new = addressing.attached(new, old, _others(name))
         variables = store.find_variables(new.environment_id) or {}
@@ -247,7 +260,8 @@ def start(
         # After a crash, systemd waits a while before it starts the unit again. `Change` takes such
         # a unit as running, so it must be told to restart it now.
         is_down = not (is_running or new.socket_activated)
-        restart = data.prepare(new) or restart or is_down
+        has_stale_mounts = data.prepare(new)  # For example, a mounted directory was replaced.
+        restart = has_stale_mounts or restart or is_down
         change = Change(
             old, record, variables, progress, restart=restart, check_health=check_health
         )
@@ -264,6 +278,7 @@ def stop(name: str, progress: Progress, *, wait: bool = True) -> Container:
         if network.process_of(canary_name(name)):
             inventory.remove_leftovers([canary_name(name)])
         existing = inventory.all_volumes() if old.named_volumes else []
+        # The record of a stopped container must list its used volumes; see `_with_volumes`.
         used = before.used_volumes | old.named_volumes.intersection(existing)
         try:
             _save_without_restart(before._replace(volumes=frozenset(used)), new)
@@ -360,6 +375,11 @@ def delete(name: str, progress: Progress, *, volumes: bool = False) -> bool:
 
 @contextmanager
 def _changing(progress: Progress, *, creates_volumes: bool = False) -> Iterator[None]:
+    """Take the host's lock for a block, and bring the holds up to date afterwards.
+
+    `creates_volumes` means that the block may start a container with volumes. podman then creates
+    the missing ones, and each of those needs a hold.
+    """
     with store.locked(progress), holds.maintained(progress, creates_volumes=creates_volumes):
         yield
 
@@ -402,8 +422,9 @@ def _install(
     if old and is_new_version:
         overwrites = old.environment_id == new.environment_id and variables != stored
         record = Record(new, old, stored if overwrites else None)
-    # When a deployment is undone, its request brings back the earlier previous version. The failed
-    # version must not become the target of `gear rollback`.
+    # Suppose that a deployment has replaced version 2 with version 3, and is now undone. The lines
+    # above would make the failed version 3 the target of `gear rollback`. So the request of an undo
+    # has a `history`, which makes version 1 the previous version again.
     if request.history is not None:
         record = store.with_history(record, request.history)
     record = _with_volumes(record, before.used_volumes if before else ())
@@ -470,13 +491,13 @@ def _cleaning_up(
     """Remove what an install has added, if it is undone."""
     try:
         yield
-    except Slow:
+    except Slow:  # The new version keeps running, so nothing is undone.
         raise
     except BaseException:
         with uninterrupted():
             # A failed version may have left half-initialized data in its new volumes, which would
-            # disturb the next attempt. So those that gear has named are removed, unless the new
-            # record has been saved already.
+            # disturb the next attempt. So the new volumes are removed, but only those that gear
+            # has named, and only if the record is still the one from before the install.
             created = set(filter(volume_owner, new.named_volumes)).difference(existing)
             if created and store.find(new.name) == before:
                 podman.run("volume", "rm", *created, check=False)
@@ -489,9 +510,13 @@ def _others(name: str) -> list[Container]:
 
 
 def _with_volumes(record: Record, used: Collection[str]) -> Record:
-    """Return a record that remembers which volumes of its two versions have been used."""
+    """Return a record that remembers the `used` volumes, if one of its two versions mounts them.
+
+    The volumes of a started container count as used anyway, unless it is socket-activated and so
+    may never have run. The field `volumes` lists only the others, such as a volume that only the
+    previous version mounts.
+    """
     mounted = record.container.named_volumes | (record.previous or record.container).named_volumes
-    # The record stores only those that do not follow from its other fields.
     implied = record._replace(volumes=frozenset()).used_volumes
     return record._replace(volumes=frozenset(mounted.intersection(used) - implied))
 
@@ -585,7 +610,9 @@ def _lacks_working_directory(container: Container) -> bool:
         for path in mounted
     ):
         return False
-    return ":" not in str(directory) and local_images.lacks_path(container.image_id, str(directory))
+    if ":" in str(directory):  # The unit would use podman's `--volume`, which splits at a colon.
+        return False
+    return local_images.lacks_path(container.image_id, str(directory))
 
 
 def _has_controllers() -> bool:

@@ -119,6 +119,8 @@ def _description(
         ),
         inactive=frozenset(services.keys() - active.keys()),
     )
+    # These remember the first build of each image, and the first service with each
+    # `container_name`. A later service that contradicts the first one is refused.
     first_builds: dict[str, object] = {}
     service_by_container_name: dict[str, str] = {}
     for name, component in components.items():
@@ -134,6 +136,8 @@ def _description(
             services[name].refuse(
                 "the project's name is too long for this service", "pass a shorter one with --name"
             )
+        # With `network_mode: service:vpn`, vpn owns the network, and must keep running. It does not
+        # if it is a job that runs once, or if it has no instances.
         owner = components.get(service.network_owner(active[name], active, project))
         if owner and (owner.is_job or not owner.count):
             active[name]["network_mode"].refuse(f"{owner.name} has no container that keeps running")
@@ -147,7 +151,10 @@ def _description(
 
 
 def _active(place: Value, services: Mapping[str, Value]) -> dict[str, dict[str, Value]]:
-    """Return the keys of each service whose profile is active."""
+    """Return the keys of each active service.
+
+    A service is active if it has no `profiles`, or if COMPOSE_PROFILES names one of them or is `*`.
+    """
     profiles = {
         profile.strip()
         for profile in place.document.variables.get("COMPOSE_PROFILES", "").split(",")
@@ -213,7 +220,8 @@ def _components(
     components = {}
     for name, fields in active.items():
         with services[name].collected():
-            # A service that may end by itself is not restarted after it has exited with status 0.
+            # A service such as `command: ./seed.sh` may be meant to end, even if no other service
+            # waits for that. It is installed, but is restarted only if it fails.
             if name not in jobs and service.may_be_job(fields, is_needed=name in needed):
                 derived_fields[name]["Restart"] = "on-failure"
             component = service.component(
@@ -282,7 +290,7 @@ def _volume(project: str, key: str, value: Value) -> DeclaredVolume:
         value.warn("gear mounts the directory itself, and does not fill it from the image")
         files = given["device"].file.neighbours
         return DeclaredVolume(path if path.startswith("/") else str(files.path(path)))
-    if "pass" in options.get("o", ""):
+    if "pass" in options.get("o", ""):  # As in `password=` among the options of a CIFS mount.
         given["o"].warn("a password here appears in gear's output; use an external volume")
     return DeclaredVolume(name, is_external, tuple(map("=".join, options.items())))
 
