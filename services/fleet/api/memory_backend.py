@@ -263,6 +263,11 @@ class MemoryBackend:
         )
 
     def _state(self, unit: Unit, machine: str, restart: bool) -> UnitState:
+        """Return a unit's state on a machine. `outcome` is asked only when the unit starts.
+
+        A unit that has started already (`since` is its start time) keeps its state, unless its file
+        has changed or `restart` is set.
+        """
         if unit.desired is not JobState.LAUNCHED:
             return UnitState(unit.name, machine, unit.hash, "loaded", "inactive", "dead")
         before = self._states.get((unit.name, machine))

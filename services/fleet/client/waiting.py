@@ -110,6 +110,7 @@ def for_current(client: Client, wait: Wait, names: Sequence[str], target: str) -
         for name, unit in client.cache.units(waiting).items():
             if unit is None:
                 raise FleetError(f"Error waiting for units: unit {name} was destroyed")
+            # A unit is not fully unloaded while it is still assigned to a machine.
             still_placed = target == "inactive" and unit.get("machineID")
             if unit.get("currentState", "inactive") == target and not still_placed:
                 del waiting[name]
@@ -161,7 +162,11 @@ def explain(client: Client, name: str) -> None:
 
 
 def check_not_kept(machines: Collection[Json], names: Collection[str]) -> None:
-    """Raise FleetError if a machine keeps one of the units running after a loss of the registry."""
+    """Raise FleetError if one of the units is *kept* by a machine.
+
+    If the registry is emptied, or restored from an older backup, machines keep their units running
+    and ignore what the registry says about them, until an operator runs `fleetctl recover`.
+    """
     for machine in machines:
         for name in machine.get("kept", ()):
             if name in names:
@@ -175,8 +180,8 @@ def check_not_kept(machines: Collection[Json], names: Collection[str]) -> None:
 def _check_obstacles(client: Client, names: Collection[str]) -> None:
     """Raise FleetError if waiting any longer for one of the units is pointless.
 
-    That is so if a machine keeps the unit after a loss of the registry, or if the unit has
-    `CutOff=stay` and its machine is down.
+    That is so if a machine keeps the unit (see `check_not_kept`), or if the unit has `CutOff=stay`
+    and its machine is down.
     """
     machines = {machine["id"]: machine for machine in client.machines()}
     check_not_kept(machines.values(), names)
@@ -228,16 +233,17 @@ def for_goals(client: Client, wait: Wait, goals: Mapping[str, ExpectedState]) ->
             except FleetError as error:
                 failures.append(error)
                 del watches[name]
-        pending = [name for name, watch in watches.items() if watch.up_since is None]
         # A unit is pending until it is up. After that, it only has to stay up for a while.
-        # After a failure, a unit that has just come up may be about to crash too. If there is one,
-        # wait until the next attempt, so that both failures are reported together.
+        pending = [name for name, watch in watches.items() if watch.up_since is None]
+        # A failure ends the wait. But if web@1 has failed and web@2 has just come up, web@2 may be
+        # about to crash too. So the wait goes on until the next attempt, to report both together.
         is_any_up = len(pending) < len(watches)
         if failures and (not is_any_up or is_new_attempt):
             break
         if pending and is_new_attempt and deadline.attempts >= _STUCK_ATTEMPTS:
             _check_obstacles(client, pending)
-        # The deadline is for coming up. Units that are all up get their time to stay up.
+        # The deadline applies only while a unit is pending. Once all are up, they are watched for
+        # `MIN_HEALTHY_S`, even if that goes beyond the deadline.
         if watches and not deadline.pause(overtime=not pending):
             message = f"timed out waiting for unit {pending[0]} to report active state"
             failures.append(FleetError(f"Error waiting for units: {message}"))
@@ -271,8 +277,8 @@ class _Watch:
         """
         verdicts = [judge(state, self._goal, attempts * ATTEMPT_S) for state in states]
         # SKIPPED means that systemd did not start the unit, as when a `Condition...=` is false. A
-        # global unit may use that to run on only some machines. So it fails for this reason only
-        # when all machines have reported, and all have skipped it.
+        # global unit may use a condition to run on only some machines. So a skip on 2 of 3 machines
+        # is no failure, but a skip on all 3 is, once all 3 have reported.
         may_skip = self._goal.is_global and set(verdicts) != {Verdict.SKIPPED}
         machines = {state.get("machineID") for state in states}
         all_have_reported = bool(states) and machines.issuperset(self._targets or ())
@@ -305,9 +311,9 @@ class _Watch:
         unit = self._client.cache.units([self._name])[self._name] or {}
         unplaced = not (states or self._targets or unit.get("machineID"))
         self._unplaced_attempts = self._unplaced_attempts + 1 if unplaced else 0
-        # A new unit may wait for a machine, as in fleet 1.0. A unit that is being replaced
-        # (`digest`) or restarted may not, because the command handles its next unit only
-        # afterwards.
+        # If no machine fits a new unit, the command waits for one, as in fleet 1.0. But commands
+        # that replace units (the goal has a `digest`) or restart them handle one unit at a time.
+        # A unit without a machine would hold up all the others, so that wait soon ends in an error.
         blocks_others = self._goal.digest or self._goal.restarted
         is_global_without_machines = self._targets == []
         is_stuck = blocks_others and self._unplaced_attempts >= _STUCK_ATTEMPTS

@@ -26,7 +26,10 @@ SIGN = Flag("sign", "", boolean)
 
 
 class Command(NamedTuple):
-    """A subcommand. `function` names its implementation as `MODULE:NAME` in this package."""
+    """A subcommand. `function` names its implementation as `MODULE:NAME` in this package.
+
+    A command with an empty `help` is left out of the list of commands.
+    """
 
     name: str
     usage: str
@@ -34,8 +37,12 @@ class Command(NamedTuple):
     function: str
     flags: tuple[Flag, ...] = ()
     max_interspersed: int = 0
-    """Stop parsing flags after this many positional arguments. 0 means no limit."""
+    """Stop parsing flags after this many positional arguments. 0 means no limit.
+
+    It is 2 for `ssh`, so in `fleetctl ssh web ls -l`, the `-l` belongs to `ls`.
+    """
     needs_api: bool = True
+    """Whether fleetctl connects to the API first, and passes the client to the function."""
     is_group: bool = False
     """Whether `function` names a tuple of further commands, as `config` has `config set`."""
     exact: bool = False

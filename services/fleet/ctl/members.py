@@ -1,4 +1,11 @@
-"""`fleetctl member` and `fleetctl leave`: changing the roles of machines, and following that."""
+"""`fleetctl member` and `fleetctl leave`: change a machine's role, or take it out of its cluster.
+
+A machine of a secure cluster is a *member* or a *worker*. A member runs etcd and has the key of the
+cluster's CA. So when a member is demoted or leaves, the CA is rotated. If the operator's own CA had
+signed the old CA, it has not signed the new one, and the server reports that as `losesOwnCA`.
+
+`env` is the file beside a person's credentials that tells fleetctl the members' addresses.
+"""
 
 from __future__ import annotations
 
@@ -102,7 +109,11 @@ def demote(client: Client, flags: Arguments) -> int:
 
 
 def _order(client: Client, flags: Arguments, role: str) -> tuple[Json, Json]:
-    """Tell a machine to change its role, and wait until it has begun to. Raises FleetError."""
+    """Tell a machine to change its role, and wait until it has accepted. Raises FleetError.
+
+    Return the machine, and the server's response to the request. The request is withdrawn if the
+    machine has not accepted it within `_ACCEPT_S`.
+    """
     text = arguments.expect(flags, "machine")
     machines = arguments.call(client, "GET", "machines")["machines"]
     machine = eviction.find(machines, text, prefer_up=True)
@@ -141,6 +152,12 @@ def _label(machine: Json) -> str:
 
 
 def refresh(flags: Arguments) -> int:
+    """Ask a member for the members' present addresses, and store them.
+
+    With a person's credentials, they are stored in that person's `env`. Without any, the command
+    must run on a worker, and stores them for its fleetd. The arguments are addresses to ask instead
+    of the stored ones.
+    """
     given = local.hosts(*flags.args)
     with local.reporting("refresh the list of members"):
         if not credentials.user_name(flags):
@@ -196,7 +213,8 @@ def leave(flags: Arguments) -> int:
         if own.is_member and own.members == (own.address,):
             raise StrakeError("this is the only member", "first promote or add another")
         machine_id = read_machine_id()
-        if not _has_stopped_units():  # Otherwise an earlier run has got past the eviction.
+        # If an earlier run was interrupted after the eviction, only the cleanup below is left.
+        if not _has_stopped_units():
             result = _drain_and_evict(own, LocalMachine(machine_id), flags.force)
             say("Stopping the remaining units")
             _await_stopped_units()

@@ -53,7 +53,10 @@ SOCKET = "unix:///run/fleet.sock"
 """The API's socket if the daemon is not socket-activated."""
 _STOP_EXTENSION_S = 30
 _LAST_TARGET = "sysinit.target"
-"""Only a shutdown stops this target, and does so after fleetd has ended."""
+"""If systemd is stopping this target, the whole machine is shutting down.
+
+The target stops only after fleetd has ended, so that job is still queued when fleetd asks.
+"""
 
 
 async def _extend_stop_timeout() -> None:
@@ -100,7 +103,8 @@ class Daemon:
         try:
             loaded, roles = self._read()
             if loaded.api_tls != self.settings.api_tls:
-                # The new roles may rely on client certificate checks that are not active yet.
+                # The sockets keep their TLS settings until a restart. If the new settings added
+                # `api_cafile`, clients would get their roles before certificates are checked.
                 raise settings.SettingsError("changing the API's TLS settings requires a restart")
         except StrakeError as error:
             log.warning("keeping the previous settings: %s", error)
@@ -146,9 +150,10 @@ class Daemon:
                 sd_notify("STOPPING=1")
                 for task in tasks:
                     task.cancel()
-                # After a mere restart, the next fleetd renews this machine's lease. After a stop,
-                # the lease expires, and the scheduler starts the units elsewhere. Units with
-                # `CutOff=stop` must not run twice, so they are stopped while the lease still holds.
+                # If fleet.service is only being restarted, the next fleetd renews this machine's
+                # lease, and nothing more is needed. If it is being stopped, the lease will expire,
+                # and the scheduler will start the units elsewhere. Units with `CutOff=stop` must
+                # not run twice, so fleetd stops them first, and keeps the lease meanwhile.
                 if await systemd.is_stopping(SERVICE):
                     last_steps = [units.stop_cut_off_units()]
                     if await systemd.is_stopping(_LAST_TARGET):

@@ -43,7 +43,11 @@ def advance(scheduler: Scheduler, goal: Rebalance) -> GoalChange | None:
 
 
 def preview(cluster: ClusterState) -> dict[str, str]:
-    """Return each unit that would move, with the reason why it would be down meanwhile, or ""."""
+    """Return the units that a rebalancing would move, without moving them.
+
+    Each maps to the reason why its move would interrupt it, such as "it must not run twice". The
+    reason is "" for a move that causes no interruption.
+    """
     with cluster.reservations() as reservations:
         planner = _Planner(cluster, reservations)
         return {move.name: planner.interruptions.get(move.name, "") for move in planner.plan()}
@@ -59,24 +63,28 @@ def separating_move(cluster: ClusterState, job: Job) -> Move | None:
     host = job.holder
     if host is None or host.instances_of(job) < 2 or job.unit.requirements.pack:
         return None
-    move = moves.plan(cluster, job, host)
+    move = moves.plan(cluster, job, host)  # A string says why no move is possible.
     if isinstance(move, str) or move.target.instances_of(job) + 1 >= host.instances_of(job):
         return None
     return move
 
 
 def _advance_move(scheduler: Scheduler, planned: PlannedMove) -> bool:
-    """Begin a move if it is its turn. Return whether it is still under way."""
+    """Begin a planned move if its turn has come. Return whether the move is unfinished.
+
+    Instances of one template move one at a time, so `web@2` waits while `web@1` moves. If `web@2`
+    has to stop before it can start elsewhere, it also waits until `web@1` is up.
+    """
     cluster = scheduler.cluster
     job, source = cluster.jobs.get(planned.name), cluster.host(planned.source)
-    if job is None:
+    if job is None:  # The unit has been destroyed.
         return False
     if moves.is_moving(cluster, job) or planned.name in cluster.updating:
         return True
-    if job.holder is not source or not job.is_placed:
+    if job.holder is not source or not job.is_placed:  # It has moved, or has lost its machine.
         return False
     move = moves.plan(cluster, job, source, cluster.host(planned.target))
-    if isinstance(move, str):
+    if isinstance(move, str):  # The move has become impossible.
         return False
     if not moves.awaited_sibling(cluster, job, until_up=bool(move.stopping_first)):
         scheduler.begin(move, planned.reason)
@@ -107,7 +115,7 @@ class _Planner:
             (host, job) for host, jobs in self._held.items() for job in jobs if self._may_move(job)
         ]
         for _, job in movable:
-            job.failed_moves.clear()
+            job.failed_moves.clear()  # Machines to which earlier moves have failed are tried again.
         for host, job in movable:
             if parting := separating_move(self._cluster, job):
                 self._add(

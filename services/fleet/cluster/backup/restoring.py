@@ -51,7 +51,7 @@ from services.lib.systemd.machine_id import read as read_machine_id
 Say = Callable[[str], object]
 
 _REVISION_BUMP = 1_000_000_000
-"""The skip if the clock is of no use. It is more than the writes since any backup."""
+"""What is added to the revision if the clock is wrong. It exceeds the writes since any backup."""
 _REVISIONS_PER_SECOND = 10_000
 """How fast the revision of a restore grows with the clock: faster than a cluster can write."""
 _REVISION_EPOCH = 1_767_225_600
@@ -72,9 +72,12 @@ def choose_ca(manifest: Manifest, local: MemberSeed | None, origin: str) -> Memb
     """Return the seed to restore with: the backup's, with this machine's CA if that is newer.
 
     Suppose that the backup has CA 1, and the cluster has since rotated to CA 2. The running
-    machines trust only CA 2, so the restored cluster must use that. This machine's CA counts as
-    newer if the backup does not know it, but does know `origin`, the fingerprint of the CA with
-    which this machine joined. That shows that both belong to the same cluster.
+    machines trust only CA 2, so the restored cluster must use that. This machine's CA is taken on
+    two conditions:
+
+    - The backup does not know it, either as its current CA or as a retired one.
+    - The backup does know `origin`, the fingerprint of the CA with which this machine joined (CA 1
+      in the example). Otherwise this machine may belong to another cluster.
     """
     known = {*token.fingerprints(manifest.seed.bundle), *manifest.retired}
     if local and origin in known and local.ca_fingerprint not in known:
@@ -194,8 +197,9 @@ def restore(
 def join(member_seed: MemberSeed, address: str, network: bool, say: Say) -> None:
     """Join the members of a seed under a new ID in etcd, and wait until this machine is a voter."""
     with _replacing_state(say):
-        # A machine that the cluster has admitted before joins as AGAIN, which lets fleetd run
-        # during the join. That is a machine with an identity, and without an unfinished first join.
+        # If the cluster has admitted this machine before, fleetd may run during the join, which the
+        # stage AGAIN allows. A saved identity shows that, unless the marker JOINING says that the
+        # machine's first join has never finished. The marker is "" if no join is under way.
         was_admitted = identity.load() and markers.JOINING.get(PATHS) in ("", Stage.AGAIN)
         own = member.prepare(member_seed, address, read_machine_id(), time.time(), PATHS)
         markers.JOINING.set(PATHS, Stage.AGAIN if was_admitted else Stage.NEW)

@@ -88,11 +88,13 @@ class Credentials:
         return admission
 
     def _successor(self, loop: asyncio.AbstractEventLoop, bundle: str, succession: str) -> str:
-        """Return the CAs in `succession` to which signatures lead from a CA in `bundle`.
+        """Return the newer CAs that this machine can trust, after it has missed a rotation.
 
-        `bundle` has the CAs that this machine trusts. `succession` has each later CA of the
-        cluster, signed by the CA before it. A machine that has missed a rotation learns the new CA
-        this way. `joining.renew` calls this method from another thread than that of `loop`.
+        `bundle` has the CAs that the machine trusts, such as CA 1. `succession` comes from a
+        member, and has each later CA signed by the one before it: CA 2 signed by CA 1, and CA 3
+        signed by CA 2. The result has the CAs to which that chain leads, here CA 2 and CA 3.
+
+        `joining.renew` calls this method from another thread than that of `loop`.
         """
         call = self._signer.call("successor", bundle, succession)
         return str(asyncio.run_coroutine_threadsafe(call, loop).result())

@@ -1,6 +1,8 @@
 """A secure cluster on loopback: a real etcd, one member's feature and API, and any workers.
 
-The machines run in an event loop of their own, so tests can call `fleetctl` and `joining` directly.
+A *feature* is a part of fleetd. Here it is the part that issues or renews certificates, and it runs
+without the rest of fleetd. The machines run in an event loop of their own, so tests can call
+`fleetctl` and `joining` directly.
 """
 
 from __future__ import annotations
@@ -128,7 +130,8 @@ class SecureCluster:
         self.etcd = self.client(self.paths)
         self.store = GatewayStore(self.etcd)
         self.root = self.client(self.paths, self.paths.root_certificate)
-        eventually(lambda: not self.run(self.root.health(self._etcd_url)), 60)
+        # `health` returns etcd's error, or "" once etcd is healthy.
+        eventually(lambda: not self.run(self.root.health(self._etcd_url)), timeout=60)
         self.run(self._start_member())
         eventually(lambda: self.can(self.store.read("version")) and self.state().statuses)
         self.register(MEMBER_ID)

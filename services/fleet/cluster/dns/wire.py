@@ -149,7 +149,8 @@ def _read_name(message: bytes, start: int, *, may_point: bool) -> tuple[Name, in
     """Return a name's labels up to a pointer, which is not followed, and the offset after it."""
     labels, offset = list[bytes](), start
     while length := message[offset]:
-        if may_point and length << 8 >= _POINTER:
+        is_pointer = length << 8 >= _POINTER  # The two high bits of the byte are set.
+        if may_point and is_pointer:
             return tuple(labels), offset + 2
         labels.append(message[offset + 1 : offset + 1 + length].lower())
         offset += 1 + length
@@ -170,8 +171,8 @@ def _encode(identifier: int, flags: int, query: _Query, answer: Answer, limit: i
     flags = _RESPONSE | flags & _ECHOED_FLAGS | answer.code & 0xF
     if answer.code in (Code.NOERROR, Code.NXDOMAIN):
         flags |= _AUTHORITATIVE
-    # The flag makes the client ask again over TCP, so it is useless in a TCP response. It is also
-    # not set if only additional records are left out.
+    # `_TRUNCATED` makes the client ask again over TCP, so it is useless in a TCP response. It is
+    # also not set if only additional records are left out.
     is_incomplete = answers + authorities < len(answer.records) + len(answer.authority)
     is_udp = limit < _TCP_BYTES
     if is_incomplete and is_udp:

@@ -25,7 +25,7 @@ from services.lib.proc import ProgramError
 
 @dataclass(frozen=True, slots=True)
 class Survey:
-    """The host's network, and its interface between machines."""
+    """The host's present network settings, and the uplink that was chosen from them."""
 
     host: HostNetwork
     uplink: Uplink
@@ -36,9 +36,11 @@ class Outcome:
     """What applying a state has done."""
 
     peers: Sequence[Lease]
+    """The leases of the other machines, apart from the invalid ones."""
     notes: Sequence[str] = ()
     """The problems that do not keep the network from working."""
     containers_moved: bool = False
+    """Whether running containers were reconnected, because podman's network was redefined."""
 
 
 def describe(error: Exception) -> str:

@@ -24,6 +24,7 @@ from services.lib import proc
 from services.lib.errors import StrakeError
 
 _FAMILY, _GET_DEVICE, _SET_DEVICE = "wireguard", 0, 1
+# The attributes of a device, of a peer and of an allowed IP range, and then the flags of a peer.
 _IFNAME, _PRIVATE_KEY, _LISTEN_PORT, _PEERS = 2, 3, 6, 8
 _PUBLIC_KEY, _PRESHARED_KEY, _FLAGS, _ENDPOINT, _KEEPALIVE, _ALLOWED_IPS = 1, 2, 3, 4, 5, 9
 _IP_FAMILY, _IP_ADDRESS, _IP_PREFIX = 1, 2, 3
@@ -75,7 +76,7 @@ def load_keys(path: Path) -> KeyPair:
 
 
 def peers_of(backend: Backend, leases: Sequence[Lease]) -> dict[bytes, Peer]:
-    """Return the peers for some leases, by public key."""
+    """Return the peers by public key. Leases with the same key become one peer with all subnets."""
     peers: dict[bytes, Peer] = {}
     for lease in leases:
         endpoint = lease.endpoint

@@ -36,18 +36,21 @@ class ModelMachine:
     status: Status
     up: bool = True
     postpones: bool = False
+    """Whether it answers each target with `POSTPONED`, as a machine does that is rebooting."""
     hangs: bool = False
     """Whether it keeps its lease, but does nothing else."""
     lease: int = 0
     """The lease of its keys in the registry, or 0 while it is disconnected."""
     is_new: bool = True
-    """Whether it has not acted yet. A new machine ignores the target from before its reset."""
+    """Whether it was just added or reset. If it already has a target, it does not apply that."""
     target: Target | None = None
     """The target that it is applying now."""
     remaining: int = 0
     """The number of ticks until it has finished with `target`."""
     cut_off: bool = False
+    """Whether a config with the word `cut` has taken it off the network."""
     tried: list[Layer] = field(default_factory=list)
+    """The new layers that it has begun to apply, once for each attempt."""
 
 
 class World:
@@ -129,10 +132,11 @@ class World:
     def tick(self, *, lagging: bool = False) -> None:
         """Let the leader and then each machine act. A `lagging` leader has an old snapshot."""
         self.now += 1
-        for _ in range(3):
+        for _ in range(3):  # The leader may react to its own writes within the same tick.
             if not lagging:
                 self._catch_up()
-            if not [self.store.keys.apply(change) for change in self.rollout.step(self.now)]:
+            writes = [self.store.keys.apply(change) for change in self.rollout.step(self.now)]
+            if not writes:
                 break
         for machine in self.machines.values():
             if machine.up:

@@ -1,6 +1,7 @@
-"""What a cluster that has just been secured contains, apart from what the procedure has added.
+"""Lists what a cluster contains after `fleetctl secure`, apart from what that command has added.
 
-Anybody could write to the cluster while it was open, so its owner has to review these findings.
+Until then, the cluster required no authentication. Anybody who reached it could have added a unit,
+an etcd user or a join token, so the owner has to review these findings.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Blocking calls to those routes of the members that not every release has."""
+"""Blocking calls to the members' API, for the routes below `cluster/`.
+
+A member with an older release, or a cluster that is not secure, may lack such a route. The error
+then gets a hint that says so.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +41,10 @@ def call(client: Client, method: str, path: str, body: Json | None = None) -> Js
 
 
 def explained(error: ApiError) -> ApiError:
-    """Say what it means that a server does not have a route."""
+    """Return a clearer error if the server lacks the route, and otherwise `error` itself.
+
+    A 404 or 405 without a hint is taken for a missing route.
+    """
     if error.code not in (404, 405) or error.hint:
         return error
     hint = "it needs a secure cluster from `cluster init`, with this release on all members"

@@ -42,7 +42,10 @@ def join(
     configure: ConfigureEtcd,
     paths: Paths = PATHS,
 ) -> Identity:
-    """Make one attempt to get a place in etcd, which `membership.confirm` has yet to confirm.
+    """Make one attempt to enter etcd's member list, and write this machine's state.
+
+    A founder starts a new cluster, and any other machine is added to the running one. The join is
+    complete only when `membership.confirm` later finds this machine among the voters.
 
     Raises StrakeError or OSError.
     """
@@ -68,6 +71,7 @@ def enter_again(
         identity = replace(identity, address=own_address(subnet, others), members=others)
     refresh(identity, machine_id, now)
     is_founder = markers.JOINING.get(paths) == Stage.FOUNDER
+    # `origin` has the fingerprint of the seed's CA, so this is the same token as in `join`.
     token = paths.origin.read_text()[:16] if is_founder else ""
     initial = membership.enter(identity.address, identity.members, token, paths)
     identity = replace(identity, members=initial.members)
@@ -119,8 +123,11 @@ def prepare(seed: MemberSeed, address: str, machine_id: str, now: float, paths: 
 def refresh(identity: Identity, machine_id: str, now: float) -> bool:
     """Issue new certificates if the stored ones will not do, and return whether it did.
 
-    They will not do if one is unreadable, is not valid yet, or has at most half of its lifetime
-    left, or if the machine's certificate lacks its current ID or one of its addresses and names.
+    New ones are needed in these cases:
+
+    - A certificate is unreadable, is not valid yet, or has at most half of its lifetime left.
+    - The machine's certificate lacks the current machine ID, or one of the addresses and names.
+
     Raises StrakeError or OSError.
     """
     paths = identity.paths
@@ -172,7 +179,10 @@ def move(
     configure: ConfigureEtcd,
     member_id: int = 0,
 ) -> tuple[Identity, Etcd]:
-    """Give a member the address that it has now. Also return the etcd that has recorded it.
+    """Record that a member's IP address has changed, in its own state and in etcd's member list.
+
+    Return the new identity, and the etcd that has accepted the change. `member_id` is the member's
+    ID in etcd. If it is 0 for unknown, the member is looked up by its old or its new address.
 
     Raises StrakeError or OSError.
     """
@@ -201,10 +211,12 @@ def move_registration(etcd: Etcd, key: str, old: str, new: str) -> None:
 def _find_place(seed: MemberSeed, paths: Paths) -> tuple[str, tuple[str, ...], bool]:
     """Return this machine's address, the known members, and whether it may be a founder.
 
-    With discovery, the first `size` machines that register are the founders. A machine may act as
-    one only if it saw the list still incomplete, which the marker `REGISTERED` records. For
-    example, a replacement that gets a dead founder's address finds that address in a complete list.
-    It has no marker, so it has to join the running cluster.
+    Without discovery, the seed lists the members, and says whether the cluster is already running.
+
+    With discovery, the first `size` machines that register their addresses are the founders. But
+    being in that list is not enough. Suppose that a founder dies, and its replacement gets the same
+    address. The replacement is in the list, and yet has to join the running cluster. So a machine
+    is a founder only if it has seen the list still incomplete, as the marker `REGISTERED` records.
     """
     if not seed.discovery:
         return own_address(seed.subnet, seed.members), seed.members, not seed.running
