@@ -4,11 +4,11 @@ By default, a machine that has not been seen for a day gets the state `gone`, an
 in its group's figures. After 30 days it is deleted, unless its record still matters:
 
 - It is a canary of the group's current rollout.
-- It is testing an update barrier, a release that older machines must install on the way to the
-  rollout's version. The test names the machine as its `pilot`.
+- It is the `pilot` of an update barrier whose test has not passed yet. A barrier is a release that
+  older machines must install on the way to the rollout's version, and the pilot tries it first.
 - It has updated to the current rollout's version, and that rollout is below 100 %.
-- An operator has ordered it back to an older version. Its `left_version` then keeps rollouts from
-  bringing it to the version that it has left.
+- An operator has ordered it back, say from 402.0.0 to 401.0.0. Its `left_version` is then 402.0.0,
+  which keeps rollouts from giving it that version again.
 
 Nothing ages out just after an outage of the server, when no machine could have checked in.
 
@@ -53,11 +53,12 @@ _GRACE = 3600
 
 @dataclass(frozen=True, slots=True)
 class Retention:
-    """The seconds after which an unseen machine is gone, and after which it is deleted.
-
-    Events, and the audit entries that machines caused, are deleted at the second age too.
+    """How long things are kept, in seconds.
 
     Attributes:
+        gone_after: the time without contact after which a machine is gone.
+        forget_after: the time without contact after which it is deleted. Events, and the audit
+            entries that machines caused, are deleted at this age too.
         audit: the age at which the other audit entries are deleted. None keeps them.
     """
 
@@ -74,8 +75,8 @@ class Retention:
 async def sweep(db: Database, retention: Retention, now: float, listening_since: float) -> None:
     """Age out machines and delete old rows, in transactions that are too short to delay checks.
 
-    `listening_since` is the end of the server's last outage. A clock that has jumped ahead looks
-    like an outage too, and would otherwise make every machine seem to be gone.
+    `listening_since` is the end of the server's last outage. A jump of the clock is treated as an
+    outage too. Otherwise a jump of two days ahead would make every machine seem to be gone.
     """
     # Give the machines time to check in after the outage.
     if now - listening_since >= min(retention.gone_after, _GRACE):
@@ -135,8 +136,9 @@ async def _mark_updating_gone(
 ) -> bool:
     """Mark the updating machines that were last seen before `since` as silent.
 
-    Silence can count as a failure in a machine's rollout, so this needs the group's lock.
-    `_mark_gone` then marks the same machines as gone. Return whether there may be more.
+    A machine that vanishes in the middle of an update gets the state `silent` before it gets the
+    state `gone` from `_mark_gone`. Its silence can count as a failure of the rollout, so this first
+    step needs the group's lock. Return whether there may be more.
     """
     async with db.write() as conn:
         locked = await lock_group(conn, Catalogs(), group, lambda: now)

@@ -10,10 +10,10 @@ The *replaced* database is the one that the backup overwrites. If it can be read
 - Its reboot locks are kept.
 - All other changes that operators made after the backup are undone, and listed.
 
-The replaced database *continues* the backup if it is the same server's, is at least as new, and has
-lost no history in between. In that case it shows everything that followed the backup, and its
-reboot locks take the place of the backup's. Otherwise the locks of both are kept, and the output
-tells the operator which later changes may have been lost.
+The replaced database *continues* the backup if it shows everything that followed the backup. For
+that, it must come from the same server, be at least as new, and have lost no changes in an earlier
+restore. Its reboot locks then take the place of the backup's. If it does not continue the backup,
+the locks of both are kept, and the output tells the operator which changes may have been lost.
 
 For example, the backup is from Monday, the rollout of 402.0.0 stopped on Tuesday, and the backup is
 restored on Wednesday. Over the old database, 402.0.0 stays halted. On a new disk, nothing shows the
@@ -59,8 +59,8 @@ class Replaced:
         locks: the rows of `_LOCK_TABLES`.
         changes: the newest audit entries about operators' changes that a restore would undo.
         last_activity: the time of the newest audit entry or request.
-        lost_at: the time of the last restore after which changes were missing for good, because no
-            database continued the backup. It is 0 if there was no such restore.
+        lost_at: the time of its last restore that lost changes, such as one onto a new disk. It is
+            0 if there was no such restore.
     """
 
     tokens: set[str]
@@ -146,7 +146,9 @@ async def _continues_backup(conn: AsyncConnection, replaced: Replaced) -> bool:
     # Token IDs are random, so two databases that have one in common come from the same server.
     is_same_server = bool(own_tokens & (replaced.tokens | replaced.revoked))
     is_newer = replaced.last_activity >= last_activity
-    # If the two differ, a restore has lost changes since the backup was made.
+    # Suppose that Monday's backup was restored onto a new disk on Wednesday, and is now restored
+    # again. The replaced database is newer than the backup, and yet lacks Tuesday's changes. Its
+    # `lost_at` is Wednesday, and so differs from the backup's.
     has_no_gap = replaced.lost_at == (await restore_history.load(conn)).lost_at
     return is_same_server and is_newer and has_no_gap
 
@@ -184,10 +186,12 @@ async def _keep_revocations(conn: AsyncConnection, replaced: Replaced) -> list[s
 async def _keep_halts(conn: AsyncConnection, replaced: Replaced, now: float) -> list[str]:
     """Carry the halts and the pauses of the replaced database's groups into the backup.
 
-    A group that was created after the backup is normally dropped. It is added to the backup in two
-    cases: if it has a halt or a pause, or if it is the default group of a channel that is newer
-    than the backup too. The server would create such a default group again by itself, but without
-    its policy.
+    A group that was created after the backup is normally dropped. In two cases, it is added to the
+    backup instead:
+
+    - It has a halt or a pause.
+    - It is the default group of a channel that the backup lacks too, such as a new lts2027. The
+      server would create that group again when it finds the channel, but without its policy.
 
     A group cannot be added if the backup lacks its application. If that drops a halt or a pause,
     the output says so.
@@ -299,8 +303,9 @@ async def _orders(conn: AsyncConnection) -> list[str]:
 async def _pause_groups(conn: AsyncConnection, now: float) -> list[str]:
     found = await _groups(conn)
     active = [group for group in found if group.paused_at is None]
-    # An operator's order to update one machine overrides a pause that is older than the order. So
-    # the groups that are paused already get the new time too, which holds those machines as well.
+    # An operator can order one machine to update although its group is paused. Such an order
+    # overrides only a pause that is older than the order. The restore must stop those machines too,
+    # so even the groups that are paused already get the present time.
     await conn.execute(schema.groups.update().values(paused_at=now))
     for group in active:
         await groups.record_restore_pause(conn, group)

@@ -8,7 +8,7 @@ For example, 403.0.0 requires 402.0.0 first, and the rollout of 403.0.0 stops be
 back 402.0.0. Both are halted. A later rollout of 404.0.0 does not give 402.0.0 to any machine.
 
 A downgrade halts the versions that the group leaves. After a downgrade from 403.0.0 to 401.0.0,
-402.0.0 and 403.0.0 are halted, and both halts have the `back_to` 401.0.0.
+402.0.0 and 403.0.0 are halted, and the field `back_to` of both halts is 401.0.0.
 """
 
 from __future__ import annotations
@@ -27,21 +27,31 @@ def add(group: Group, rollout: Rollout, note: str, now: float) -> Group:
     """
     halt = Halt(rollout.version, now, note, cancelled=rollout.state is RolloutState.CANCELLED)
     versions = (rollout.version, *(rollout.failed_barriers if note else ()))
-    # An existing halt keeps its time and note, unless the rollout has just been cancelled.
+    # A version that is halted already keeps its halt. But if an operator cancels a rollout that had
+    # stopped earlier, the halt of its version is replaced, so that it says "cancelled".
     new = {version: halt for version in versions if version not in group.halts}
-    if halt.cancelled and rollout.halted_at == now:
+    is_cancelled_now = halt.cancelled and rollout.halted_at == now
+    if is_cancelled_now:
         new[rollout.version] = halt
     return extend(group, new) if new else group
 
 
 def extend(group: Group, new: dict[str, Halt]) -> Group:
-    """Add halts. A halted version leaves `group.earlier`, so its replaced rollout ends."""
+    """Add halts, by version.
+
+    `group.earlier` has the versions whose rollouts were replaced by a newer one, but go on for some
+    machines. A halted version is taken out of that list, which ends its rollout.
+    """
     earlier = tuple(version for version in group.earlier if version not in new)
     return replace(group, halts=group.halts | new, earlier=earlier)
 
 
 def recall(group: Group, back_to: str) -> Group:
-    """Keep sending machines back to a version after the downgrade's rollout has been replaced."""
+    """Make a finished downgrade to `back_to` outlast its rollout, which a newer one is replacing.
+
+    For example, the group went back from 403.0.0 to 401.0.0 while one machine was switched off. The
+    halt of 403.0.0 is marked as `recalled`, so that machine is still sent to 401.0.0 on its return.
+    """
     left = {version: halt for version, halt in group.halts.items() if halt.back_to == back_to}
     return extend(group, {version: replace(halt, recalled=True) for version, halt in left.items()})
 
@@ -57,10 +67,13 @@ def lift(group: Group, version: str) -> Group:
 
 
 def wait(group: Group, wanted: str, step: str, since: float | None = None) -> Wait | None:
-    """Return a wait if `wanted` or `step` is halted, and otherwise None.
+    """Return why a machine must wait if `wanted` or `step` is halted, and otherwise None.
 
-    `step` is the next version that the machine would install: a barrier, or `wanted` itself. With
-    `since`, the halts up to that time are ignored.
+    `wanted` is the version that the machine should reach. `step` is the next version that it would
+    install: a barrier, or `wanted` itself.
+
+    `since` is the time at which an operator ordered this machine to update. The order overrides the
+    halts that existed by then, but not later ones.
     """
     for version in (wanted, step):
         halt = group.halts.get(version)

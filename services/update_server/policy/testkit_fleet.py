@@ -110,6 +110,7 @@ class Fleet:
         # The policy takes a gap of over `MAX_TICK` between ticks for an outage of the server.
         with mock.patch.object(widening, "MAX_TICK", self.step):
             for _ in range(int(seconds // self.step)):
+                # As the server does, mark unseen machines as silent, and after a day as gone.
                 world.age(gone=False)
                 world.age(gone=True, after=DAY)
                 world.wait(self.step, self.step)
@@ -148,7 +149,9 @@ class Fleet:
             self._send(host, Event(EventKind.DOWNLOAD_STARTED))
             if host.has_full_disk or now < self.outage_until:
                 self._send(host, Event(EventKind.FAILED, error_code=9))
-                self.world.wait(1, 1)  # The server counts every second, and so frees the place.
+                # The real server advances a rollout every second, and not once per step. Do so
+                # now, so that the next machine can take this one's place in the stage.
+                self.world.wait(1, step=1)
                 return
             host.staged = offered
             self._send(host, Event(EventKind.INSTALLED))
@@ -159,7 +162,8 @@ class Fleet:
             if not own_wait:
                 self._send(host, Event(EventKind.DEFERRED))
             if self.world.state.group.policy.windows:
-                self.world.wait(1, 1)  # The server counts again before a window of one step closes.
+                # The group's window is open for only one step, so advance the rollout within it.
+                self.world.wait(1, step=1)
 
     def _boot(self, host: Host) -> None:
         host.version, host.staged = host.staged, ""
@@ -233,8 +237,9 @@ def live_through(seed: int, counts: Counter[str]) -> None:
         fleet.deadly.add("2.0.0")
         fleet.run(3 * WEEK)
         first = sum(shares.includes(plan.stages[0].percent, host.id, "2.0.0") for host in hosts)
-        # The first stage has at least one place, and replaces one machine that goes missing. The
-        # plan with canaries names one machine, which is not replaced.
+        # The first stage updates at least one machine, even if its percentage covers none. When a
+        # machine never comes back, the stage tries one more. In the plan with canaries, the first
+        # stage is the one named machine, and no other is tried.
         most = 1 if plan.canaries else max(first, 1) + 1
         expect("contained", sum(host.is_dead for host in hosts) <= most)
         expect("says so", fleet.world.rollout.stalled_at)
@@ -243,7 +248,8 @@ def live_through(seed: int, counts: Counter[str]) -> None:
     counts["daily releases"] += release_interval == DAY
     # Each stage may have to wait for a weekly window, and for a machine that never updates.
     is_weekly = bool(policy.get("windows")) or habit in ("own window", "laptops")
-    time_limit = (4 if plan.ramp else len(plan.stages)) * WEEK + 2 * WEEK if is_weekly else 2 * WEEK
+    stage_count = 4 if plan.ramp else len(plan.stages)
+    time_limit = 2 * WEEK + (stage_count * WEEK if is_weekly else 0)
     mishap_day = rng.choice((0, 0, 1, 2))
     for day in range(time_limit // DAY):
         if day == mishap_day and mishap != "deadly release":

@@ -1,11 +1,12 @@
 """The table that holds each machine's outcome in a group's rollout of a version.
 
-A record is created when a machine is granted the version or fails with it, so that it counts once
-however often it tries. The record outlives the machine's own row: deleting a machine, or moving it
-to another group, does not undo its rollback.
+A record is created when a machine is granted the version or fails with it. A machine that tries
+five times still has one record, and so counts once. The record outlives the machine's own row: if a
+machine has rolled back, deleting it or moving it to another group does not hide that failure.
 
-A record's `member` says whether a stage may wait for the machine. That ends when an operator
-deletes the machine.
+A stage of a rollout waits for the results of the machines to which it has granted the version.
+Their records have `member` set. If an operator deletes such a machine, `member` is cleared, and the
+stage no longer waits for it.
 """
 
 from __future__ import annotations
