@@ -78,6 +78,8 @@ def main() -> int:
     platform = sources.platform(system)
     metadata = _persist_user_data(sources.local(platform, system), provisioner)
     online = sources.is_online(platform, system)  # whether a server is to be asked
+    # Whether the brand's default config applies can be decided now if there is local user data, or
+    # if there is no server that could supply any. Otherwise it is decided after the server's reply.
     if metadata.user_data or not online:
         metadata = _with_default(metadata, system, provisioner)
     provisioner.apply_metadata(metadata)
@@ -97,9 +99,9 @@ def main() -> int:
 
     # The boot goes on from here, so the network can come up.
     if online:
-        # With `on_wait`, an unavailable config URL is retried without end. That is right only if
-        # the machine has no other config. Local user data must not be held up. And once a
-        # first-boot config has been applied, the server of its URL is often gone for good.
+        # With `on_wait`, an unavailable config URL is retried without end. That would be wrong in
+        # two cases. If the machine has local user data, the retries would hold that up. And if a
+        # first-boot config has been applied (`APPLIED`), its server is often gone for good.
         needs_config_url = metadata.user_data is None and machine.node(str(record.APPLIED)) is None
         on_wait = provisioner.show_progress if needs_config_url else None
         client = Client(platform.metadata_urls)
@@ -107,6 +109,7 @@ def main() -> int:
         if not applied:
             metadata = _with_default(metadata, system, provisioner)
     elif not metadata.addresses or not applied:
+        # No server will report the machine's addresses, so read them from its interfaces.
         metadata = metadata.merge(Metadata(addresses=_wait_for_addresses(system)))
     if not platform.metadata_urls:
         # Without a cloud's NAT, the private address is also the public address.
@@ -127,7 +130,9 @@ def main() -> int:
     for line in (*provisioner.report.findings, *provisioner.report.notes):
         print(line, flush=True)
     _log_lockouts(machine)
-    progress.finish()  # A unit command may block for as long as the machine runs.
+    # Stop reporting that provisioning is under way. That cannot wait until the unit commands have
+    # run, because one of them may block for as long as the machine runs.
+    progress.finish()
     provisioner.run_commands()
     provisioner.report.save()
     progress.finish()
@@ -216,7 +221,10 @@ def _persist_user_data(metadata: Metadata, provisioner: Provisioner) -> Metadata
 
 
 def _with_default(metadata: Metadata, system: sources.System, provisioner: Provisioner) -> Metadata:
-    """Add the brand's default config, if no datasource has user data."""
+    """Add the brand's default config, if no datasource has user data.
+
+    If one has, a marker is written instead, so that later boots never use the default config.
+    """
     try:
         return brand_default.complete(metadata, system)
     except OSError as error:

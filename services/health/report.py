@@ -66,8 +66,8 @@ def _find(
 ) -> Iterator[Problem]:
     """Yield the problems of each check.
 
-    The disks come first. Their checks are quick, and a full or failing disk can slow down the other
-    checks, so that a login interrupts them.
+    The disks come first. At a login, the checks are interrupted if they take too long, and a full
+    or failing disk can be the cause of that. Its problem has then been found already, and is shown.
     """
     now = datetime.datetime.now(datetime.UTC)
     posts = root / problems.DIRECTORY.relative_to("/")

@@ -1,9 +1,11 @@
 """Finds the problems of users' own units, such as rootless containers that start at boot.
 
 Only users who *linger* are checked: `loginctl enable-linger` keeps their systemd running without a
-login. Their units are judged as the system's are. A unit is a problem if it has failed, keeps
-restarting, or is enabled but inactive, although it has not done its job and the user has not
-stopped it. This needs root.
+login. The check needs root.
+
+Their units are judged as the system's are. A unit is a problem if it has failed, keeps restarting,
+or is enabled but inactive. An inactive unit is no problem if the user has stopped it, or if it need
+not run, such as a oneshot service that has finished.
 """
 
 from __future__ import annotations

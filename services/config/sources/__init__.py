@@ -71,8 +71,10 @@ def network(
     """Return the metadata from the platform's metadata service and from config URLs.
 
     `client` connects to the metadata service: `Client(current.metadata_urls)` on a machine, or a
-    client for a mock in tests. `progress` receives messages about the wait for a config URL.
-    If it is given, an unavailable URL is retried without end, as in Ignition. The exception is a
-    machine with a metadata service, because the SSH keys from that service would have to wait too.
+    client for a mock in tests.
+
+    If `progress` is given, an unavailable config URL is retried without end, as in Ignition, and
+    `progress` receives messages about the wait. On a machine with a metadata service, the retries
+    are limited even then, because they hold up the SSH keys from that service.
     """
     return online.collect(current, system, client, progress)

@@ -1,4 +1,7 @@
-"""The places that hold an OCI artifact: a registry, an image layout, and skopeo's `dir:` format."""
+"""The places that hold an OCI artifact: a registry, an image layout, and skopeo's `dir:` format.
+
+The artifact is an *export*: a copy of a TUF repository, with its files stored as OCI blobs.
+"""
 
 from __future__ import annotations
 
@@ -126,8 +129,11 @@ class DirectoryStore:
 def read_tag(registry: Registry, http: HttpFetcher) -> bytes:
     """Download the tagged index or manifest.
 
+    TUF takes a 403 or 404 to mean that there is no newer root, and carries on. Here those statuses
+    mean that the whole export is unavailable, so they become errors without a status.
+
     Raises:
-        DownloadError: never with the status 403 or 404, which TUF would take for "no newer root".
+        DownloadError: the download has failed.
     """
     shown, tag = str(registry.reference), registry.reference.tag
     try:
@@ -144,7 +150,7 @@ def read_tag(registry: Registry, http: HttpFetcher) -> bytes:
 
 
 def bounded(chunks: Iterable[bytes], name: str) -> bytes:
-    """Join the chunks of a manifest or a catalog. Raises FetchError if it is too large."""
+    """Join the chunks of a document such as a manifest. Raises FetchError if it is too large."""
     data = bytearray()
     for chunk in chunks:
         data += chunk

@@ -77,7 +77,7 @@ class UnitSettings:
     """What the units say.
 
     Attributes:
-        variables: the `Environment=` lines. In systemd, update.conf would override them.
+        variables: the `Environment=` lines, which rank below update.conf.
         overrides: the environment files and locksmithd's flags, which override update.conf.
         restrictions: the reasons for which automatic reboots, or updates, are off.
     """
@@ -119,10 +119,10 @@ def read(host: SettingsHost) -> UnitSettings:
 
 
 def _read_unit(host: SettingsHost, unit: _Unit, found: UnitSettings) -> bool:
-    """Add a unit's settings to `found`. Return whether its files say that it should be active.
+    """Add a unit's settings to `found`. Return whether the unit should be active now.
 
-    If the result is True, the caller asks systemd whether the owner has stopped the unit. That can
-    be told only for the timer and the switches, which stay active by themselves.
+    If it should be and is not, the caller concludes that the owner has stopped it. So the result
+    can be True only for the timer and the switches. The other units are often inactive anyway.
     """
     turned_off: list[RebootRestriction] = []
     replaced = False
@@ -144,8 +144,8 @@ def _read_unit(host: SettingsHost, unit: _Unit, found: UnitSettings) -> bool:
     enabled_by_image = bool(unit.link) and host.has(f"{_IMAGE}/{unit.name}")
     if enabled_by_image and not turned_off and not _is_enabled(host, unit):
         turned_off.append(unit.restriction(f"{unit.name} is disabled", _enable_hint(unit)))
-    # update-engine.service and the timer are enabled by the same link. If the service has been
-    # reported as disabled, the timer needs no second note.
+    # update-engine.service and the timer are enabled by the same link. If the service is already
+    # reported as disabled, the timer gets no second restriction with the same remedy.
     has_same_remedy = any(earlier.remedy == _enable_hint(unit) for earlier in found.restrictions)
     if not (unit.name == TIMER and has_same_remedy):
         found.restrictions += turned_off
