@@ -43,7 +43,11 @@ _NEEDED_PATHS = re.compile(
 )
 """The files to unpack, by their paths below /usr."""
 _WHEELS = "sys.base_prefix + '/share/python-wheels"
-"""Python source for the tree's directory of wheels. It lacks the closing quote on purpose."""
+"""The Python expression that `build_tree` writes into ensurepip for the directory of wheels.
+
+It lacks the closing quote, so that it can also replace the start of a longer string literal, such
+as `'/usr/share/python-wheels/*.whl'`.
+"""
 _PROBE = "import ctypes, ensurepip, hashlib, lzma, sqlite3, ssl, uuid, venv, zlib"
 
 
@@ -149,22 +153,24 @@ def relinked(program, libraries, loader=""):
     data = bytearray(program + b"\0" * (-len(program) % PAGE))
     (table_offset,) = struct.unpack_from("<Q", data, 32)  # e_phoff
     entry_size, count = struct.unpack_from("<HH", data, 54)  # e_phentsize, e_phnum
-    # `headers` maps each type of program header to the position of the header in the file, and to
-    # that of its segment. The strings will be mapped at the first page after all loaded segments.
+    # `headers` maps each type of program header to two positions in the file: that of the header,
+    # and that of the segment which it describes. The new strings will be mapped at
+    # `strings_address`, the first page after all loaded segments.
     headers, strings_address = {}, 0
     for position in range(table_offset, table_offset + entry_size * count, entry_size):
         kind, _, offset, address, _, _, memory_size = struct.unpack_from("<IIQQQQQ", data, position)
         headers[kind] = (position, offset)
         if kind == PT_LOAD:
-            strings_address = max(
-                strings_address, address + memory_size + -(address + memory_size) % PAGE
-            )
+            end = address + memory_size
+            padding = -end % PAGE
+            strings_address = max(strings_address, end + padding)
     strings_offset = len(data)
     data += libraries.encode() + b"\0"
     if loader:
         length = len(loader.encode()) + 1
-        loader_offset = strings_offset + len(data) % PAGE
-        loader_address = strings_address + len(data) % PAGE
+        offset_in_page = len(data) % PAGE  # The loader's path follows the library path.
+        loader_offset = strings_offset + offset_in_page
+        loader_address = strings_address + offset_in_page
         # p_offset, p_vaddr, p_paddr, p_filesz and p_memsz, which start at byte 8 of the header.
         fields = (loader_offset, loader_address, loader_address, length, length)
         interp_position, _ = headers[PT_INTERP]

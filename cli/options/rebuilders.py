@@ -38,8 +38,8 @@ def rebuilders(directory: Path | None, keys: KeyDirectory) -> Verifier:
 def independent_tally(tally: Tally, keys: KeyDirectory) -> Tally:
     """Return a tally without the rebuilds that the release keys themselves have signed.
 
-    A channel that requires rebuilders counts in the same way, because the publisher's own rebuild
-    is no independent confirmation.
+    The publisher's own rebuild is no independent confirmation. For the same reason, it does not
+    count towards the number of rebuilders that a channel requires.
     """
     return tally.without_publisher(keys_by_hint(keys.public_keys(ARTIFACTS)))
 
@@ -63,7 +63,7 @@ def load_rebuilder_keys(directory: Path | None) -> tuple[bytes, ...]:
 def _public_key(path: Path) -> bytes:
     pem = path.read_bytes()
     try:
-        keys_by_hint([pem])
+        keys_by_hint([pem])  # This raises if the file is not a public key.
     except BundleError as error:
         hint = "keep only the rebuilders' public keys in this directory"
         raise BundleError(f"{path}: {error.message}", hint) from error

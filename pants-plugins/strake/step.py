@@ -151,6 +151,7 @@ class TransitiveSources:
 class TransitiveSourcesRequest:
     addresses: Addresses
     generated: bool = True
+    """Whether to include generated modules, such as those from protoc."""
 
 
 @dataclass(frozen=True)
@@ -244,6 +245,8 @@ async def run_step(request: StepRequest, remote: RemoteSteps) -> StepOutputs:
     # `packages.sets` has the sets of the field `tools` first, and then those of `debs`.
     tool_sets = len(step.tools.value or ())
     tools, debs = layout.union(packages.sets[:tool_sets]), packages.sets[tool_sets:]
+    # A step that needs third-party Python packages names their lock, which Pants calls a resolve.
+    # The packages become the input `site-packages`, in the builds for the sandbox's Python.
     resolve = step.site_packages.value
     python = layout.python_version(tools) if resolve else ""
     sources, payload, wheels, site, own_digest, *inputs = await MultiGet(

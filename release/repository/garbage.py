@@ -21,9 +21,12 @@ Some other files are kept too:
   may leave 8.alpha.json while version 7 is published. A cache may hold that file, so the name must
   not become free for other content.
 
+The *record* is a file in the repository with an `Entry` for each unreferenced file. The entry's
+`since` is the start of the file's grace period.
+
 A bucket has no lock. So a collector first *claims* the files that it is about to remove, with a
-conditional write to the record of unreferenced files. No publisher or other collector uses a
-claimed file.
+conditional write to the record. `since` is then the time of the claim. No publisher or other
+collector uses a claimed file.
 """
 
 from __future__ import annotations
@@ -87,6 +90,7 @@ def collect_garbage(
             return GcResult()
         live = frozenset(live_files(state))
         withdrawn_folders = withdrawn.folders(state)
+        # The files that are neither live, nor kept for one of the reasons above.
         sizes = {
             path: size
             for path, size in (
@@ -151,9 +155,14 @@ def _record_and_claim(
 ) -> list[str]:
     """Record that `paths` are unreferenced, and return those that we may now remove.
 
-    A file is due once it has been on the record for `keep`. It is also due if another collector
-    claimed it more than `_CLAIM_LIFETIME` ago, and so has died. Files with a newer claim are left
-    to the collector that made it. In a bucket, the due files are recorded as claimed.
+    What happens to a path depends on the entry that it has in the record:
+
+    - None: its grace period starts now.
+    - Unclaimed: the file is due for removal if the entry is at least as old as `keep`.
+    - Claimed within `_CLAIM_LIFETIME`: the file is left to the collector that is removing it.
+    - Claimed earlier: that collector has died, so the file is due.
+
+    In a bucket, the due files are recorded as claimed.
     """
     due: list[str] = []
 
@@ -168,11 +177,13 @@ def _record_and_claim(
         due.clear()
         for path in sorted(set(paths) - entries.keys()):
             known = before.get(path, Entry(now))
-            # A time in the future comes from a wrong clock, and would delay the removal.
-            entries[path] = Entry(min(now, known.since))
-            if known.is_claimed or now - known.since >= keep:
+            has_expired_claim = known.is_claimed  # Those with a valid claim are in `entries`.
+            if has_expired_claim or now - known.since >= keep:
                 due.append(path)
                 entries[path] = Entry(now, is_claimed=True) if store.is_bucket else known
+            else:
+                # A time in the future comes from a wrong clock, and would delay the removal.
+                entries[path] = Entry(min(now, known.since))
         return unreferenced.encode(entries)
 
     store.update(record_path(store), change)
@@ -200,7 +211,8 @@ def _release_claims(
             if entries.get(path) == claim or not store.is_bucket:
                 entries.pop(path, None)
                 if path not in gone:
-                    entries[path] = Entry(now - keep)  # Its grace period stays over.
+                    # Backdate the entry, so that the file gets no second grace period.
+                    entries[path] = Entry(now - keep)
         return unreferenced.encode(entries)
 
     store.update(record_path(store), change)

@@ -33,7 +33,7 @@ from services.lib.trust.layout import CHANNELS
 
 SHORT, LONG = LISTS = ("short", "long")
 ALL, DAYS, REBUILDERS = RESERVED = ("all", "days", "rebuilders")
-"""What a waiver can name besides checks."""
+"""A publisher can skip a check with `--waive NAME`. These names are taken for other waivers."""
 EXEMPT = ("alpha",)
 """The channels that require nothing of a release. All others do, including a brand's own."""
 GATED = tuple(channel for channel in CHANNELS if channel not in EXEMPT)
@@ -75,8 +75,9 @@ class OwnCheck:
     def paths(self) -> list[str]:
         """The words of the command that may name a file, relative to the brand's directory.
 
-        Each argument counts as a whole, and is also split into words. So `["sh", "-c",
-        "checks/till.sh --fast"]` gives checks/till.sh, among others. Absolute paths are left out.
+        An argument may be a path, or a shell command with a path in it. So the result has each
+        whole argument, and also each of its words. For `["sh", "-c", "checks/till.sh --fast"]`, it
+        includes checks/till.sh. Absolute paths are left out.
         """
         words = re.findall(r"[\w./+-]+", " ".join(self.command))
         return sorted({w for w in (*words, *self.command) if not w.startswith("/")})

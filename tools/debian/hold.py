@@ -80,6 +80,7 @@ def with_required(
     reasons = dict.fromkeys(names, "")  # All packages to update. `names` need no reason.
     while True:
         state = _after_update(reasons, locked, newest)
+        # A package that Debian has removed cannot be updated, so it is left out.
         held = {name for name in locked if name not in reasons and newest(name)}
         # A relation has two sides: the package that states it, and the package that it names. If it
         # is unmet, and exactly one side is still held, that side must be updated too.
@@ -121,7 +122,8 @@ def kept_back(
     updated = (
         fields if name in kept else newest(name) or fields for name, fields in locked.items()
     )
-    # The kept packages that nothing would depend on after the update, and that apt would drop.
+    # Suppose that libfoo1 is kept, and that the newest `app` needs libfoo2 instead. After a full
+    # update, nothing would depend on libfoo1, and apt would drop this orphan. So `app` is kept too.
     orphans = kept.keys() - {name for fields in updated for name in _dependencies(fields)}
     for packages in outdated.values():
         dropped = orphans & {

@@ -1,8 +1,9 @@
 """The *script inputs*: the files of a brand's overlay that its packages read at installation.
 
-Those are the files that `[reads]` of install.toml lists, such as /etc/locale.gen, and those in
-which a package's trigger is interested (deb-triggers(5)), such as fonts. The installation gets only
-these, so that a change to another file of the overlay does not run dpkg again. They are stored in:
+The overlay is the directory of a brand's own files for the image. Packages read two kinds of them:
+those that `[reads]` of install.toml lists, such as /etc/locale.gen, and those in which a package's
+trigger is interested (deb-triggers(5)), such as fonts. The build step that installs the packages
+gets only these files, so a change to any other does not run dpkg again. They are stored in:
 
     files.tar, files.json   the files
     paths.json              the files and directories that the packages read
@@ -58,7 +59,7 @@ def select(
     for node in overlay:
         # In the image, /bin, /sbin and /lib are links into /usr.
         path = re.sub(r"^(?=(s?bin|lib)/)", "usr/", node.path)
-        if node.blob and is_below(path, paths):
+        if node.blob and is_below(path, paths):  # Only a regular file has a blob, its content.
             files[path] = replace(node, path=path)
     return ScriptInputs(tuple(sorted(paths)), files)
 

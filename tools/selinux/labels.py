@@ -42,7 +42,12 @@ def rules_below(rules: Sequence[Rule], name: str) -> list[Rule]:
 
     These are the rule for `/`, and the rules whose first path component matches `name`.
     """
-    return [rule for rule in rules if all(map(fnmatchcase, [name], parts(rule.path)))]
+
+    def may_cover(rule: Rule) -> bool:
+        components = parts(rule.path)
+        return not components or fnmatchcase(name, components[0])
+
+    return list(filter(may_cover, rules))
 
 
 def transitions(rules: Sequence[Rule]) -> str:

@@ -8,7 +8,7 @@ Debian's security tracker. A *gap* is a limit of one release's audit, and is pri
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -209,10 +209,10 @@ def _decisions(
     request = RecordDecisions(channels, {d.digest: d.label for d in config.decisions}, why=why)
     state = repo.state()
     published = repo.published(state, now()).decisions
-    is_first = not (state and any(publish.as_of(state, name) for name in state.channel_names()))
-    # Asking git contacts `origin`, so it is skipped when there is nothing to undo: no advisories
-    # have been published yet, or the decisions are the same.
-    if not is_first and published.followed_by(request.decisions) != published:
+    has_advisories = state and any(publish.as_of(state, name) for name in state.channel_names())
+    changes_decisions = published.followed_by(request.decisions) != published
+    # Finding the two facts contacts git's `origin`, so it is done only if something can be undone.
+    if has_advisories and changes_decisions:
         checkout = open_checkout(brand_dir(brand).parents[2], brand)
         removed = published.current.keys() - request.decisions.keys()
         request = replace(
@@ -237,9 +237,9 @@ def _once_committed(checkout: Checkout, digests: set[str]) -> frozenset[str]:
 def _require_complete_feeds(session: Session, release: Contents, report: Report) -> None:
     """Raise RefusedError if `report` lacks so much that the feeds seem to be incomplete.
 
-    Publishing compares each audit with the advisories that were published before. The oldest
-    release of a run may have none, so its report is compared here with the advisories of the
-    nearest release that has some.
+    A truncated feed would make vulnerabilities vanish. Publishing notices that by comparing each
+    audit with the advisories that were published before. But the oldest release of a run may never
+    have had advisories. So its report is compared here with those of the nearest release that has.
     """
     # Damaged advisories must not stop this command, because it is the one that replaces them.
     with suppress(TrustError):
@@ -254,9 +254,8 @@ def _releases(
 ) -> dict[str, list[Version]]:
     """Return the `count` newest versions of each channel. Raises RepositoryError.
 
-    Each of the `channels` must have a release. If `channels` is empty, all channels are used, and
-    at least one of them must have a release. With `skip_empty`, only a channel that does not exist
-    is an error.
+    `channels` are those that the user has named. If there are none, all channels are used. With
+    `skip_empty`, a channel without a release is no error, but a misspelled name still is.
     """
     state, chosen = repo.state(), {}
     known_channels = state.channel_names() if state else repo.keys.keyring.channels
@@ -264,9 +263,13 @@ def _releases(
         channel = state.channel(name) if state else None
         if channel and channel.offers:
             chosen[name] = [offer.version for offer in channel.offers[:count]]
-    required = channels or (() if chosen else known_channels)
+    # Each channel that the user has named must have a release. If the user has named none, a
+    # release in any one channel is enough.
+    required: Iterable[str] = channels
+    if not channels and not chosen:
+        required = known_channels
     empty = [name for name in required if name not in chosen]
-    if skip_empty:  # A misspelled name is still an error.
+    if skip_empty:
         empty = [name for name in empty if name not in known_channels]
     if empty:
         raise RepositoryError(

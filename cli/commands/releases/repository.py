@@ -70,7 +70,10 @@ repository.add_command(repository_copies.resign)
 
 
 def _count(context: click.Context, parameter: click.Parameter, text: str | None) -> str | None:
-    """Check that the value of --keep-releases is `all` or a positive number."""
+    """Check that the value of --keep-releases is `all` or a positive number.
+
+    Only the first nine digits are converted, because `int` refuses a very long text.
+    """
     if text not in (None, "all") and not (text and text.isdecimal() and int(text[:9]) > 0):
         raise click.BadParameter(f"{text!r} is neither a number from 1 nor `all`")
     return text
@@ -191,8 +194,10 @@ def _preview_retention(
     """Work out what keeping `keep` releases of each channel would do, and change nothing.
 
     Returns:
-        The releases that would be pruned. Then the older releases that would stay nevertheless,
-        grouped by the reason, such as "lts2027 is still supported". Then the effect on machines.
+        1. The releases that would be pruned.
+        2. The releases that are older than the newest `keep`, but would stay nevertheless. They are
+           grouped by the reason, such as "lts2027 is still supported".
+        3. The effect on machines.
     """
     state = opened.state()
     due = opened.to_prune(state, now(), keep) if state else []
@@ -335,8 +340,10 @@ def move(
 def _check(repository: Repository, store: Store, url: str, *, err: bool = False) -> int:
     """Check that `url` serves the files of `store`, and return their number.
 
-    The list of files comes from the metadata of `repository`, which after a move is the source. The
-    largest file is also requested by range.
+    The list of files comes from the metadata of `repository`. For `probe`, `store` is that
+    repository's own. For `move`, `repository` is the source, and `store` is the destination.
+
+    The largest file is also requested by range, to check that the server supports range requests.
     """
     state = repository.state()
     names = [*live_files(state)] if state else []

@@ -84,7 +84,8 @@ def inventory(brand: str, flavor: str, root_tar: Path | None) -> None:
 
     Run this after you change the image or add packages to a brand, and commit the result.
     """
-    # The metal inventory has only what that flavor adds to the default one, whatever the brand.
+    # Each brand has an inventory of its default flavor. The metal flavor has a single inventory for
+    # all brands, which lists only what that flavor adds to the image.
     is_metal = flavor == flavors.METAL
     if is_metal and brand != "strake":
         raise click.UsageError("all brands share the inventory of a flavor: omit --brand")

@@ -33,7 +33,9 @@ def create_product(
     brand: Path | None = None,
     images: ImageChoice = USUAL_IMAGES,
 ) -> Brand:
-    """Create a product repository in `target`, named after that directory, with a first commit.
+    """Create a product repository in `target`, with a first commit.
+
+    The product is named after the directory `brand` if that is given, and otherwise after `target`.
 
     Args:
         sources: the git URL of the base. If empty, the base's commit is stored in the new

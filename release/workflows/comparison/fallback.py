@@ -26,7 +26,8 @@ def facts_in_emergency(
     """Return the test results and the losses of the release `offer`, as far as they can be read.
 
     A pause is urgent, so nothing is fetched from git's `origin`, and a damaged file is no error.
-    Each step below adds to `facts`. If a step fails, the result of the step before is returned.
+    The facts are read in three steps: the test results, the rebuilders' statements, and the losses.
+    If a step fails, the facts from the steps before it are returned.
     """
     guard = Guard(repository.store, checkout, lambda _: None, fetch=False)
     facts = ReleaseFacts()

@@ -66,7 +66,10 @@ class Checkout:
         return f"hotfix/{self._prefix}{channel}-{version}"
 
     def hotfix_channel(self) -> str:
-        """Return the channel that the current branch is a hotfix for, or else ""."""
+        """Return the channel that the current branch is a hotfix for, or else "".
+
+        hotfix/stable-400.2.0 gives stable. So does hotfix/stable-400.2.0-2, a second such branch.
+        """
         pattern = rf"hotfix/{re.escape(self._prefix)}([a-z0-9]+)-\d+\.\d+\.\d+(-\d+)?"
         match = re.fullmatch(pattern, self.own.branch())
         return match[1] if match else ""
@@ -74,22 +77,26 @@ class Checkout:
     def why_not_current(self) -> str:
         """Return why this checkout may lack the team's latest settings, or "" if it is current.
 
-        The result continues a sentence about the checkout, as in "is behind origin/main". This
-        fetches from `origin`. A branch without the brand is not compared, since it is not the
-        team's.
+        The result continues a sentence about the checkout, as in "is behind origin/main".
+
+        This fetches from `origin`. HEAD must then contain the main branch, and whatever has been
+        pushed to the current branch. A branch that lacks the brand is ignored. For example, a
+        vendor's `origin` may be Strake's own repository, which has none of the vendor's settings.
         """
         tree = self.own
         if tree.branch().startswith("hotfix/"):
             return "is on a hotfix branch"
         if not tree.resolve("HEAD"):  # There are no commits yet.
             return ""
-        if tree.origin() and not tree.try_fetch_origin() and self.origin_has_brand():
+        has_fetch_failed = tree.origin() and not tree.try_fetch_origin()
+        if has_fetch_failed and self.origin_has_brand():
             return "cannot reach its origin"
         main = next(filter(self._has_brand, _MAIN_BRANCHES), "HEAD")
         for branch in (main, f"origin/{tree.branch()}", "@{upstream}"):
             if self._has_brand(branch) and not tree.is_ancestor(branch, "HEAD"):
                 return f"is behind {branch}"
-        if not tree.branch() and not tree.is_ancestor("HEAD", main):
+        is_detached = not tree.branch()
+        if is_detached and not tree.is_ancestor("HEAD", main):
             return f"is at a commit that {main} does not have"
         return ""
 
@@ -122,6 +129,7 @@ class Checkout:
     def release_tags(self) -> dict[str, str]:
         """Return the messages of the tags that cuts of this brand have made, by name."""
         with suppress(GitError):
+            # A version's middle number is 0, 1 or 2, for alpha, beta or stable.
             return self.own.annotated_tags(f"{self._prefix}v[0-9]*.[0-2].[0-9]*")
         return {}
 
@@ -145,8 +153,10 @@ class Checkout:
         """Return a tag or commit which shows that the brand was released with its present keys.
 
         Return "" if there is none. The candidates are the release tags, and the commits "Sign the
-        UKI …" that cuts have pushed to the main branch of `origin`. A candidate must have the same
-        first TUF root as HEAD, since machines with another root never trusted these keys.
+        UKI …" that cuts have pushed to the main branch of `origin`.
+
+        A candidate must have the same first TUF root as HEAD. For example, a release that was made
+        with test keys does not count once the brand has generated real keys, and so a new root.
         """
         tree = self.own
         if tree.origin():
@@ -157,7 +167,7 @@ class Checkout:
             signed = tree.log(main, self.brand_path / SIGNATURES_FILE)
             candidates += [c.id[:12] for c in signed if c.subject.startswith("Sign the UKI")]
         root = self.brand_path / "trust/1.root.json"
-        if not tree.has_path("HEAD", root):
+        if not tree.has_path("HEAD", root):  # Compare the root that brand.toml names instead.
             root = self.brand_path / brand.root.relative_to(brand.directory)
         for name in reversed(candidates):
             if tree.has_path(name, root) and tree.read(name, root) == tree.read("HEAD", root):
@@ -170,8 +180,11 @@ class Checkout:
     def find(self, commit: str, *, fetch: bool = False) -> str:
         """Return the commit in `own` for a release's commit, or "" if this clone lacks it.
 
-        The two commits differ only for a product. After a successful call, `built` is sure to have
-        the release's commit. With `fetch`, a missing commit is fetched from `origin`.
+        Without a product, the result is `commit` itself. With a product, `commit` is one of the
+        merged tree, and the result is the product's commit from which it was merged.
+
+        If the result is not "", `built` has `commit`. With `fetch`, a missing commit is looked for
+        again after a fetch from `origin`.
         """
         return self._find(commit) or (self._find(commit) if fetch and self.fetch() else "")
 

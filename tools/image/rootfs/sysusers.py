@@ -39,6 +39,7 @@ class User:
     home: str = "/"
     shell: str = NOLOGIN
     expired: bool = False
+    """Whether the account itself has expired, so that not even an SSH key can log in."""
 
 
 @dataclass(slots=True)
@@ -216,7 +217,7 @@ def _parse(name: str, text: str) -> Iterable[_Line]:
         except ValueError as error:
             raise DataError(f"{where}: {error}") from error
         # A line with only one word gets an empty name, which is refused below.
-        kind, account, *rest = [*words, "", ""][: max(2, len(words))]
+        kind, account, *rest = words + [""] * (2 - len(words))
         if kind == "r":  # A range for automatic IDs, which this module never allocates.
             continue
         if kind not in ("u", "u!", "g", "m") or not _NAME.match(account):
