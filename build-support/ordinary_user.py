@@ -135,8 +135,8 @@ def _change_root(tree: Path, passwd: str, env: Mapping[str, str]) -> dict[str, s
     """
     cwd, new = Path.cwd(), tree / "build"  # Any empty directory will do.
     _mount("tmpfs", new, 0, b"tmpfs")
-    # The new root is below one of the host's directories that are bound into it. While it is
-    # unbindable, it does not get a copy of itself.
+    # If the tree is below /home, the loop binds /home into the new root, with all mounts below
+    # /home. The new root is one of those mounts. Making it unbindable keeps it out of that copy.
     _mount("none", new, _MS_UNBINDABLE)
     (new / "usr").mkdir()
     for source, path in _root_entries(tree):

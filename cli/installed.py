@@ -173,7 +173,8 @@ def main() -> int:
             asks_for_help = bool(name) and ("-h" in args or "--help" in args)
             if name in STANDALONE_COMMANDS or calling_product() or asks_for_help:
                 _run_from_tree(args)
-            if name and COMPLETE_ENV not in os.environ:
+            is_completing = COMPLETE_ENV in os.environ  # The shell asks for tab completions.
+            if name and not is_completing:
                 raise NoProductError(
                     f"{name} requires a product, but there is no strake.toml here or above",
                     "change to a product's directory, or create one",

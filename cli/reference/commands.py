@@ -27,7 +27,10 @@ ETCD_FLAGS = Path("services/etcd/server/flags.md")
 
 Words = tuple[str, ...]
 Help = Callable[[Words], str]
-"""Returns the help of a subcommand, or an empty string if it has none of its own."""
+"""Returns the help of a subcommand, given its words, such as ("member", "add").
+
+No words mean the program itself. The result is "" if the subcommand has no help of its own.
+"""
 
 _UNLISTED = {"etcd": (("grpc-proxy", "start"), ("gateway", "start"))}
 """Subcommands that `subcommands` does not find in their program's help, by program."""
@@ -109,7 +112,10 @@ def _page(name: str, about: str, helps: Iterator[tuple[Words, str]], title: str 
 
 
 def _without_shared_options(text: str, top: str) -> str:
-    """Leave out the global options of a subcommand, if the program's own help lists them."""
+    """Remove a section such as "GLOBAL OPTIONS" from a subcommand's help, if `top` has its flags.
+
+    `top` is the help of the program itself, which stands at the top of the page.
+    """
 
     def kept(section: re.Match[str]) -> str:
         title, body = section.groups()
@@ -176,6 +182,7 @@ def program_help(name: str, program: Program, env: dict[str, str], words: Words)
 
 
 def _module_help(argv: list[str], module: str) -> str:
+    # `run_module` returns the module's globals. `and 0` turns them into the exit status 0.
     return _output(argv, lambda: runpy.run_module(module, run_name="__main__") and 0)
 
 

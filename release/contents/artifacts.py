@@ -8,8 +8,9 @@ A *variant* is a flavor on one architecture. A *role* is the name that artifacts
 Pants target, such as `uki` or `metal-tree`, and each brand has its own target for it. The role
 `papers` builds the SBOMs.
 
-A brand with `metal_only` has no default flavor, and the metal flavor takes its place. The role
-`metal-tree` then means the brand's target `tree`, and metal is published in every image format.
+A brand's *first variant* is the one that is published in every image format. That is normally the
+default flavor on x86-64. A brand with `metal_only` has no default flavor, and its first variant is
+metal. The role `metal-tree` then means that brand's target `tree`.
 """
 
 from __future__ import annotations
@@ -51,7 +52,7 @@ class _Row:
 
     Attributes:
         target: the role of the target that builds it.
-        every_architecture: whether each further architecture of a brand has such a file too.
+        every_architecture: whether a brand that is also built for arm64 has such a file for arm64.
         needs_own_kernel: whether it needs the kernel that the default flavor compiles.
     """
 
@@ -128,9 +129,9 @@ def artifact_set(root: Path, brand: Brand, version: Version) -> ArtifactSet:
     names = TemplateValues({"id": brand.id, "version": str(version)})
     formats = table.load(root / FORMATS_FILE)
     chosen = chosen_formats(formats, brand.formats)
-    # artifacts.toml has rows for some image formats of metal and arm64, such as `metal-iso`. Such a
-    # row is left out if the brand has not chosen its format. It is also left out if its variant is
-    # the brand's first, because `_format_artifacts` lists all formats of that variant.
+    # artifacts.toml has rows for some image formats of metal and arm64, such as the kind
+    # `metal-iso`. That row is omitted if the brand has not chosen the format `iso`. It is also
+    # omitted if metal is the brand's first variant, because `_format_artifacts` then lists the ISO.
     omitted = {
         variant.kind(known.name)
         for known in formats
@@ -160,7 +161,10 @@ def artifact_set(root: Path, brand: Brand, version: Version) -> ArtifactSet:
 
 
 def chosen_formats(formats: Sequence[Format], names: Sequence[str] | None) -> list[Format]:
-    """Return the formats that a brand's `formats` selects. Raises ReleaseError."""
+    """Return the formats with these `names`, or all if `names` is None. Raises ReleaseError.
+
+    `names` is the brand's setting `formats`. The certificate is always included.
+    """
     if names is None:
         return list(formats)
     images = [known.name for known in formats if known.name != _CERTIFICATE]
@@ -176,6 +180,7 @@ def _format_artifacts(
 ) -> Iterator[ArtifactSpec]:
     """Yield the files of the brand's first variant in each of these formats."""
     for chosen in formats:
+        # The certificate serves all flavors. As a file of the default variant, it gets no suffix.
         variant = variants.DEFAULT if chosen.name == _CERTIFICATE else brand.variants[0]
         names = TemplateValues({"id": brand.id, "version": variant.suffixed(str(version))})
         for output, pattern in chosen.files.items():
@@ -264,9 +269,11 @@ def _addresses(default: Mapping[str, str], brand: Brand) -> dict[str, str]:
     """Return the target addresses of a brand, keyed by role.
 
     `default` has the default brand's addresses. Another brand has its own target for each role,
-    such as os/brands/acme:uki, with three exceptions. The role `formats` is the brand's directory,
-    which has a target for each format. All brands share the BIOS loader. And a brand shares the
-    default kernel, unless it has kernel fragments or `metal_only`.
+    such as os/brands/acme:uki, with three exceptions:
+
+    - `formats` is the directory os/brands/acme, which has a target for each format.
+    - `bios`, the BIOS loader, is the default brand's target.
+    - `kernel` is the default brand's target, unless the brand has kernel fragments or `metal_only`.
 
     With `metal_only`, the roles of metal point to the targets without a prefix: `metal-uki` to
     os/brands/acme:uki, and `metal-iso` to the format's target, os/brands/acme:iso.

@@ -3,8 +3,8 @@
 Each is one atomic transaction, in which `release.rules.decide` approves the change.
 
 A *supplement* is a TUF role for files that change without a release, such as a channel's
-advisories. The *ceremony* is the key directory, with the root and targets metadata that the key
-holders have signed. `@retried` repeats an operation if another publisher came in between.
+advisories. `@retried` repeats an operation if another publisher has changed the repository
+meanwhile.
 """
 
 from __future__ import annotations
@@ -70,8 +70,9 @@ def _pass_on_notes(edit: Edit, before: ChannelState, after: ChannelState) -> Non
         for offer in after.offers:
             name = release_role(after.name, offer.version)
             own = recorded_notes(edit.state.roles[name].signed)
-            # The last entry is the oldest, so its `since` is where the release's notes begin.
-            if skipped and own and own[-1].since == str(version):
+            # A release's notes are a list, newest first. Each covers the changes `since` a version.
+            begins_at_withdrawn = own and own[-1].since == str(version)
+            if skipped and begins_at_withdrawn:
                 role = copy.deepcopy(edit.state.roles[name].signed)
                 role.unrecognized_fields[NOTES] = [notes.as_json() for notes in (*own, *skipped)]
                 edit.set(name, role)
@@ -102,7 +103,8 @@ def roll_out(
         listing = state.channel(channel)
         offer = listing.offer(version) if listing else None
         is_lower = offer is not None and rollout is not None and rollout < offer.rollout
-        # Reaching fewer machines needs no test results, and must not fail over them.
+        # Lowering a rollout, or pausing it at 0 %, needs no test results. They are not even read
+        # then, so that a problem with them cannot prevent the change.
         facts = ReleaseFacts() if rollout == 0 or is_lower else examine(state)
         return SetRollout(channel, version, Policy(barrier, rollout), facts, overrides)
 
@@ -158,10 +160,12 @@ def refresh(
 ) -> tuple[str, ...]:
     """Re-sign the timestamp and any metadata that expires soon. Return the signed roles.
 
-    This also publishes new root and targets metadata from the ceremony, and creates the repository
-    if it does not exist. A channel whose keys are not available is skipped, even if it has expired,
-    because the other channels need the timestamp. The retention setting is applied to the channels
-    whose keys are available.
+    This also publishes new root and targets metadata that the key holders have signed in the
+    key directory, and creates the repository if it does not exist.
+
+    A channel whose keys are not available is skipped, even if it has expired. Failing instead would
+    leave the other channels without a new timestamp. In the channels whose keys are available, old
+    releases are pruned as the retention setting says.
 
     If an earlier publisher's clock was ahead, the repository seems to have been signed in the
     future, and a refresh fails. With `trust_clock`, that metadata is signed again with `now`.

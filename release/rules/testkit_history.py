@@ -4,8 +4,19 @@ Two engineers and a CI job work in clones that diverge. The model keeps its own 
 asked for and of what machines can get, and checks the rules against that after every step.
 
 Each key of `_WEIGHTS` is a method of `_Team`, with its relative frequency. `_RULES` names the
-situations that a search counts, to show that it has reached each. A machine's `place` is its
-position in every rollout, from 0 (first) to 1 (last).
+situations that a search counts, to show that it has reached each.
+
+These terms are used:
+
+- A *gate* is what a channel requires of a new release: passed checks, days in the previous channel,
+  and rebuilders. A *waiver* lets a release in without that.
+- An *offer* is a release in a channel, with the percentage of machines that get it. A release is
+  *paused* at 0 %. A channel's `offers` are newest first. Its `versions` include withdrawn releases.
+- A *barrier* is a release that older machines must install before a later one. A machine is
+  *stranded* if it can no longer get to the newest release, as after the withdrawal of a barrier.
+- A *hotfix* has the first number (`build`) of the release that it fixes, as 400.2.0 for 400.0.0.
+  The channel lts is a *line*: all its releases have the same first number.
+- A machine's `place` is its position in every rollout, from 0 (first) to 1 (last).
 """
 
 from __future__ import annotations
@@ -147,7 +158,9 @@ class _Team:
         for check in _CHECKS:
             outcome = Outcome.FAILED if self._chance(0.05) else Outcome.PASSED
             failed = (
-                k for k, r in results.items() if (r.check, r.outcome) == (check.name, "failed")
+                digest
+                for digest, run in results.items()
+                if (run.check, run.outcome) == (check.name, "failed")
             )
             retries = tuple(failed) if self._chance(0.5) else ()
             results[str(self.dice.random())] = Result(
@@ -161,10 +174,10 @@ class _Team:
     def widen(self) -> None:
         """Take a release that is below 100 % to all machines, perhaps after new test runs."""
         limited = [
-            (n, o.version)
-            for n in _PREVIOUS_CHANNEL
-            for o in self._channel(n).offers
-            if o.rollout < 100
+            (channel_name, offer.version)
+            for channel_name in _PREVIOUS_CHANNEL
+            for offer in self._channel(channel_name).offers
+            if offer.rollout < 100
         ]
         if not limited:
             raise _NoEffect
@@ -174,7 +187,7 @@ class _Team:
         self._roll_out(name, version, 100)
 
     def find_fault(self) -> None:
-        """A check of a published release fails, and the channel's newest one is paused."""
+        """Let a check of some published release fail, and pause the channel's newest release."""
         name = self.dice.choice(("beta", "stable"))
         failure = Result("boot", Outcome.FAILED, "", self.now)
         self.results[self._pick(name)][str(self.dice.random())] = failure
@@ -251,7 +264,11 @@ class _Team:
             raise
 
     def advise(self) -> None:
-        """Publish some of the two decisions "a" and "b", from a clone that saw both or neither."""
+        """Publish a clone's decisions about vulnerabilities, which are some of "a" and "b".
+
+        `seen` are the decisions in that clone's git history: both or neither. A clone may retract a
+        published decision only if it has seen it. A retracted decision must never come back.
+        """
         own = frozenset(name for name in "ab" if self._chance(0.5))
         seen = frozenset(self.dice.choice(("", "ab", "ab")))
         channels = (self.dice.choice(_CHANNELS),)
@@ -292,13 +309,18 @@ class _Team:
                 self._check_steps(channel, running, steps)
                 self.machines[name, place] = max((running, *steps))
                 if running in channel.versions and place == 1 and _reach(channel):
+                    # The routes that the commands show must include what this machine has done.
                     routes = update_routes(channel)
                     assert any(
                         running in r.starts and r.steps == steps for r in routes
                     ), "the effect"
 
     def _count_days(self, days: int) -> None:
-        """Add `days` to each release that is not paused, and that no newer one at 100 % hides."""
+        """Add `days` to the time for which each release has been offered to machines.
+
+        A paused release gains no days. Nor does 400.0.0 once 401.0.0 is at 100 %, because machines
+        then take 401.0.0.
+        """
         offered: Counter[tuple[str, Version]] = Counter()
         for name, channel in self.account.state.channels.items():
             newest_for_all = next((o.version for o in channel.offers if o.rollout == 100), None)
@@ -308,7 +330,10 @@ class _Team:
         self.account = replace(self.account, days=self.account.days + offered)
 
     def _add(self, name: str, version: Version, source: str = "") -> None:
-        """Cut or promote a release with random options, and check what the rules made of it."""
+        """Add a release to the channel `name` with random options, and check the outcome.
+
+        `source` is the channel from which the release is promoted, or "" if it is newly cut.
+        """
         if not source or self._chance(0.6):
             self.qualify(version)
         before, blob = self._channel(name), Blob("file", str(version), 1)
@@ -330,7 +355,8 @@ class _Team:
             self.waived.update((name, digest) for digest in self.results[version])
         assert not losses, "no fix is taken away"
         self.counts["a barrier is carried"] += bool(added.barrier and not barrier)
-        # If the previous release has the same first number, the new one is a hotfix of it.
+        # If the previous release has the same first number, the new one is a hotfix of it. Unless
+        # the request has set a percentage, a hotfix goes only to the fixed release's machines.
         base = max((other for other in before.versions if other < version), default=version)
         fixed = before.listing.offer(base) if base not in before.pruned else None
         if fixed and base.build == version.build and policy.rollout is None:
@@ -366,7 +392,12 @@ class _Team:
             self.counts["a wider rollout is judged"] += 1
 
     def _is_suspect(self, name: str, version: Version) -> bool:
-        """Return whether a release was withdrawn anywhere, or has a failure that nobody waived."""
+        """Return whether a release should reach no further machines of the channel `name`.
+
+        That is so if any channel has withdrawn the release. Outside alpha, it is also so if a run
+        of a check has failed, no retry of that run has passed, and no waiver of this channel covers
+        the failure.
+        """
         for channel in self.account.state.channels.values():
             if version in channel.versions and not channel.listing.offer(version):
                 return True
@@ -445,7 +476,11 @@ class _Team:
         request: requests.ChangeRequest,
         subject: Version | None,
     ) -> None:
-        """Check that a change gives machines nothing that was not asked for, and strands none."""
+        """Check that a change gives machines nothing that was not asked for, and strands none.
+
+        When 402.0.0 is paused or withdrawn, machines may update to 401.0.0 instead. That *fallback*
+        must not be a suspect release, so the rules have to pause a suspect one too.
+        """
         for version, percent in _reach(new).items():
             allowed = (new if version == subject else old).require(version).rollout
             assert percent <= allowed, "no release reaches more machines as a side effect"

@@ -186,7 +186,8 @@ def cut(
         why,
         regressions=allow_regressions,
         dropped=dropped + dropped_flavors,
-        # An explicit --version may move a long-term channel, as from 400.x to 500.x.
+        # A long-term channel normally stays on one first number, such as 400.x. An explicit
+        # --version allows it to change to another, such as 500.x.
         move_line=bool(requested),
     )
     say, detail = log_without_repeats(), detail_log(verbose)
@@ -207,11 +208,12 @@ def cut(
         guard=Guard(repo.store, checkout, say),
         overrides=overrides,
     )
-    # An older tree is recognised by its commands: they predate long-term channels (lines).
+    # An older tree is recognised by its release commands, which `Tools` describes. They are from
+    # before the support for long-term channels, which the code calls lines.
     is_older_tree = not Tools.at(checkout.built, "HEAD").has_lines
     if is_older_tree:
-        # Its commands cannot run the channel's checks. If the hotfix was started with
-        # --without-gate, that becomes a published waiver.
+        # Such old commands may be unable to run the checks that the channel requires (its gate).
+        # If the user has started the hotfix with --without-gate, the cut waives all these checks.
         request = with_gate_waived(request, checkout.own.root)
     _confirm_branch(checkout, channel, may_ask=not dry_run)
     if dry_run:
@@ -242,8 +244,9 @@ def cut(
             qualify=staged_qualifier(repo, checks, request.overrides.waiver, verbose=verbose),
         )
         if push:
-            # origin may have got a new hold, which keeps a package at its version, during the
-            # build. `check` refuses a release that breaks such a hold.
+            # A hold keeps a Debian package at its version. A colleague may push a new hold to
+            # origin during the build. `check` then refuses the release if it has a newer version of
+            # that package.
             check = hold_check(request).require_allowed_by
             effects = replace(
                 effects, push=lambda commit: push_commit(checkout.own, checkout.find(commit), check)
@@ -290,6 +293,7 @@ def _confirm_branch(checkout: Checkout, channel: str, *, may_ask: bool) -> None:
     With `may_ask`, a user at a terminal must also confirm the cut. Raises RefusedError if the user
     declines.
     """
+    # `place` describes HEAD for the warning. It is "" on the main branch and on a hotfix branch.
     if not (place := checkout.side_branch()):
         return
     log(f"warning: this cuts {place}")
@@ -394,9 +398,9 @@ def _tag(
 def _tag_interrupted_cut(checkout: Checkout, brand: Brand, repository: Repository) -> None:
     """Add the tag that the previous cut failed to make.
 
-    A cut may be interrupted after it has published 400.0.0, and before it tags the commit. The
-    version file then still says 400.0.0, a channel has that version, and the tag v400.0.0 is
-    missing.
+    A cut may be interrupted after it has published 400.0.0, and before it tags the commit. The next
+    cut then finds that the version file says 400.0.0, a channel has that version, and the tag
+    v400.0.0 is missing. It tags the commit that the published release names.
     """
     with suppress(StrakeError):  # The cut itself reports what is wrong with its inputs.
         version = versions.load(checkout.built.root).version
@@ -454,7 +458,8 @@ def _archive(
 
 
 def _build(targets: Sequence[str]) -> None:
-    # Every cut changes the version, so the same steps rerun each time and can be timed as one run.
+    # Every cut changes the version, and so runs the same build steps again. `run` is a name under
+    # which the progress display remembers the duration of this whole build.
     run_build(*targets, run=f"cut {len(targets)} targets")
 
 

@@ -1,9 +1,11 @@
 """`./strake rules`: show or change the rules that a repository has published.
 
 A channel's *gate* is what a release needs to enter it: passed checks, days of waiting, and
-rebuilders. `channel.gate` is the published gate, or None if there is none yet. `gates` has those
-that this checkout's keyring defines. A *barrier* is a version that older machines must install
-before they get a later release. An *exemption* is a published exception, with its reason.
+rebuilders. `channel.gate` is the published gate, or None if there is none yet. `gates` has the
+gates in this checkout's keyring, by channel.
+
+A *barrier* is a version that older machines must install before they get a later release. An
+*exemption* is the published record of an exception to the rules, with the reason that was given.
 """
 
 from __future__ import annotations
@@ -84,7 +86,11 @@ def rules(
     published, gates = caught_up(repo.published(repo.state(), now()), now()), repo.gates()
     chosen = [published.channel(name) for name in dict.fromkeys(channels or published.channels)]
     if publish or loosen or barriers:
-        names = tuple(c.name for c in chosen if barriers or _differences(c, gates))
+        # --remove-barrier changes every chosen channel. The other flags change only the channels
+        # for which this checkout has another gate than the published one.
+        names = tuple(
+            channel.name for channel in chosen if barriers or _differences(channel, gates)
+        )
         request = ChangeRules(
             names, loosen=loosen, remove_barriers=tuple(map(parse_version, barriers)), why=why
         )
@@ -105,13 +111,16 @@ def rules(
 def _differences(channel: ChannelState, gates: Mapping[str, GateRules]) -> list[str]:
     """Describe how this checkout's gate for a channel differs from the published one.
 
-    It can be both looser and stricter, for example if it drops one check and adds another. Each
-    text continues the words "this checkout".
+    The checkout's gate can be both looser and stricter, for example if it drops one check and adds
+    another. Each returned text is printed after the words "this checkout", as in "this checkout is
+    looser: no check boot".
     """
     if (own := gates.get(channel.name)) is None:
         return []
+    # Without a published gate, `own` is compared with itself, because nothing can be looser.
     found = [f"is looser: {what}" for what in loosenings(channel.gate or own, own)]
-    # If combining the two gates changes the published one, the checkout requires something more.
+    # `stricter` returns a gate with the requirements of both. If that is not the published gate,
+    # the checkout requires something more.
     if stricter(channel.gate, own) != (channel.gate or GateRules()):
         found.append(f"has rules that are not published: {own.summary()}")
     return found

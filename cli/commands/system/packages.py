@@ -119,18 +119,18 @@ def _write_locks(
             packages += len(load_lock(commands.lock_file_of(path, arch)).packages)
             continue
         old_lock_file = commands.lock_file_of(path, arch)
-        # A hold in any brand's holds.toml keeps a package of the base's list at its version.
-        # `held` gives the resolver those packages.
-        has_holds = (
-            all_holds and path == commands.package_list_path(root) and old_lock_file.exists()
-        )
+        # The holds of all brands apply to the base's list, and to no other list. The resolver calls
+        # `held` to get the packages of the old lock that must keep their versions.
+        is_base_list = path == commands.package_list_path(root)
+        has_holds = all_holds and is_base_list and old_lock_file.exists()
         held = partial(
             holds.kept, all_holds, load_lock(old_lock_file).packages if has_holds else ()
         )
         if has_holds and arch != NATIVE:
-            # A hold may name a package that exists only on x86-64. It then applies to the packages
-            # from the same source on this architecture. If no brand is built for this architecture
-            # (`is_used`), a held package that the mirror has deleted may be updated.
+            # A hold may name a package that exists only on x86-64. On arm64, it then holds the
+            # packages from the same Debian source, so `held` needs the x86-64 lock (`native`) too.
+            # `is_used` is false if no brand is built for this architecture. In that case, a held
+            # package is updated after all once the mirror has deleted its version.
             is_used = any(arch in debian_architectures(brand) for brand in _brands())
             held = partial(
                 held, native=load_lock(commands.lock_path(root)).packages, is_used=is_used
@@ -146,7 +146,7 @@ def _write_locks(
                 keep_versions=keep_versions,
                 held=held,
             )
-            if path == commands.package_list_path(root):
+            if is_base_list:
                 directory = commands.lock_path(root, arch).parent
                 gaps = source_lock.update(directory, done.lock.packages, done.catalogue)
                 warnings += gaps.lines()
@@ -163,8 +163,8 @@ def _check(names: tuple[str, ...], as_json: bool) -> None:
         found = commands.check(repo_root(), store_dir(), progress, names=names)
     has_edited_list = bool(found.stale)
     # The brands' own locks are checked too, unless the user has named particular lists.
-    edited = (brand.id for brand in _brands() if _has_stale_lock(brand))
-    found = dataclasses.replace(found, stale=(*found.stale, *(() if names else edited)))
+    stale_brands = (brand.id for brand in _brands() if _has_stale_lock(brand))
+    found = dataclasses.replace(found, stale=(*found.stale, *(() if names else stale_brands)))
     if as_json:
         gone = [f"{package.name} {package.version}" for package in found.missing]
         click.echo(
@@ -187,6 +187,7 @@ def _brands() -> list[Brand]:
 
 
 def _has_stale_lock(brand: Brand) -> bool:
+    """Return whether the lock of a brand's packages, or of its kernel modules, is out of date."""
     if brand.packages and lock_is_stale(repo_root(), brand):
         return True
     return module_lock.is_needed(brand) and module_lock.is_stale(brand)

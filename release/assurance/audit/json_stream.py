@@ -164,9 +164,11 @@ def _without_lone_surrogates(chunks: Iterator[str]) -> Iterator[str]:
     unfinished = ""
     for chunk in chunks:
         text = unfinished + chunk
-        # A chunk may end within an escape, or between the two halves of a pair. So the escapes at
-        # its end are held back, and are put before the next chunk.
-        cut = text.find("\\", len(text.rstrip(f"\\u{string.hexdigits}")))
+        # A chunk may end within an escape, as in `\ud8`, or between the two halves of a pair. So
+        # the escapes at its end are held back, and are put before the next chunk. They begin at the
+        # first backslash of the tail, which has only characters that can occur in such escapes.
+        tail_start = len(text.rstrip(f"\\u{string.hexdigits}"))
+        cut = text.find("\\", tail_start)
         text, unfinished = (text, "") if cut < 0 else (text[:cut], text[cut:])
         yield _ESCAPE.sub(lambda match: "\ufffd" if match["lone"] else match[0], text)
     yield unfinished

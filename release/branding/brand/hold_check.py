@@ -7,12 +7,13 @@ date. Every command that writes or releases a lock checks it here, by these rule
 2. A held package must be locked at exactly the hold's version.
 3. The hold must name a locked package or source package. Otherwise a typo would go unnoticed.
 4. A hotfix branch starts from an earlier release, which may be older than the hold. So on such a
-   branch, the locked version may be older than the hold's. And if only the main branch has the held
-   package, that is a warning and not an error.
+   branch, the locked version may be older than the hold's. The held package may even be missing
+   from the branch's locks. If the main branch has the package, that gives a warning and no error.
 5. A hotfix branch must have every hold of the main branch, unless a commit of its own removed it.
    Otherwise a hotfix could ship the very version that the main branch avoids.
 6. A product (a vendor's own repository) pins a commit of Strake, its *base*. It must not move to a
-   base that changes or removes a held package, unless that brings back the held version.
+   base that changes or removes a held package. The one exception is a move from a base that breaks
+   the hold to a base that has the held version.
 
 For example, the main branch holds podman at 5.4.2-2, and the mirror now has 5.4.3-1:
 
@@ -80,8 +81,8 @@ class HoldCheck:
         """Raise HoldError if the locks have a newer version than the holds in `commit` allow.
 
         A colleague may push a new hold while a cut is running. Before the cut pushes, it merges
-        with that change, and passes the merge as `commit`. The release may have an older version
-        than the hold.
+        with that change, and passes the merge as `commit`. For a new hold of podman at 5.4.2-2, a
+        release with 5.4.3-1 is refused. A release with 5.4.1-1, or without podman, is accepted.
         """
         brands = self._brands(self.root)
         for brand in brands:
@@ -91,11 +92,11 @@ class HoldCheck:
                     _require_version(hold, versions, "this release", may_be_older=True)
 
     def load(self) -> tuple[PackageHold, ...]:
-        """Return the holds that count, expired ones too. Raises HoldError."""
+        """Return the holds of the brands that are checked, expired ones too. Raises HoldError."""
         return holds.load(self._brands(self.root))
 
     def require_current(self) -> None:
-        """Raise HoldError if this is a hotfix branch that never got a hold of the main branch."""
+        """Raise HoldError if this is a hotfix branch that lacks a hold of main (rule 5)."""
         if not self.is_hotfix:
             return
         tree = self._repository
@@ -141,11 +142,14 @@ class HoldCheck:
         Suppose that podman is held at 5.4.2-2. A move is refused if it changes or removes podman,
         or changes another package from the same source. But if the old base already breaks the
         hold, with 5.4.3-1, then a move to a base with 5.4.2-2 is a repair, and is allowed.
+
+        `bases` is the git repository that has both commits.
         """
         product = self._repository.root
         before, old_packages = _base_at(bases, old, product)
         after, new_packages = _base_at(bases, new, product)
         for hold in _in_force(product):
+            # The held package's versions on the old and the new base. They are empty without it.
             was, now = before.get(hold.package, set()), after.get(hold.package, set())
             was_broken = max(was, key=Version, default="") != hold.version
             is_repair = was_broken and hold.version in now
@@ -249,6 +253,7 @@ def _versions(root: Path, brands: Sequence[Path]) -> _Versions:
         for package in lock.load(path).packages:
             binaries.setdefault(package.name, {package.version})
             by_pool.setdefault(package.pool.split("/")[-2], set()).add(package.version)
+        # The rightmost wins: an earlier lock, then this lock's sources.lock, then the pool paths.
         origins = by_pool | listed | origins
     if "linux" in origins:
         origins["kernel"] = origins["linux"]
@@ -285,8 +290,8 @@ def _holds_at(tree: WorkTree, commit: str, path: Path) -> tuple[PackageHold, ...
 def _main_branch(tree: WorkTree, brand: Path) -> str:
     """Return the name of the main branch, or "" if no main branch has the brand.
 
-    That is origin's branch, unless origin has none, or the local branch contains all of its
-    commits.
+    The main branch may exist both in origin and in this clone. The local branch is chosen if it has
+    all commits of origin's branch, or if origin has none. Otherwise origin's branch is chosen.
     """
 
     def first_with_brand(*branches: str) -> str:

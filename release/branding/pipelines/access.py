@@ -130,8 +130,9 @@ def _aws(identity: Identity, settings: Settings, project: Project) -> Iterator[s
     provider = f"arn:aws:iam::{_ACCOUNT}:oidc-provider/{host}"
     if project.platform == "github":
         # GitHub writes acme/os in the subject of an older repository, and acme@12/os@34 in that of
-        # a newer one, so both are accepted. If a stranger later takes over the name acme/os, that
-        # repository is new, and its subject has other IDs.
+        # a newer one, so both are accepted. A stranger who later takes over the name acme/os gains
+        # nothing from that. The stranger's repository is a newer one, so its subject has IDs, such
+        # as acme@56/os@78, and matches neither form.
         paths = dict.fromkeys((project.path, project.name))
         subjects = [f"repo:{path}:environment:{identity.name}" for path in paths]
         condition: Mapping[str, object] = {
@@ -203,7 +204,9 @@ def _policy(statements: Sequence[Mapping[str, object]]) -> str:
 
 
 def _word(text: str) -> str:
-    """Quote a text for the shell, and put variables in the place of the placeholders."""
-    quoted = shlex.quote(f"{text} ")[:-2] + "'"  # The space forces quotes around the whole text.
+    """Quote a text for the shell, with shell variables in the place of @ACCOUNT@ and @BRANCH@."""
+    # `shlex.quote` adds no quotes to a harmless text, but the replacements below rely on them. An
+    # added space forces the quotes, and `[:-2]` removes that space with the closing quote.
+    quoted = shlex.quote(f"{text} ")[:-2] + "'"
     quoted = quoted.replace(_ACCOUNT, "'\"$AWS_ACCOUNT_ID\"'")
     return quoted.replace("@BRANCH@", "'\"${DEFAULT_BRANCH:-main}\"'")

@@ -11,8 +11,9 @@ from release.signing.keys.service.testkit import MockVault
 def grant_roles(script: str, vault: MockVault) -> None:
     """Give a mock the policies and the roles that a script of `access` writes.
 
-    The mock verifies no real JWT. For each role, it gets the one token that it accepts, which is
-    the text "ENVIRONMENT for AUDIENCE", and the paths that the role may use.
+    The mock verifies no real JWT. Instead, it stores two things for each role: the one token that
+    the role accepts, and the paths that the role may use. That token is the plain text
+    "ENVIRONMENT for AUDIENCE", such as "acme-cut-alpha for http://127.0.0.1:8200".
     """
     policies = dict(re.findall(r"(?s)policy write (\S+) - <<'END'\n(.*?)END\n", script))
     for name, text in re.findall(r'role/(\S+)" - <<END\n(.*)\n', script):

@@ -69,8 +69,9 @@ class Entry:
         qualification: what the release has passed, if anything is known.
         sources: the URL of the page with its source code, or empty.
         is_pruned: whether retention has removed some of its files. `files` does not list those.
-        follows: the channel from which a machine updates if it is installed from this release's
-            images. It is empty if that is `channel` itself.
+        follows: the channel from which a machine updates after it was installed from this release's
+            images, if that is not `channel`. Otherwise empty. For example, an image that was built
+            for a long-term channel follows that channel, whichever page offers it.
         notes: what the release changes for the channel's machines. It is empty if older tools
             published the release.
     """
@@ -139,7 +140,8 @@ def feeds(supplements: Supplements) -> frozenset[str]:
 def _advisories(targets: Path, entry: Entry, supplements: Supplements) -> Iterator[Advisory]:
     """Yield an advisory for each flavor of a release that has a list of vulnerabilities.
 
-    A document belongs to the advisory if its signed fields name this version and this flavor.
+    The advisory links to each OpenVEX or CSAF document of the channel whose signed fields name this
+    version and this flavor.
     """
     for flavor in (files.variant.name for files in entry.offer.all_files):
         name = vulnerabilities.file_name(entry.version, flavor)

@@ -107,13 +107,7 @@ def start(request: Request, log: Callable[[str], None]) -> Started:
     version, release_channels = _locate(state, request.release)
     built_commit, commit = _commit(request, state, version, release_channels)
     version_file = _version_file(checkout, commit)
-    # Unless the user has named a channel, the hotfix goes to the long-term channel that the release
-    # was cut for, or else to the first channel that has the release.
-    channel = request.channel or (
-        request.release
-        if isinstance(request.release, str)
-        else version_file.line or release_channels[0]
-    )
+    channel = _target_channel(request, version_file, release_channels)
     versions.require_channel(version_file, channel)
     tools = Tools.at(checkout.built, built_commit)
     _check_tools(request, state, tools, version, channel, log)
@@ -163,10 +157,25 @@ def _locate(state: State, release: Version | str) -> tuple[Version, list[str]]:
     return release, release_channels
 
 
+def _target_channel(
+    request: Request, version_file: VersionFile, release_channels: list[str]
+) -> str:
+    """Return the channel that the hotfix is for."""
+    if request.channel:  # `hotfix 400.0.0 --channel beta`
+        return request.channel
+    if isinstance(request.release, str):  # `hotfix stable`
+        return request.release
+    # `hotfix 400.0.0`. If that release was cut for a long-term channel, `line` names the channel.
+    return version_file.line or release_channels[0]
+
+
 def _commit(
     request: Request, state: State, version: Version, release_channels: list[str]
 ) -> tuple[str, str]:
-    """Return the commit that the release names, and that commit in the user's repository."""
+    """Return the release's commit in `checkout.built`, and its counterpart in `checkout.own`.
+
+    The two are the same, except in a product.
+    """
     checkout, tag = request.checkout, request.checkout.tag_name(version)
     channel = state.channel(release_channels[0])
     is_offered = bool(channel and channel.offer(version))
@@ -215,7 +224,9 @@ def _check_tools(
     """Refuse a hotfix that the release's own commands cannot cut, and warn of their limits."""
     if not tools.has_rules:
         log(f"note: the commands of {version} know no published rules, so the branch uses yours")
-    if tools.has_lines:  # The remaining limits are those of commands from before lines.
+    # The remaining limits apply only to commands that are too old to know long-term channels. Such
+    # commands can cut only for the built-in `CHANNELS`: alpha, beta and stable.
+    if tools.has_lines:
         return
     keyring, old = request.repository.keys.keyring, f"the release commands of {version}"
     if channel not in CHANNELS:
@@ -262,7 +273,11 @@ def _warn_about_newer(
 def _restore_packages(
     request: Request, commit: str, offer: Offer | None, log: Callable[[str], None]
 ) -> int:
-    """Copy the release's packages from the archive to the cache. Return how many were new."""
+    """Copy the release's packages from the archive to the cache. Return how many were new.
+
+    `offer` is the channel's entry for the release, and says which architectures it has. It is None
+    for a withdrawn release, and the brand's present architectures are used then.
+    """
     variants = [files.variant for files in offer.all_files] if offer else request.brand.variants
     used = {variant.architecture.debian for variant in variants}
     locked = archive.locked_at(request.checkout.built, commit, request.checkout.brand, used)
@@ -301,6 +316,7 @@ def _branch(
         if not tip:
             return name, ""
         if tree.is_ancestor(commit, tip):
+            # Each cut commits its version, so the version file's history shows the branch's cuts.
             cuts = tree.log(f"{commit}..{tip}", checkout.version_path)
             found = {_version_file(checkout, cut.id).version for cut in cuts} - {version}
             if found.isdisjoint(published):
@@ -316,13 +332,18 @@ def _names(first: str) -> Iterator[str]:
 def _switch(
     request: Request, branch: str, commit: str, tools: Tools, log: Callable[[str], None]
 ) -> None:
-    """Check out the branch and carry the settings to it. On a failure, go back."""
+    """Check out the branch, and commit there the keys and channels of the previous HEAD.
+
+    A new branch starts at `commit`. On a failure, the previous branch is checked out again, and a
+    newly created branch is deleted.
+    """
     tree = request.checkout.own
     before, head = tree.branch(), tree.head()
     is_new = not tree.resolve(f"refs/heads/{branch}")
     policy = request.repository.keys.keyring.qualification
-    own = policy.own if policy else ()
-    checks = [name for check in own for name in check.programs(request.brand.directory)]
+    # The keyring may define checks of the brand's own. Their programs are carried along with it.
+    own_checks = policy.own if policy else ()
+    checks = [name for check in own_checks for name in check.programs(request.brand.directory)]
     tree.switch(branch, commit if is_new else "")
     try:
         lines = request.brand.lines
