@@ -37,9 +37,11 @@ def locators(
 ) -> list[Locator]:
     """Return the host and name of each container that the arguments name, without repetitions.
 
-    `names` is for a command whose `args.names` also has words that are not containers. Such a
-    command passes only the containers here. `kinds` are the prefixes that a name may have, such as
-    `ctr` for `ctr://host1/web`, and the first is the default.
+    The containers are normally taken from `args.names`. If that also has words that are not
+    containers, the command picks out the containers itself, and passes them as `names`.
+
+    `kinds` are the prefixes that a name may have, such as `ctr` for `ctr://host1/web`. A name
+    without a prefix gets the first of them.
 
     `--with FILE` adds the containers of a deployment. For a Compose file, they come in start order:
     db, then web. With `stopping`, they come in the reverse order: web, then db.

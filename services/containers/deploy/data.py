@@ -9,10 +9,13 @@ For example, db-1 has the volume pgdata on host1. `--move db-1=host2` gives a `T
 from host1. Afterwards the record names host2, and lists host1's pgdata as an outdated copy, which a
 move back may overwrite. If host2 had a pgdata of its own, the move would be refused.
 
-In this module, a `key` is a machine ID, and `sites` are the machines on which instances may run.
+A *component* is an entry of the deployment's file, such as db, and an *instance* is one of its
+containers, such as db-1. `wanted` describes what is to be deployed, and `record.deployed` what was
+deployed last. An instance's `on` is the ID of its machine, or "" if none is chosen yet. A `key` is
+a machine ID too, and `sites` are the machines on which instances may run.
 
-The record's `current_hosts` and `copies` are sets of (machine ID, volume or directory): where the
-current data is, and where outdated copies are. An instance's `on` is its machine ID.
+The record has two sets of pairs (machine ID, volume or directory). `current_hosts` says where the
+current data is, and `copies` says where outdated copies are.
 """
 
 from __future__ import annotations
@@ -65,22 +68,25 @@ class _TiedGroup(NamedTuple):
 
 
 def may_use(wanted: Description, deployed: Description, volume: str) -> bool:
-    """Return whether a description can mount a volume, before its instances are chosen.
+    """Return whether `wanted` may come to mount a volume. Its instances are not chosen yet.
 
-    That is so if a component names the volume. It is also so if gear has named the volume after an
-    instance, such as web-2, and that instance is listed, deployed, or within the count of web.
+    That is so in two cases:
+
+    - A component mounts the volume by its name.
+    - gear has named the volume after an instance, such as web-2, and that instance may exist:
+      `wanted` or `deployed` lists web-2, or the component web has a count of at least 2.
     """
     owner = volume_owner(volume)
     number = owner.rpartition("-")[2]
     known = {instance.id for instance in (*wanted.instances, *deployed.instances)}
-    return any(
-        any(volume == mount.source for mount in component.template.volumes)
-        or (
-            owner == wanted.instance_id(name, number)
-            and (owner in known or (number.isdecimal() and int(number) <= component.count))
-        )
-        for name, component in wanted.components.items()
-    )
+    for name, component in wanted.components.items():
+        if any(volume == mount.source for mount in component.template.volumes):
+            return True
+        if owner == wanted.instance_id(name, number):
+            is_within_count = number.isdecimal() and int(number) <= component.count
+            if owner in known or is_within_count:
+                return True
+    return False
 
 
 @dataclass
@@ -162,7 +168,11 @@ class Data:
 
         `moves` has the machine that `--move` names for each instance. A group *is placed* if a
         member has a host already, or is in `moves`. A group that is not placed goes where its data
-        is. If several hosts have a volume of the name that it needs, this raises Conflict.
+        is.
+
+        Suppose that the group needs pgdata, and that host1 and host2 each have a pgdata that may be
+        the current one. If the group is not placed, this raises Conflict. If its members are on
+        both hosts already, the group is *split*: each host keeps its members and its own pgdata.
         """
         found, claimed = [], set[tuple[str, str]]()
         for members, _, reason in self._tied():
@@ -192,6 +202,7 @@ class Data:
     def transfers(self, instance: Instance) -> list[Transfer]:
         """Return the volumes that must be copied to an instance's host. Raises Conflict."""
         target, found = self.machines[instance.on], list[Transfer]()
+        # The instance's previous host, as a list that is empty for a new instance.
         was_on = [other.on for other in self.record.deployed.instances if other.id == instance.id]
         for volume in self.volumes_of(instance):
             current_hosts = self.hosts_with(volume)
@@ -222,7 +233,8 @@ class Data:
                 # Several hosts have such a volume. The instance keeps the one that it has used.
                 current_hosts = [key for key in was_on if key in current_hosts] or current_hosts
             if not current_hosts and volume in target.volumes:
-                # Only an outdated copy is left, and the instance would start on it.
+                # Only an outdated copy is left, and the instance would start on it. `enforce`
+                # refuses that, unless the user has passed `--use-outdated`.
                 facts = Facts(
                     container=instance.id,
                     place=f"{volume} on {target.host}",
@@ -243,6 +255,8 @@ class Data:
         at /data. The new postgres-1 would get an empty volume at /data, and no instance would mount
         the old volume any more. `data_rules` refuses such `Facts` unless the user passes
         `--allow-empty`.
+
+        To find these cases, each new instance is compared with each container that goes away.
         """
         staying = {instance.id for instance in self.wanted.instances}
         kept = {name for instance in self.wanted.instances for name in self.volumes_of(instance)}
@@ -261,9 +275,9 @@ class Data:
                     if not new and is_same_program and mount.path in old.image_volumes:
                         # The new image will probably declare this volume too.
                         new = Volume(mount.path, volume_name(instance.id, mount.path))
-                    is_empty = new and not new.is_host_path and not self.hosts_with(new.source)
-                    is_dropped = mount.source not in kept and not mount.read_only
-                    if is_empty and is_dropped and self.hosts_with(mount.source):
+                    is_new_empty = new and not new.is_host_path and not self.hosts_with(new.source)
+                    is_old_dropped = mount.source not in kept and not mount.read_only
+                    if is_new_empty and is_old_dropped and self.hosts_with(mount.source):
                         kept_mount = f"{mount.source}:{mount.path}"
                         hosts = self._labels(self.hosts_with(mount.source))
                         yield Facts(
@@ -275,7 +289,7 @@ class Data:
                         )
 
     def warnings(self) -> Iterator[str]:
-        """Yield what the user should know about volumes."""
+        """Yield a warning for each volume that is ambiguous, outdated, newly empty or gone."""
         for instance in self.wanted.instances:
             for volume in filter(self.is_written, self.volumes_of(instance)):
                 yield from self._volume_warnings(volume, self.machines[instance.on])
@@ -283,10 +297,15 @@ class Data:
     def settled(self) -> Record:
         """Return the record, corrected to say where the hosts really have the data.
 
-        The record may be out of date, for example because the user has removed a volume by hand. If
-        one host has a volume's current data, the result names that host. If several may have it,
-        the result names those on which a container mounts the volume, or is about to. Entries for
-        volumes that no longer exist are dropped. Directories are only ever added.
+        The record may be out of date, for example because the user has removed a volume by hand.
+        Its `current_hosts` are corrected as follows:
+
+        - If one host has a volume's current data, that host is listed.
+        - If several hosts may have it, those are listed on which a container mounts the volume, or
+          on which a wanted instance will mount it.
+        - If a host no longer has a volume, the entry is dropped, and likewise in `copies`. The
+          entries of a host that was not asked stay.
+        - A directory is added when a container mounts it writable, and is never dropped.
         """
         current_hosts = set(self.record.current_hosts)
         names = {name for instance in self.wanted.instances for name in self.volumes_of(instance)}
@@ -309,7 +328,6 @@ class Data:
                 for instance in self.wanted.instances
                 if instance.on in keys and name in self.volumes_of(instance)
             ]
-            # The entries of the hosts that were not asked stay. The others are replaced.
             current_hosts -= {(key, name) for key in self.machines}
             current_hosts |= {(key, name) for key in (keys if len(keys) == 1 else {*used, *chosen})}
         current_hosts = {
@@ -381,8 +399,8 @@ class Data:
 
         For example, db-1 has written to /srv/db on host2, and the file renames db to postgres. The
         new postgres-1 mounts /srv/db too, so it must go to host2. If host2 is not among the
-        `sites`, this raises Conflict. A directory that another instance on host2 still mounts does
-        not count.
+        `sites`, this raises Conflict. But if another instance stays on host2 and still mounts
+        /srv/db, the data is that instance's, and postgres-1 is not sent there.
 
         The list has one machine ID, or is empty. The pair (machine ID, directory) is added to
         `claimed`, so that no other group is sent to the same data.

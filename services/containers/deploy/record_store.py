@@ -33,6 +33,8 @@ class RecordStore:
         """
         self.record = record = replace(record, serial=self.record.serial + 1)
         document, path = records.to_json(record), f"/deployment/{record.name}"
+        # `current` has the deployed containers, and `claims` any further ones that a run is about
+        # to create or has left behind. `current_hosts` and `copies` list the data.
         is_empty = not (record.current or record.claims or record.current_hosts or record.copies)
 
         def save(machine: SurveyedHost) -> None:

@@ -49,9 +49,9 @@ def was_directory(place: str) -> bool:
 def is_unmounted(place: str) -> bool:
     """Return whether the disk that had a path when it was last used is not mounted now.
 
-    For example, the stored mount point is /var/mnt/data. If the path is still below that, but now
-    belongs to a mount above it, such as /var, the disk is missing. A path that `remember` has never
-    seen gives False.
+    For example, /var/mnt/data/db was stored with the mount point /var/mnt/data. If it now belongs
+    to a mount further up, such as /var, the disk is missing. The result is False if a symbolic link
+    now leads the path out of /var/mnt/data, and for a path that `remember` has never seen.
     """
     if not (mount_point := _read(place).get("mount_point")):
         return False

@@ -13,8 +13,9 @@ container mounts the place that gear has last checked. For example, the user cha
 /srv/db from /mnt/a to /mnt/b. A reboot still mounts /mnt/a. `gear restart` compares both places,
 and moves to /mnt/b unless that would lose the data.
 
-A container's `shared_sources` are the writers that the user has allowed. A *server directory* is a
-mount that its image declares as a volume, or a database's usual data directory.
+A *writer* is another container or a process that can write to a container's data. A container's
+`shared_sources` are the writers that the user has allowed. A *server directory* is a mount at a
+path that the container's image declares as a volume, or at a database's usual data directory.
 """
 
 from __future__ import annotations
@@ -70,12 +71,12 @@ def admit(new: Container, flags: Collection[str], peers: Collection[str] = ()) -
         if writer.name in related_podman_names:
             continue
         if other := installed.get(writer.name):
-            # The writer is another of gear's containers. Two replicas may share a directory of
-            # uploads, so only a server directory is refused. Even that is accepted if the user has
-            # allowed the pair for the other container, or if this container is started with that
-            # mount already.
-            is_accepted = f"{mount.source}:{new.podman_name}" in other.shared_sources
-            if is_accepted or mount in mounts_in_use or not new.is_server_directory(mount):
+            # The writer is another of gear's containers. It needs no flag in three cases:
+            # - The user has started that container with --allow-shared beside this one.
+            # - This container is started with the same mount already, so nothing gets worse.
+            # - The mount is no server directory. Two replicas may well share their uploads.
+            is_allowed_by_other = f"{mount.source}:{new.podman_name}" in other.shared_sources
+            if is_allowed_by_other or mount in mounts_in_use or not new.is_server_directory(mount):
                 continue
         name = other.name if other else writer.name
         data_rules.enforce(_writer_facts(new, mount, writer, name), flags)
@@ -86,8 +87,9 @@ def admit(new: Container, flags: Collection[str], peers: Collection[str] = ()) -
 def prepare(container: Container) -> bool:
     """Make a container's deleted directories again, as Docker does, and remember their disks.
 
-    Returns whether the container needs a restart to see the right files, if it runs. That is so if
-    a mounted path has been replaced or made again, or if its disk is not mounted any more.
+    Returns whether a running container needs a restart to see the right files. That is so if a
+    mounted path has been replaced, as by `git pull`, if this function has made it again, or if its
+    disk is not mounted any more.
     """
     has_changed = bool(storage.replaced(container))
     for mount in storage.directories(container):
@@ -111,22 +113,26 @@ def follow_links(
     """Return `new` with the places to which its paths lead now. Raises Conflict.
 
     If a writable mount gets another place than in `old`, the two places are compared, and an empty
-    or outdated one is refused. Only the containers of a deployment have stored places. Any other
-    container mounts its paths as they are.
+    or outdated one is refused. In a rollback, the new place is always treated as one that the data
+    has moved away from, so it is refused if it is older.
+
+    Only the containers of a deployment have stored places. Any other container mounts its paths as
+    they are.
     """
     if not (new.volumes and deployments.peers_of(new.name)):
         return replace(new, data_places=())
     places = {source: storage.resolved(source) for source in storage.data_directories(new)}
     new = replace(new, data_places=tuple(places.items()))
-    had = {mount.path: mount.source for mount in old.placed_mounts}
+    # `placed_mounts` are the mounts with each source replaced by its place.
+    old_places = {mount.path: mount.source for mount in old.placed_mounts}
     for path, place, read_only in new.placed_mounts:
-        if not read_only and had.get(path, place) != place:
+        if not read_only and old_places.get(path, place) != place:
             facts = Facts(
                 container=new.name,
                 place=place,
                 contents=storage.contents(place),
-                earlier_place=had[path],
-                earlier_contents=storage.contents(had[path]),
+                earlier_place=old_places[path],
+                earlier_contents=storage.contents(old_places[path]),
                 is_left_behind=is_rollback or deployments.is_left_behind(place),
             )
             for warning in data_rules.enforce(facts, flags, command="gear deploy"):
@@ -183,8 +189,8 @@ def _other_writers(container: Container) -> dict[str, list[str]]:
         mount = places[writer.directory]
         # A container such as a backup tool may mount all of /var. It is not listed as a writer of
         # each volume and server directory below that.
-        is_private = not mount.is_host_path or container.is_server_directory(mount)
-        if not (writer.is_above and is_private):
+        is_volume_or_server_data = not mount.is_host_path or container.is_server_directory(mount)
+        if not (writer.is_above and is_volume_or_server_data):
             shared.setdefault(mount.source, set()).add(writer.name)
     return {source: sorted(names) for source, names in shared.items()}
 
@@ -218,7 +224,10 @@ def _is_gears(writer: Writer, installed: Collection[str]) -> bool:
 
 
 def _second_servers(container: Container, *, with_stopped: bool) -> Iterator[tuple[Volume, Writer]]:
-    """Yield the copies of a container's server that write to its data, and are not allowed yet."""
+    """Yield each second server that is not allowed yet, with the mount that it writes to.
+
+    `with_stopped` includes the stopped containers that Docker or podman starts at the next boot.
+    """
     places = _places(container, [mount for mount in container.mounts if not mount.read_only])
     for writer in writers.find(places, with_stopped=with_stopped):
         mount = places[writer.directory]
@@ -226,6 +235,8 @@ def _second_servers(container: Container, *, with_stopped: bool) -> Iterator[tup
         # postgres and postgis have a kind in common, because they use the same files.
         ours = data_rules.servers_of(container.image, mount.path)
         theirs = data_rules.servers_of(writer.image or writer.program, writer.path)
+        # `is_exact` means that the writer mounts this very directory. One that mounts a parent or a
+        # subdirectory is a second server only if the mount is a server directory.
         is_same_data = writer.is_exact or container.is_server_directory(mount)
         is_allowed = _allowance(mount, writer) in container.shared_sources
         # Earlier releases stored some allowed writers by their image, as `SOURCE:image NAME`.

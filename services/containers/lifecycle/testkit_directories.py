@@ -4,7 +4,7 @@ A database writes a row whenever it starts, and a web server reads pages. Each r
 through a symbolic link. The owner changes those links, and a disk is sometimes not mounted. These
 rules always hold:
 
-- The database starts only with all its rows, and neither starts without its disk.
+- The database starts only with all its rows, and neither service starts without its disk.
 - While both links lead to the current data and both disks are mounted, no deployment is refused,
   and a reboot starts each service that was running. That is also true after the owner has replaced
   a directory by a smaller one, or has moved the data.
@@ -40,7 +40,9 @@ _FREQUENT = ("deploy", "deploy", "deploy", "repair", "repair", "rollback", "rebo
 EVENTS = frozenset((*_OPERATIONS, *_SURROUNDINGS, "db", "web", "back", "refusal", "held back"))
 """The steps and the checks that a run of many histories must each reach at least once.
 
-"held back" counts the starts that `gear check-data` has refused.
+"db" and "web" check that the service starts with its data. "back" checks that a reboot restarts the
+services, and "refusal" that a refused deployment had a cause. "held back" counts the starts that
+`gear check-data` has refused.
 """
 _FILE = """
 services:
@@ -155,7 +157,8 @@ class DirectoryHistory(HostHistory):
             self.copies.discard(file.parent)
         is_relinked_to_nothing = file.parent != self.places[service] and not file.exists()
         if service == "web" and is_relinked_to_nothing:
-            # That breaks no rule. As in Compose, a read-only mount follows its link at each start.
+            # The web server may start on an empty directory. Its mount is read-only, and such a
+            # mount follows its link at each start, as in Compose.
             return
         has_data = file.exists() and file.read_text() == self.texts[service]
         self._check(service, has_data, f"{service} starts without its data")

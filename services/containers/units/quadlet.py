@@ -143,9 +143,9 @@ def _clean_exits(container: Container) -> str:
 
     podman reports a signal as 128 plus its number, so 143 is SIGTERM and 137 is SIGKILL. A normal
     stop can end with either. But 137 is also the status of a container that has run out of memory.
-    So it counts as a failure where the result matters: for a job, and with `Restart=on-failure`.
+    So 137 counts as a failure where the result matters: with `Restart=on-failure`, and for a job,
+    which is a container that may finish its work and exit.
     """
-    # Where the result matters, a container that has run out of memory must count as failed.
     is_job = container.has_identity and container.may_finish
     return "143" if is_job or container.settings.restart == "on-failure" else "137 143"
 
@@ -177,7 +177,8 @@ def _network_owners(container: Container) -> list[str]:
 def _guarded_mounts(container: Container) -> list[Volume]:
     """Return the mounts that `gear check-data` examines before each start.
 
-    Those are the host paths that are no part of the system, and the writable volumes.
+    Those are the writable volumes, and all paths of the host, even read-only ones. The system's own
+    paths are left out.
     """
     return [
         mount
@@ -189,12 +190,13 @@ def _guarded_mounts(container: Container) -> list[Volume]:
 def _data_check(container: Container) -> Iterator[str]:
     """Yield the line that runs `gear check-data` before each start.
 
-    The mounts are passed as arguments, because gear saves a container's settings only after it has
-    started.
+    `check-data` cannot look the mounts up, because gear saves a container's settings only after the
+    container has started. So the line passes them as arguments.
     """
     if mounts := _guarded_mounts(container):
         words = (
-            # Only a refusal stops the start. A gear that fails or lacks the command does not.
+            # The shell fails only if gear exits with `REFUSED_STATUS`. So the container still
+            # starts if gear crashes, or is an older release without `check-data`.
             *("sh", "-c", f'"$@"; [ $? != {REFUSED_STATUS} ]', "sh"),
             *(*gear_command(), "check-data", container.name, container.image),
             *(

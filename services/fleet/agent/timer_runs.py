@@ -44,8 +44,9 @@ class TimerRuns:
     def resume(self, recorded: float) -> None:
         """Set the stamp before the timer is started. Raises OSError.
 
-        `recorded` is the last run that the cluster has stored. If it is 0, the current time is
-        used.
+        `recorded` is the last run that the cluster has stored. If it is 0, the timer has no earlier
+        run to continue from. The stamp is then set to the current time, so that nothing is made up
+        for.
         """
         # If the job is running here right now, the stamp is the start of that run, and must stay.
         is_in_tracked_run = self.is_triggered and self.last_run
@@ -67,9 +68,9 @@ class TimerRuns:
     def on_idle(self, stamp: float, *, is_waiting: bool) -> None:
         """Count the run that began at `stamp` as completed, now that the job is not running.
 
-        A run that was stopped early does not count, so it is repeated. But if the timer itself is
-        still active (`is_waiting`), someone has stopped only the job on purpose, and the run
-        counts.
+        If fleet stops the timer and its running job, as for a move, that run does not count, and
+        the next machine repeats it. But someone may also stop only the job, and leave the timer
+        active (`is_waiting`). That is taken to be on purpose, so the run counts as completed.
         """
         if is_waiting:
             self.was_interrupted = False

@@ -18,7 +18,11 @@ from services.lib import files
 
 
 def user_name(flags: Arguments) -> str:
-    """Return the common name of the person whose certificate the flags select, or ""."""
+    """Return the common name in the certificate that the flags select, if it is a person's.
+
+    The result is "" for a machine's certificate, and if the flags do not select TLS with a
+    certificate and a CA file.
+    """
     if not (
         flags.options.endpoint.startswith("https:")
         and flags.options.cert_file
@@ -59,8 +63,8 @@ def updated_cas(text: str, trust: Trust) -> str:
     """Return a CA file with the cluster's current CAs in place of its earlier ones.
 
     Unrelated CAs in the file stay. A file that has none of the cluster's current or earlier CAs is
-    returned unchanged. That is the case if it has only the owner's own CA, which signs the
-    cluster's.
+    returned unchanged. For example, a company's own CA may have signed the cluster's CA, and the
+    user's file may have only the company's CA.
     """
     present = token.fingerprints(text)
     if present.keys().isdisjoint((*trust.cas, *trust.retired)):

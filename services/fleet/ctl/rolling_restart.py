@@ -82,6 +82,10 @@ def _siblings(name: str, names: Sequence[str]) -> list[str]:
 
 
 def _is_last_healthy_copy(client: Client, unit: Json, siblings: Sequence[str]) -> bool:
+    """Return whether a restart would interrupt a service, because no sibling is up.
+
+    A unit that serves nothing, such as a timer or a job that runs once, gives False.
+    """
     is_service = unit["name"].endswith((".service", ".socket")) and not is_meant_to_end(unit)
     return is_service and _is_any_up(client, [unit["name"]]) and not _is_any_up(client, siblings)
 

@@ -1,4 +1,9 @@
-"""Human-readable explanations of scheduling outcomes, for `fleetctl explain`."""
+"""Human-readable explanations of scheduling outcomes, for `fleetctl explain`.
+
+A *job* is a unit with its scheduling state. Its `holder` is the machine that owns the unit, or None
+if the unit is global or has no machine yet. Its `assignments` say, by machine ID, which state each
+machine has been told to give the unit. `cut_off` is the unit's setting for a machine that is down.
+"""
 
 from __future__ import annotations
 

@@ -52,9 +52,11 @@ class Harness:
     def send(self, *events: Event, auto_release: bool = True) -> list[Decision]:
         """Apply events, advance updates and drains, and return the placements and removals.
 
-        Health timers fire at once. With `auto_release`, each live machine from which a unit is
-        removed reports at once that it has stopped the unit. The decisions that follow from both
-        are returned too.
+        Two kinds of events follow at once, and the decisions that they cause are returned too:
+
+        - The scheduler's health timers fire, without any time passing.
+        - With `auto_release`, each live machine from which a unit is removed reports that it has
+          stopped the unit.
         """
         new: list[Decision] = []
         for event in events:
@@ -89,7 +91,7 @@ class Harness:
         )
 
     def holder(self, subject: Unit | str) -> str:
-        """Return the ID of a unit's holder, or `-` if it has none."""
+        """Return the ID of the machine that owns a unit, or `-` if there is none."""
         job = self.cluster.jobs[subject if isinstance(subject, str) else subject.name]
         return job.holder.machine.id if job.holder else "-"
 

@@ -10,6 +10,10 @@
 For example, with a backup every six hours, etcd fills up at 05:00. Its leader makes the backup of
 06:00, and only that member's `report` shows it. When space is freed at 07:00, the record is
 written, and all members expect the next backup at 12:00.
+
+A `Report` has the records. `last` is the last attempt of any kind, `last_good` the last that has
+succeeded, and `scheduled` the last that a scheduler has made. `stored` lists the backups at the
+destination. After a restore, the schedule is in `paused` until the owner resumes it.
 """
 
 from __future__ import annotations
@@ -110,7 +114,8 @@ class Scheduler:
         """
         report = await status.read(self._store)
         for attempt in self._unrecorded:
-            if report.scheduled in (self._superseded, *self._unrecorded):
+            has_no_newer_attempt = report.scheduled in (self._superseded, *self._unrecorded)
+            if has_no_newer_attempt:
                 good = report.last_good if attempt.error else attempt
                 report = replace(report, last=attempt, last_good=good, scheduled=attempt)
         if destination := self._uploaded.destination:
@@ -174,9 +179,10 @@ class Scheduler:
         if report.schedule is None:
             return None
         state = await records.read(self._store, records.TRUST, records.ROTATION)
-        # A backup is due at once if the last one has another CA than `issuer`. While the CA is
-        # being rotated, pass the last backup's own CA, so that this extra backup waits for the end
-        # of the rotation. The regular backups go on meanwhile.
+        # A backup contains the CA's key, so a rotation of the CA calls for an extra backup.
+        # `status.due` asks for one at once if the last backup's CA differs from `issuer`. That
+        # extra backup should wait until the rotation has ended. So during a rotation, `issuer` is
+        # the last backup's own CA, and only the regular backups are due.
         issuer = report.scheduled.ca if state.rotation and report.scheduled else state.trust.issuer
         when = status.due(report, issuer, now)
         return report if when is not None and when <= now else None
@@ -188,9 +194,10 @@ class Scheduler:
         backup of A overdue, and A would find each backup of B dated in the future. They would make
         backups in turn without a pause, and soon have replaced all older ones.
 
-        So when a new attempt of another member appears between two polls, this member assumes that
-        it was made just now, and takes the difference from its own clock as the skew. A skew of up
-        to `MAX_SKEW_S` is ignored. For an attempt that was there at the first poll, the skew is 0.
+        To avoid that, a member measures the skew whenever a new attempt of another member appears
+        between two polls. If A sees at 10:00 a new attempt of B that is dated 12:00, A adds two
+        hours to its own time. A skew of up to `MAX_SKEW_S` is ignored. An attempt that was there at
+        the first poll has an unknown age, so the skew is 0 then.
         """
         now = time.time()
         if last != self._seen:
@@ -243,7 +250,8 @@ class Scheduler:
             schedule=schedule.created,
             warning=outcome.warning,
         )
-        # Unless the previous attempt is itself unrecorded, it is the one that etcd has.
+        # Remember which attempt etcd has, so that `report` notices when another member replaces it.
+        # `before` may show an unrecorded attempt instead, and `_superseded` is already right then.
         if before.scheduled not in self._unrecorded:
             self._superseded = before.scheduled
         if outcome.error:
@@ -262,6 +270,7 @@ class Scheduler:
         with suppress(StoreError):
             report = await self.report()
             puts = {status.STORED: report.stored.encode()} if report.stored else {}
+            # `report` shows this member's attempt only if no other member has made a newer one.
             if report.scheduled == self._unrecorded[-1]:
                 for attempt in self._unrecorded:
                     puts.update(status.recording(attempt).puts)
@@ -282,7 +291,11 @@ class Scheduler:
 
     @asynccontextmanager
     async def _locked(self) -> AsyncIterator[None]:
-        """Hold the cluster's lock. A lock that this member failed to release is still its own."""
+        """Hold the cluster's lock, a key whose value is the address of the member that has it.
+
+        If this member has failed to release the lock last time, the key still has its address. It
+        then takes the lock again without waiting.
+        """
         own = self._own.address.encode()
         is_free, is_own = Guard(status.RUNNING, exists=False), Guard(status.RUNNING, own)
 
@@ -302,7 +315,7 @@ class Scheduler:
                 await self._release(is_own)
 
     async def _release(self, is_own: Guard) -> None:
-        """Keep trying for a while, because no other member can make a backup meanwhile."""
+        """Release the lock, with retries, because no other member can make a backup until then."""
         for _ in range(_RELEASE_ATTEMPTS):
             with suppress(StoreError):
                 await self._store.commit([Change((is_own,), deletes=(is_own.key,))])

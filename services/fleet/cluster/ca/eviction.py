@@ -4,7 +4,8 @@ The route takes away the machine's access, and leaves a record that keeps it out
 removes what the machine had in etcd, and rotates the CA if it was a member; see `leader`.
 
 That record is the machine's `Enrollment`, with the time of the eviction in `revoked`. In each
-function, the argument `member` is the machine that carries the eviction out.
+function, the argument `member` is the machine that carries the eviction out. A *member* runs etcd
+and has the private key of the cluster's CA. The other machines are workers.
 """
 
 from __future__ import annotations
@@ -52,6 +53,7 @@ async def carry_out(member: Member, request: Request, keep_token: bool) -> HttpR
     # Take away the machine's etcd user first. Unlike the write below, that works even if etcd's
     # database is full, which this very machine may have caused.
     await member.auth.remove(MACHINE_PREFIX + machine_id)
+    # `attempts` yields the current records again and again, until the transaction has succeeded.
     async for state in member.attempts():
         enrollment = state.machines.get(machine_id, enrollment)
         revoked_tokens: list[str] = []
@@ -73,8 +75,8 @@ async def carry_out(member: Member, request: Request, keep_token: bool) -> HttpR
     await member.update_etcd_user(MACHINE_PREFIX + machine_id)
     await member.directory.await_revocation(MACHINE_PREFIX + machine_id)
     log.info("%s has evicted the machine %s", request.caller.name or "a local user", machine_id)
-    # If the owner's own CA has signed the cluster's CA, the rotation ends that, because the leader
-    # creates a self-signed CA.
+    # The cluster's CA may be signed by a CA of the cluster's owner. Evicting a member rotates the
+    # cluster's CA, and the new one is self-signed. The response warns the owner of that change.
     loses_owners_ca = enrollment.role == MEMBER and rotation.has_own_ca(member)
     return reply({"revokedTokens": revoked_tokens, "losesOwnCA": loses_owners_ca})
 
@@ -91,7 +93,8 @@ async def remove_from_etcd(member: Member, machine_id: str, etcd_id: str) -> Non
     down = await etcd_members.unresponsive(member.etcd)
     down.pop(etcd_id, None)
     remaining = len(members) - 1
-    if remaining - len(down) <= remaining // 2:
+    keeps_majority = remaining - len(down) > remaining // 2
+    if not keeps_majority:
         hint = f"first start or evict the members that are down: {', '.join(down.values())}"
         raise RequestError(409, "etcd would lose its quorum without this member", hint)
     failure = StoreError("etcd has not removed the member")
@@ -105,7 +108,8 @@ async def remove_from_etcd(member: Member, machine_id: str, etcd_id: str) -> Non
             ) from error
         failure = error
     # The member list tells whether the removal has worked, even if the request has failed. If the
-    # removed member was etcd's leader, the list cannot be read until another has been elected.
+    # removed member was etcd's leader, the list cannot be read until a new leader is elected. So
+    # the loop goes on only while reading fails, and the first list that it gets decides.
     for _ in range(_ELECTION_ATTEMPTS):
         with suppress(StoreError):
             if etcd_id not in await etcd_members.addresses(member.etcd):
@@ -143,8 +147,9 @@ async def clear(member: Member, machine_id: str, evicted_at: float) -> bool:
 async def _release_reboot_lock(store: GatewayStore, machine_id: str) -> bool:
     """Free the reboot locks that a machine holds, in every group. Return whether that has worked.
 
-    A group's key `semaphore` has the IDs of the `holders`, and in `semaphore` the number of free
-    locks. A value that is malformed, or does not list the machine, is left alone.
+    Each group has a key that ends in `semaphore`, with a value such as
+    `{"holders": ["ID"], "semaphore": 0}`, in which the number counts the free locks. A value that
+    is malformed, or does not list the machine, is left alone.
     """
     releases = []
     for item in (await store.read(""))[0]:

@@ -1,8 +1,9 @@
 """What a secure cluster stores under the registry's prefix. Values are JSON.
 
-    cluster/bootstrapped   a marker that the first token, the grants and the container network from
-                           the members' config have been stored
-    cluster/bound-groups   a marker that a worker's own metadata selects no group config
+    cluster/bootstrapped   a marker that the initial settings in the members' config are stored: the
+                           first token, the workers' access to etcd, and the container network
+    cluster/bound-groups   a marker that a worker gets a group's config only through metadata from
+                           its token or an administrator, and not through metadata that it reports
     cluster/trust          `Trust`; the only key here that workers can read
     cluster/rotation       `Rotation`, while the CA is rotated
     cluster/tokens/ID      `JoinToken`
@@ -13,6 +14,8 @@
     conflicts/clone/IP     says that the machine at IP is a clone of a member. The value is that
                            member's address, as plain text. The key expires
     conflicts/successor/IP a marker that IP runs a restored copy of this cluster; it expires
+
+A *member* runs etcd and has the CA's private key. A *worker* does neither, and joins with a token.
 
 Times are seconds since the epoch, and a CA is named by its fingerprint. Decoding ignores unknown
 JSON keys.
@@ -38,8 +41,8 @@ USERS, STATUS = "cluster/users/", "cluster/status/"
 BOUND_GROUPS = "cluster/bound-groups"
 CLONES, SUCCESSORS = "conflicts/clone/", "conflicts/successor/"
 AWAITED = "awaited"
-"""A field that marks a worker's registration as a placeholder. A restore of etcd sets the field,
-and the worker removes it when it registers again."""
+"""A field of a worker's registration in fleet. A restore of etcd sets it, to say that the worker
+has not been heard from since. The worker removes it when it registers again."""
 MEMBER, WORKER = "member", "worker"
 USER_ROLES = ("viewer", "operator", "admin")
 USER_LIFETIME_S = 365 * 86400
@@ -168,8 +171,10 @@ class Enrollment(Record):
     cleared: bool = False
     """Whether everything that an evicted machine had in etcd has been removed."""
     knows: str = ""
-    """For a worker that was a member or is becoming one, the newest CA whose private key it may
-    have. Empty for other workers."""
+    """The newest CA whose private key this worker may have, or "" if it never had one.
+
+    A worker has such a key if it was a member, or if it has accepted an order to become one.
+    """
     demoted: bool = False
     """Whether this worker was a member."""
 
@@ -200,6 +205,7 @@ class RoleOrder(Record):
     until: float = 0.0
     """When the order expires."""
     accepted: bool = False
+    """Whether the machine has begun to carry the order out. It cannot be withdrawn after that."""
 
 
 def role_order_key(machine_id: str) -> str:
@@ -207,7 +213,11 @@ def role_order_key(machine_id: str) -> str:
 
 
 def enrollment_key(common_name: str) -> str:
-    """Return the key of the `Enrollment` for a certificate's name, or "" if there can be none."""
+    """Return the key of the `Enrollment` for a certificate's common name.
+
+    A machine's common name is `MACHINE_PREFIX` and its ID. A person's is `USER_PREFIX` and the
+    name, except that `ADMIN_NAME` has no prefix. Any other common name gives "".
+    """
     if common_name.startswith(MACHINE_PREFIX):
         return MACHINES + common_name.removeprefix(MACHINE_PREFIX)
     name = common_name.removeprefix(USER_PREFIX)
@@ -294,10 +304,10 @@ def _decode(kind: type[Record], item: Item) -> Any:
 
 
 async def read(store: Store, *keys: str) -> State:
-    """Read `keys`, or else everything. Raises StoreError."""
+    """Read `keys`, or all keys below cluster/ if none are given. Raises StoreError."""
     return State((await store.get(keys)).values() if keys else (await store.read(PREFIX))[0])
 
 
 async def commit(store: Store, change: Change) -> bool:
-    """Raises StoreError."""
+    """Run a transaction, and return whether its guards held. Raises StoreError."""
     return (await store.commit([change]))[0]

@@ -1,12 +1,17 @@
-"""A machine's copy of the records, which outlasts restarts, reboots and the absence of etcd.
+"""A machine's copy of the DNS records, which outlasts restarts, reboots and the absence of etcd.
 
 The registry is fleet's data in etcd. If it is replaced by an empty one, or restored from a backup,
 it lacks records at first although the units still run. This machine then *holds* the records that
-it had: it goes on answering with them. The held records of a unit are dropped when etcd has a
-record for that unit again, and the remaining ones after `HOLD_S`, once etcd can be reached.
+it had: it goes on answering with them. As soon as etcd has a record for web.service again, the held
+records of web.service are dropped. Any records that are still held after `HOLD_S` are dropped too,
+but only while etcd can be reached.
 
-A registry counts as replaced if etcd's cluster ID has changed, if its revision has gone back, or if
-its *marker* has changed. That is a key with a random value, which is written once in a registry.
+A registry counts as replaced in any of these cases:
+
+- etcd's cluster ID has changed, or its revision has gone back.
+- The *marker* has changed. That is the key `services`, which gets a random value once in each
+  registry. The records are the keys below it, so one scan or watch covers both.
+- etcd's history differs from the one that this machine has followed; see `_has_other_history`.
 """
 
 from __future__ import annotations
@@ -133,10 +138,10 @@ class Mirror:
     async def _has_other_history(self, found: Container[str]) -> bool:
         """Return whether etcd's history differs from the history that this machine has followed.
 
-        `found` has the keys that etcd has now. A record that is in the zone but not in `found` has
-        usually been deleted, and etcd's history then still shows it at `_revision`, the last
-        revision that this machine saw. If the history lacks the record there, the registry has been
-        replaced.
+        `found` has the keys that etcd has now. Suppose that this machine last saw revision 900
+        (`_revision`), with a record that is not in `found`. If the record was simply deleted, etcd
+        still shows it when asked for revision 900. If etcd says that revision 900 had no such
+        record, that is not the revision 900 that this machine saw, so the registry was replaced.
         """
         if not self._revision:  # This machine has not followed etcd since it booted.
             return False

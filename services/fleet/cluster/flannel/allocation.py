@@ -37,7 +37,11 @@ class ExhaustedError(StrakeError):
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """The value of a key, its revisions, and the ID of its etcd lease or 0."""
+    """The value of a key, and the revisions at which it was created and last modified.
+
+    `lease` is the ID of the etcd lease that gives the key its TTL. It is 0 for a key without a TTL,
+    such as a reservation.
+    """
 
     value: bytes
     created: int = 0
@@ -65,9 +69,9 @@ class Snapshot:
     def owner(self, name: str) -> str:
         """Return the machine that wrote a subnet's present lease, or "" if that is not known.
 
-        An owner that was written before the lease's key was created belongs to an earlier lease.
-        The present lease then comes from somebody who writes no owner, such as flannel or an
-        administrator.
+        For example, machine A's lease expires, and `owners/SUBNET` still names A. Then flannel or
+        an administrator leases the subnet, and neither writes an owner. The key under `owners/` is
+        then older than the lease's key, which shows that A is not the present owner.
         """
         lease, owner = self.entries.get(SUBNETS + name), self.entries.get(OWNERS + name)
         return self.last_owner(name) if lease and owner and owner.modified >= lease.created else ""
@@ -93,7 +97,16 @@ class Choice:
 
 
 def choose(snapshot: Snapshot, config: NetworkConfig, claim: Claim, *, secure: bool) -> Choice:
-    """Choose the machine's reservation, its lease, its previous subnet, or else a free one.
+    """Choose a machine's subnet.
+
+    The first of these is taken that fits the config, and overlaps neither another machine's subnet
+    nor one of the machine's own networks:
+
+    1. The machine's reservation.
+    2. Its present lease. Among several, the one that it has been using (`claim.previous`) is first.
+    3. The subnet that it has been using, even if that lease is gone.
+    4. A subnet whose last owner it was.
+    5. A free subnet.
 
     Raises:
         ExhaustedError: no subnet is free.
@@ -101,6 +114,7 @@ def choose(snapshot: Snapshot, config: NetworkConfig, claim: Claim, *, secure: b
     present, owners = snapshot.under(SUBNETS), snapshot.under(OWNERS)
     mine = [name for name in present if _is_mine(snapshot, name, claim, secure)]
     once_owned = [name for name in owners if snapshot.last_owner(name) == claim.machine]
+    # `subnet_of` gives None for a name that is not a subnet.
     others = filter(None, (leases.subnet_of(name) for name in present if name not in mine))
     taken = [*claim.avoid, *(subnet for subnet in others if subnet.subnet_of(config.network))]
     reserved = [name for name in mine if not present[name].lease]
@@ -129,8 +143,8 @@ def holds(snapshot: Snapshot, name: str, machine: str, *, secure: bool) -> bool:
     """Return whether a subnet's lease exists and belongs to `machine`.
 
     In a secure cluster, a worker can delete the key of its lease and create it again, after which
-    `Snapshot.owner` is unknown. The subnet must remain that worker's, so the last owner counts
-    there.
+    `Snapshot.owner` is unknown. The subnet must remain that worker's. So in a secure cluster, the
+    lease belongs to the last recorded owner, even if that record is older than the lease.
     """
     owner = snapshot.last_owner(name) if secure else snapshot.owner(name)
     return SUBNETS + name in snapshot.entries and owner == machine
@@ -139,7 +153,8 @@ def holds(snapshot: Snapshot, name: str, machine: str, *, secure: bool) -> bool:
 def _is_mine(snapshot: Snapshot, name: str, claim: Claim, secure: bool) -> bool:
     """Return whether an existing lease belongs to the machine that makes the claim.
 
-    A lease belongs to its owner. In two cases, it also belongs to the machine with its address:
+    A lease belongs to its owner. Its value also has an IP address, and in two cases the lease
+    belongs to whichever machine has that address:
 
     - The lease has no known owner, as when flannel or an administrator has written it.
     - It is a reservation, whose machine may have been reinstalled with a new ID. This does not

@@ -144,7 +144,7 @@ def _network(text: str) -> IPv4Network:
 def _subnet_len(network: IPv4Network, given: int) -> int:
     """Return the subnets' prefix length. `given` is SubnetLen, or 0 if that is not set.
 
-    The default is 24, or more if the network would otherwise have fewer than four subnets.
+    The network must have at least four subnets. So the default is 24 for a /16, but 26 for a /24.
     """
     shortest = network.prefixlen + 2
     if shortest > 30:

@@ -1,4 +1,4 @@
-"""The login message of a machine whose etcd lets anybody use fleet's registry."""
+"""The login message of an *open* cluster: one whose etcd lets anybody use fleet's registry."""
 
 from __future__ import annotations
 
@@ -54,6 +54,7 @@ class OpenNotice:
                 is_open = await self._can_read(anonymous)  # etcd may have come up in between
                 break
             await asyncio.sleep(_RETRY_S)
+        # If etcd shows its own warning, a second one is not needed.
         if not is_open or self.etcd_notice.exists():
             self.notice.unlink(missing_ok=True)
         elif not self.notice.exists():
@@ -68,7 +69,7 @@ class OpenNotice:
 
 
 def create(host: FeatureHost) -> OpenNotice | None:
-    if host.identity is not None:
+    if host.identity is not None:  # Only a machine of a secure cluster has an identity.
         NOTICE.unlink(missing_ok=True)
         return None
     return OpenNotice(host.settings().etcd, host.settings().etcd_key_prefix)

@@ -20,6 +20,7 @@ def members(url: str) -> tuple[str, ...]:
     """Return the addresses of the registered members, oldest first. Raises DiscoveryError."""
     entries = Discovery(url).entries().values()
     try:
+        # An entry is NAME=URL, such as `10.0.0.1=https://10.0.0.1:2380`.
         peers = [urlsplit(entry.partition("=")[2]) for entry in entries]
         if all(peer.scheme == "https" for peer in peers):
             return tuple(dict.fromkeys(addresses.parse(peer.hostname or "") for peer in peers))

@@ -1,4 +1,10 @@
-"""What joining a cluster needs from the machine: systemd, and a place for messages."""
+"""What joining a cluster needs from the machine: systemd, etcd's files, and the login message.
+
+The units of etcd, fleet and flanneld run the script `fleet-joined` as their `ExecCondition=`.
+It *skips* a unit's start while the machine has yet to join its cluster, because the unit would run
+without TLS. It also skips a member's etcd that has lost its data, until that etcd is *admitted* as
+a new member.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +36,7 @@ _ADMITTED = _RUNTIME / "admitted"
 _DATA_DIRECTORY = _RUNTIME / "etcd-data-dir"
 """`fleet-joined` records etcd's data directory here, and on a second line its WAL directory.
 
-Both are as the unit's environment files have set them.
+The script runs inside etcd.service, so it also sees what the unit's environment files have set.
 """
 _SET_ASIDE = "earlier-"
 _UNITS = Path(unit_path.PERSISTENT)
@@ -55,8 +61,8 @@ def start_skipped() -> None:
     for marker in skipped:
         marker.unlink(missing_ok=True)
     if skipped:
-        # Use `restart`, not `start`. If a unit's earlier start job is just being skipped, systemd
-        # would merge a second start job into it, and the unit would stay down.
+        # `fleet-joined` may be skipping a unit at this very moment. systemd would merge a `start`
+        # into the job that is being skipped, and the unit would stay down. `restart` avoids that.
         systemctl.run("--no-block", "restart", *(marker.name for marker in skipped))
 
 
@@ -114,7 +120,8 @@ def guard_against_rollback() -> None:
     """Keep etcd and fleet from starting after a rollback to a release without secure clusters.
 
     The fleetd of such a release would obey whichever local user listens on port 2379, and its etcd
-    checks less. Raises OSError or ProgramError.
+    has fewer security checks. So each unit gets a drop-in in /etc that requires the file
+    `fleet-joined`, which such a release lacks. Raises OSError or ProgramError.
     """
     units = ("etcd.service", "fleet.service", "fleet.socket")
     paths = (_UNITS / f"{unit}.d" / "10-secure-only.conf" for unit in units)

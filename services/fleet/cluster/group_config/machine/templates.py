@@ -27,16 +27,24 @@ _GRANT_RETRY_S = 5.0
 
 
 class Templates:
-    """`problems` lists the files that are not up to date. `on_change` is called when it changes."""
+    """Keeps the templates of this machine's config rendered.
+
+    `problems` says which files are not up to date. `on_change` is called whenever `problems`
+    changes.
+    """
 
     def __init__(self, etcd: GatewayClient, jobs: Jobs, on_change: Callable[[], object]) -> None:
         self._etcd, self._jobs, self._on_change = etcd, jobs, on_change
-        self._stale, self._replaced = asyncio.Event(), asyncio.Event()
+        self._stale = asyncio.Event()
+        """Set when a rendering is needed."""
+        self._replaced = asyncio.Event()
+        """Set when another config has been applied."""
         self.problems: tuple[str, ...] = ()
 
     def reload(self) -> None:
         """Follow the templates of another config, which has just been applied."""
-        self._report(self._jobs.last_rendering()[0])
+        problems, _ = self._jobs.last_rendering()  # Applying a config also renders its templates.
+        self._report(problems)
         self._replaced.set()
 
     async def run(self) -> None:
@@ -80,6 +88,7 @@ class Templates:
             await asyncio.sleep(_GRANT_RETRY_S if was_denied else _RETRY.first)
 
     async def _render(self) -> None:
+        """Render whenever `_stale` is set. After a failure, also retry with a growing delay."""
         failures = 0
         while True:
             with suppress(TimeoutError):
