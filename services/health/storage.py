@@ -67,9 +67,12 @@ def space(root: Path) -> Iterator[Problem]:
 def hidden_local_files(root: Path) -> Iterator[Problem]:
     """Yield a problem if the files of the owner and of extensions in /usr/local hide each other.
 
-    The owner's /usr/local is stored in /var/local. If no extension has files in /usr/local, it is a
-    link, and nothing is hidden. Otherwise it is either a mount, in which the owner's files hide an
-    extension's files of the same name, or it shows only the extensions' files.
+    The files that the machine's owner puts in /usr/local are stored in /var/local. A system
+    extension may have files in /usr/local too. So /usr/local is one of three things:
+
+    - A link, if no extension has files there. Nothing is hidden.
+    - A mount that merges both. The owner's files hide an extension's files of the same name.
+    - A plain directory with only the extensions' files. All of the owner's files are hidden.
     """
     if (root / "usr/local").is_symlink() or not (root / "usr/.systemd-sysext").exists():
         return
@@ -116,9 +119,14 @@ def fat32_usage(header: bytes) -> os.statvfs_result | None:
 def judge(path: str, usage: os.statvfs_result) -> Problem | None:
     """Return the problem of a file system that lacks space or inodes, or None.
 
-    It is *full* if less than 2% and also less than 64 MiB are free. It is *low* if less than 10%
-    and also less than 10 GiB are free. So a disk of 1 TiB with 50 GiB free is no problem. Inodes
-    have the same percentages, with the limits 1,000 and 1,000,000. /run is also full below 16 MiB.
+    A level is reached only if the free amount is below both its percentage and its fixed limit:
+
+        level   space            inodes
+        full    2%, 64 MiB       2%, 1,000
+        low     10%, 10 GiB      10%, 1,000,000
+
+    So a disk of 1 TiB with 50 GiB free is no problem, although that is only 5%. In addition, /run
+    is full whenever less than 16 MiB are free.
     """
     size, free = usage.f_blocks * usage.f_frsize, usage.f_bavail * usage.f_frsize
     files, free_files = usage.f_files, usage.f_favail
@@ -133,16 +141,15 @@ def judge(path: str, usage: os.statvfs_result) -> Problem | None:
         hint = "updates need its space, so remove the files that you added: sudo du -ah /boot"
     elif path in _IN_MEMORY:
         hint = f"it is in memory, so delete files or reboot: sudo du -xh -d2 {path}"
-    # The first row that applies decides. Each has: whether it means full and not just low, whether
-    # it applies, and the text.
-    for is_full, is_short, detail in (
+    # The first row that applies decides.
+    for is_full, applies, detail in (
         (True, path == "/run" and free < _RELOAD_BYTES, f"{bytes_left}, so systemd cannot reload"),
         (True, free < min(size // 50, _FULL_BYTES), bytes_left),
         (True, free_files < min(files // 50, _FULL_FILES), files_left),
         (False, free < min(size // 10, _LOW_BYTES), bytes_left),
         (False, free_files < min(files // 10, _LOW_FILES), files_left),
     ):
-        if not is_short:
+        if not applies:
             continue
         if detail is files_left:
             hint = hint.replace("du -xh", "du -x --inodes")
@@ -200,10 +207,11 @@ def _was_unmounted(name: str, manager: ServiceManager) -> bool:
     owner is taken to have done it if /data was mounted in this boot, and each unit that /data needs
     is active and was started before the unmount.
 
-    A mount also needs the mount above it. If the owner unmounts /data/db and then /data, that
-    second mount is inactive too. This is accepted if the same test shows that the owner has
-    unmounted /data.
+    There is one exception. A mount such as /data/db also needs the mount above it, /data. If the
+    owner has unmounted both, /data is inactive, which would fail the test for /data/db. So an
+    inactive /data is accepted if the same test shows that the owner has unmounted /data.
     """
+    # "ActiveExit" is when a unit last stopped, and "InactiveExit" when it last began to start.
     unmounted = manager.time(name, "ActiveExit")
     if manager[name].get("ActiveState") != "inactive" or not unmounted:
         return False

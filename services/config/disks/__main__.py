@@ -109,7 +109,8 @@ def as_json(layout: Layout, device: Device) -> dict[str, Any]:
     """Describe a device for `list --json`.
 
     `refused` gives for each action the reason why it is impossible, or null if it is possible.
-    `at_boot` lists the mount points at which the device is mounted at every boot.
+    `at_boot` lists the mount points at which the device is mounted at every boot. It is empty for
+    the system disk and the devices on it, which have `system` set.
     """
     names = (
         *("path", "type", "size", "model", "serial", "content", "label", "partition_label"),

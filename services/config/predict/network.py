@@ -24,6 +24,7 @@ _NETWORKD = ("/etc/systemd/network/", "/run/systemd/network/")
 _POSITIONAL = re.compile(r"(?<![A-Za-z0-9])eth(?:\d+\b(?!\.\d)|[*+?[])")
 """A name like eth0, or the start of a pattern like eth* or eth+, but no VLAN like eth0.10."""
 _GIVES_NAME = re.compile(r'\b(?:Name|NAME) ?= ?"?(eth\d+)(?![\w.-])')
+"""A setting that names an interface: `Name=eth0` for networkd, or `NAME="eth0"` for udev."""
 _ALWAYS_MONITORED = ("802.3ad", "balance-tlb", "balance-alb")
 """The modes of a bond for which the kernel turns link monitoring on."""
 _ADVICE = (
@@ -39,7 +40,7 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
     for path, text in setup.texts.items():
         if path.endswith((".link", ".netdev", ".rules")):
             names.update(_GIVES_NAME.findall(text))
-        if present and path.startswith(KEY_FILES):
+        if present and path.startswith(KEY_FILES):  # NetworkManager's connection profiles
             for name in re.findall(r"(?m)^interface-name=(?!eth\d)(\S+)", text):
                 if name not in present:
                     yield about_file(path, f"{path}: this machine has no interface {name}", name)
@@ -57,15 +58,19 @@ def _positional_names(
 ) -> Iterator[Notice]:
     """Report each file or script that uses a name such as eth0, if no interface has that name.
 
-    `names` are the machine's interfaces, and those that the config creates or renames. Provisioning
-    replaces `Name=eth0` in a .network file with the first interface's MAC address. If the machine's
-    interfaces are not known (`has_interfaces` is False), that has not happened yet, and the notice
-    says that it will.
+    `names` are the machine's interfaces, and those that the config creates or renames.
+
+    A .network file is a special case, because provisioning replaces its `Name=eth0` with the first
+    interface's MAC address. If only an image is simulated, there are no interfaces
+    (`has_interfaces` is False), so the file still says eth0. Its notice then announces the
+    replacement, instead of advising another name.
     """
+    # The config's scripts have no path, so they are listed with "".
     for path, text in (*setup.texts.items(), ("", setup.scripts)):
         if path.startswith(KEY_FILES) or path.endswith((".link", ".rules")):
             continue
-        # Ignore comments, descriptions, and a Name= that also has the pattern e* or en*.
+        # Ignore comments and descriptions. Also ignore a line such as `Name=eth0 en*`, because its
+        # pattern e* or en* matches a renamed interface too.
         code = re.sub(r"(?m)^[ \t]*(?:#|Description=|Name=.*\ben?\*).*", "", text)
         name = next((name for name in _POSITIONAL.findall(code) if name not in names), "")
         if not name:

@@ -6,8 +6,12 @@ the image's zz-default.network. That default handles every interface that needs 
 advertisements, so such an interface usually gets no file.
 
 For example, eth0 and eth1 in the bond bond0 give zy-bond0.netdev, zy-bond0.network, and a .network
-file with `Bond=bond0` for each member. In the code, the `uppers` of a link are the bonds, bridges
-and VLANs that are built on it.
+file with `Bond=bond0` for each member.
+
+A *link* is a physical or a virtual interface. Its `kind` is "" if it is physical, and otherwise a
+word such as `bond`. Its `uppers` are the bonds, bridges and VLANs that are built on it. Its
+`options` go into its .network file. Its `device_options` go into the .netdev file of a virtual
+link, or into the .link file of a physical one.
 """
 
 from __future__ import annotations
@@ -47,8 +51,9 @@ def files(links: Sequence[Link], notes: list[str]) -> tuple[File, ...]:
     """
     result = []
     configures_no_address = not any(link.has_addresses or link.is_manual for link in links)
-    # The links whose files can match several interfaces. If one matches `en*`, it would also take
-    # ens3 away from the default, which sorts last. So ens3 then needs a file even for plain DHCP.
+    # These links may match several interfaces: by a pattern, a driver, or a list of MAC addresses.
+    # Suppose that one of them matches `en*`, and that ens3 needs only DHCP. Without a file of its
+    # own, ens3 would get the file for `en*`, and not the default. So it gets a file after all.
     with_patterns = [link for link in links if link.name_pattern or link.driver or " " in link.mac]
     for link in links:
         uppers = [upper for upper in links if link.name in upper.members]
@@ -57,6 +62,8 @@ def files(links: Sequence[Link], notes: list[str]) -> tuple[File, ...]:
         name = re.sub(r"[^\w.-]", "_", link.name, flags=re.ASCII)[:64]
         is_container_name = (link.name_pattern or link.name).startswith(CONTAINER_PREFIXES)
         path = f"{DIRECTORY}/{'yx' if is_container_name else 'zy'}-{name}"
+        # A .link file for udev has to select a physical interface by its hardware, not by its name.
+        is_matched_by_hardware = (link.mac or link.driver) and not link.name_pattern
         if link.kind:
             result.append(File(f"{path}.netdev", _text(_netdev(link))))
             if link.inherits_mac and not link.mac:  # Otherwise udev would generate an address.
@@ -65,13 +72,14 @@ def files(links: Sequence[Link], notes: list[str]) -> tuple[File, ...]:
                     ("Link.MACAddressPolicy", "none"),
                 ]
                 result.append(File(f"{path}.link", _text(keep)))
-        elif link.device_options and (link.mac or link.driver) and not link.name_pattern:
+        elif link.device_options and is_matched_by_hardware:
             result.append(File(f"{DIRECTORY}/90-platform-{name}.link", _text(_hardware(link))))
         elif ignored := _hardware_changes(link):
             notes.append(
                 f"{link.name}: {ignored} ignored: match the interface by macaddress or driver only"
             )
-        # A config that gives no interface an address leaves the addresses to DHCP.
+        # If the config gives no link an address, each physical interface uses DHCP, unless a bond,
+        # a bridge or a VLAN is built on it.
         uses_dhcp = link.dhcp4 or (configures_no_address and not uppers and not link.kind)
         other_may_match = any(other is not link for other in with_patterns)
         if uppers or not uses_dhcp or other_may_match or _has_settings(link):
@@ -183,7 +191,8 @@ def _network(
 def _accepts_ra(link: Link) -> bool | None:
     """Return whether to accept router advertisements, or None for networkd's default.
 
-    Unless the config says otherwise, a complete static IPv6 configuration replaces them.
+    If the config does not say, they are refused only on a link that has no use for them: one with a
+    static IPv6 address, an IPv6 default route, and no DHCPv6.
     """
     if link.accept_ra is not None:
         return link.accept_ra

@@ -104,6 +104,7 @@ async def until_first_error(*coroutines: Coroutine[Any, Any, T]) -> list[T]:
         return []
     async with running(*coroutines) as tasks:
         done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_EXCEPTION)
+    # If a task has failed, its `result` raises the exception.
     return [task.result() for task in tasks if task in done]
 
 

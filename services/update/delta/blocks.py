@@ -92,11 +92,12 @@ class Plan:
         for at, source in enumerate(self.sources):
             if source != _MISSING:
                 continue
-            # The sum of a range's first block and its count is the end of that range.
-            if runs and at - sum(runs[-1]) <= _MAX_MERGE_GAP:
-                runs[-1] = (runs[-1][0], at + 1 - runs[-1][0])
-            else:
-                runs.append((at, 1))
+            if runs:
+                first, count = runs[-1]
+                if at - (first + count) <= _MAX_MERGE_GAP:
+                    runs[-1] = (first, at + 1 - first)
+                    continue
+            runs.append((at, 1))
         return runs
 
     @property
@@ -123,7 +124,7 @@ def plan(
     tail = b"".join(fetch(start, verity.end - start))
     leaves = verity.leaves(tail[BLOCK:])
     sources = array("i", [_MISSING]) * verity.blocks
-    needed: dict[bytes, list[int]] = {}
+    needed: dict[bytes, list[int]] = {}  # The positions of the blocks not in place, by digest.
     existing = _digests(target, verity, verity.blocks)
     total = (verity.blocks + local.blocks) * BLOCK
     for at in range(verity.blocks):
@@ -180,7 +181,10 @@ def write(plan: Plan, local: BlockSources, target: BinaryIO) -> None:
 
 
 def _runs(sources: Sequence[int]) -> Iterator[tuple[int, int, int]]:
-    """Yield (target block, source block, count) for ranges that are contiguous on both sides."""
+    """Yield (target block, source block, count) for each range that one read and write can copy.
+
+    The sources 7, 8, 9, 3 give (0, 7, 3) and (3, 3, 1). A range has at most `_BATCH_BLOCKS` blocks.
+    """
     first = 0
     for at in range(1, len(sources) + 1):
         if at == len(sources) or at - first == _BATCH_BLOCKS or sources[at] != sources[at - 1] + 1:

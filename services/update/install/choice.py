@@ -57,9 +57,9 @@ class ReleaseCriteria:
         wariness: Zincati's `rollout_wariness`, from 0 (first) to 1 (last). It replaces the
             machine's own place in a phased rollout.
         grant: the update server's decision. It replaces the search for the newest release.
-        is_development: whether a development image runs. Such an image carries the version
-            `running` without being that release, so every release counts as an update for it,
-            even an older one.
+        is_development: whether the machine runs a developer's own build. That build may have the
+            version 402.0.0 without being the release 402.0.0. So every release counts as an update
+            for it, even 402.0.0 or 401.0.0.
     """
 
     running: Version

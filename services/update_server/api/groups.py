@@ -164,11 +164,11 @@ async def delete_group(access: Authenticated, app_id: AppId, group_id: str) -> N
     access.caller.require(Role.ADMIN, app_id)
     async with access.db.write() as conn:
         await lock(conn, app_id, group_id)
-        # Keep the last versions of the group's machines, so that reports on vulnerabilities can say
-        # that these machines are no longer counted. The arguments select the machines in any state,
-        # whenever they were last seen, up to the number that can be kept.
+        # The group's machines are deleted with it, but may still run vulnerable versions. Note the
+        # last version of each, so that reports on vulnerabilities can say which machines they no
+        # longer count. With all states and no time limit, `lock_unseen` selects any machine.
         found = await machines.lock_unseen(
-            conn, (app_id, group_id), model.State, math.inf, strays.MAX_KEPT
+            conn, (app_id, group_id), states=model.State, since=math.inf, most=strays.MAX_KEPT
         )
         await strays.note_forgotten(conn, app_id, found)
         await conn.execute(groups.delete().filter_by(app_id=app_id, id=group_id))
@@ -192,9 +192,10 @@ async def _set_paused(access: Access, app_id: str, group_id: str, since: float |
     access.caller.require(Role.OPERATOR, app_id, group_id)
     async with access.db.write() as conn:
         group = await lock(conn, app_id, group_id)
-        # A pause holds back an update that an operator ordered for one machine only if the order is
-        # older than the pause. So pausing a paused group stores the new time: with a pause at 10:00
-        # and an order at 10:05, a second pause at 10:10 holds that machine too.
+        # An operator can order the update of one machine, and that order overrides an earlier
+        # pause. For example, the group is paused at 10:00, and a machine is ordered to update at
+        # 10:05. A second pause at 10:10 has to stop that machine. So the new time is stored even if
+        # the group is paused already. Only a change between paused and unpaused is logged.
         update = groups.update().filter_by(app_id=app_id, id=group_id)
         await conn.execute(update.values(paused_at=since))
         if (group.paused_at is None) != (since is None):

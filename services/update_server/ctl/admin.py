@@ -160,8 +160,10 @@ def _release_lock(call: Call) -> None:
 def _find_slot(call: Call, holder: str) -> tuple[str, str]:
     """Return the lock group and the lock ID of the slot that `holder` names.
 
-    `holder` is first compared with the holders' lock IDs and machine IDs. Only if none matches is
-    it taken as an alias. With --lock, only that lock group is searched.
+    A machine needs a slot of a lock group to reboot. Its *lock ID* is the ID that it has sent with
+    that request. `holder` is first compared with the lock IDs and the machine IDs of all machines
+    that have a slot. Only if none matches is `holder` compared with their aliases. With --lock,
+    only that lock group is searched.
     """
     locks = [lock for lock in call.items("locks") if call["lock"] in (None, lock["name"])]
     slots = [(lock["name"], client) for lock in locks for client in lock["holders"]]

@@ -42,7 +42,7 @@ class Evidence:
     """What the machines of one variant have shown in a rollout's current share.
 
     Attributes:
-        members: the number of the stage's places.
+        members: how many places the stage has.
         updated: the machines that have updated, without those in `lost`.
         proofs: those of the `updated` that were heard from after their soak time.
         overdue: those of the `updated` that have missed a check.
@@ -80,8 +80,9 @@ class VariantStage:
         places: how many further machines of the share may update. None means all of them.
         substitutes: how many machines outside the share may update.
         retries: how many machines may try again.
-        grants: how many places were ever taken. If this has grown by two since the machines were
-            last counted, two of the free places in that count are gone.
+        grants: how many places were ever taken. It corrects a count of the machines that is some
+            seconds old. If the count found five free places, and `grants` has grown by two since,
+            three places are left.
         hold: why no further machine gets the version at present, or empty.
         holds_reboots: whether the hold also applies to the updates that are under way.
     """
@@ -115,8 +116,10 @@ class BarrierTrial:
     Attributes:
         version: the barrier.
         pilot: the machine's ID.
-        passed: whether the machine has gone on to the rollout's version, and is a proof for that.
-        missing: whether it fell silent after it may have booted the barrier or that version.
+        passed: whether the machine has gone on from the barrier to the rollout's version, and was
+            heard from after its soak time there.
+        missing: whether the machine fell silent at a time when it may have booted the barrier or
+            the rollout's version.
     """
 
     version: str
@@ -145,25 +148,28 @@ class Rollout:
         stuck: the sum of the variants' `Evidence.stuck`.
         had_members: whether the share has ever had a machine.
         skipped: the stages that an operator ended before they were done.
-        granted: the machines that were granted the version or one of its barriers. Some have
-            `succeeded`, and some have `failed`, even if a later attempt succeeded.
+        granted: how many machines were granted the version or one of its barriers. `succeeded` and
+            `failed` count their outcomes. A machine stays in `failed` even if a later attempt has
+            succeeded.
         rolled_back: the failures that were rollbacks. `silent` counts machines that fell silent.
         brake_granted, brake_failed, brake_rolled_back: like `granted`, `failed` and `rolled_back`,
             but counted since the last reset. They decide whether the rollout stops.
         retry_before: machines that failed before this time may try again.
-        was_paused: whether an operator's pause is in force although `state` is not `PAUSED`. The
-            rollout may have been paused when it was superseded. Or it has inherited a pause from
-            the rollout before it, and is pending, stopped or cancelled.
+        was_paused: whether an operator's pause is in force although `state` is not `PAUSED`. For
+            example, the rollout of 401.0.0 is paused, and 402.0.0 is published. The old rollout
+            becomes `SUPERSEDED`, with this flag. The new one inherits the pause. If it is
+            `PENDING`, `STOPPED` or `CANCELLED` from the start, it gets this flag too.
         resets: how often an operator has reset it.
         failed_barriers: the update barriers that have failed on machines since the last reset.
         creator_subject: the OpenID Connect subject of `created_by`, or empty.
         evidence: the last count of each variant that is below 100 %.
         unmatched: the entries of the plan's canaries that match no machine.
         vacancies: the variants whose stage has a free place for a substitute.
-        cleared: the variants that have left their first stage. A variant whose first machine
-            appears later is not among them, and starts in the first stage. The value is None until
-            some variant has left that stage, and again after an operator has ended all waits with
-            `rollout advance`. While it is None, a late variant starts in the rollout's own `stage`.
+        cleared: the variants that have left their first stage. Suppose that the first arm64
+            machine appears when metal is at 50 %. arm64 is not listed, so it starts in the first
+            stage. None means that no variant is held back like this, and arm64 would start in the
+            rollout's own `stage`. The value is None until some variant has left its first stage. It
+            becomes None again if an operator runs `rollout advance` in the last stage.
         moved_at: when the rollout last made progress: a machine updated, soak time passed, or a
             share grew. Before any progress, it is when the rollout began to wait. It is None while
             no machine is left to update.
@@ -235,9 +241,11 @@ class Participant:
         ran_for: how long it had run the version when it changed to a newer one, or None.
         failure: its worst failure, as the name of a state, or empty. `error_code` and `detail`
             describe it.
-        strike: its worst failure since the rollout's last reset. Only strikes can hold or stop the
-            rollout. An error of a machine that already failed with another release gets the
-            harmless strike "carried-over", which a reset does not clear.
+        strike: its worst failure since the rollout's last reset. The decision to hold or stop the
+            rollout looks at this field, and not at `failure`. If a machine reports an error, but
+            has already failed with another release, the new version is probably not the cause. The
+            value is then "carried-over", which does not count against the rollout, and which a
+            reset does not clear.
         resets: the rollout's `resets` when the record was written. If the rollout has been reset
             since then, the two numbers differ, and `strike` is ignored.
     """

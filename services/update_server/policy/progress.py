@@ -8,16 +8,23 @@ The status is the first of these that applies:
 
 The time left is estimated only in the last case, and only if it depends on no operator or window.
 
-A *variant* is a flavor of x86-64, or another architecture, and has its own stage. A *proof* is an
-updated machine that was heard from after the stage's soak time. A *ramp* is a plan whose share of
-the group grows steadily. Throughout, `whole` counts the whole group, and `names` lists some of the
-machines that the rollout waits for.
+These terms are used:
 
-Canaries are the machines that a plan names for its first stage. `rollout.evidence` has each
-variant's last count, and `moved_at` is when the rollout last made progress. `whole.members` are the
-machines that have or need the version, and `whole.reasons` counts those that need it by their
-reason to wait. `Reason.MACHINE` means that a machine puts off the update itself, and
-`Reason.UNPROVEN` that it waits for other machines to try the version or its update barrier first.
+- Each *stage* of a plan covers a larger *share* of the group. A *ramp* is a plan without stages,
+  whose share grows steadily. *Canaries* are the machines that a plan names for its first stage.
+- A stage *soaks* for a set time after enough machines have updated. A *proof* is an updated machine
+  that was heard from after that time.
+- A *variant* is a flavor of x86-64, or another architecture. Each has its own stage, and the
+  rollout's `stage` and `percent` are those of the variant that has come furthest.
+  `rollout.evidence` has the last count of machines for each variant that is below 100 %.
+- `moved_at` is when the rollout last made progress, and `stalled_at` when a stall was reported.
+- `whole` has the counts of the whole group. `members` is the number of machines that have or need
+  the version. `failed` includes the `silent` ones, which have only stopped reporting. `reasons`
+  counts the machines that need the version by their reason to wait.
+- `Reason.MACHINE` means that a machine puts off the update itself. `Reason.UNPROVEN` means that it
+  waits for other machines to try the version or its update barrier first.
+- `names` is a text with the names of some machines that the rollout waits for.
+- An `Obstacle` is a status text with a hint.
 """
 
 from __future__ import annotations
@@ -80,7 +87,8 @@ def describe(
         hint = _look_at(names) if needs_a_look else "the rollout goes on by itself"
     if rollout.moved_at and stands_still(rollout, whole, now):
         causes = [] if blocked else list(_causes(whole))
-        # The report of a stall lists the awaited machines. Without a stall, the status names them.
+        # Once a stall has been reported, the report names the awaited machines. Otherwise the
+        # rollout only waits for machines to reboot, and the status has to name them.
         if names and not rollout.stalled_at:
             causes.append(f"waiting for {names}")
         text = "; ".join((f"no progress since {moment(rollout.moved_at)}: {text}", *causes))
@@ -116,7 +124,11 @@ def _causes(whole: GroupCount) -> Iterator[str]:
 
 
 def _needed(rollout: Rollout) -> int:
-    """Return how many machines must update for the current stage to succeed."""
+    """Return how many machines must update for the current stage to succeed.
+
+    Each variant that has been counted needs at least one update. Without such counts, and at 100 %,
+    the stage's `success_percent` is applied to the machines of the whole share.
+    """
     success_percent = stages.settings(rollout.plan, rollout.stage).success_percent
     if rollout.evidence and rollout.percent < 100:
         return sum(max(found.needed, 1) for found in rollout.evidence.values())
@@ -128,7 +140,11 @@ def _needed(rollout: Rollout) -> int:
 
 
 def _going_on(state: GroupState, whole: GroupCount) -> Iterator[EarlierRollout]:
-    """Yield the replaced rollouts that are still on their way to some machines."""
+    """Yield the replaced rollouts that are still on their way to some machines.
+
+    For example, the rollout of 402.0.0 has replaced that of 401.0.0. The old one is listed while
+    some machine runs a version below 401.0.0, unless one of the two rollouts is paused.
+    """
     for version, rollout in state.earlier.items():
         is_needed = any(above(version, running) for running in whole.versions)
         if is_needed and rollout.state is RolloutState.SUPERSEDED and state.may_widen(rollout):
@@ -199,8 +215,9 @@ def blocker(
             f"waiting for a machine that needs the update to {rollout.version}",
             "the rollout goes on by itself when one checks in",
         )
-    # The rollout is blocked if only left-out machines remain. Those of a missing architecture are
-    # not among the `members`, so they are not counted here.
+    # Some machines cannot get the release, for one of the reasons in `_LEFT_OUT`. The rollout is
+    # blocked if all other members have updated or failed. A machine whose architecture has no build
+    # is not one of the `members`, so it is not added to the sum.
     left_out = sum(whole.reasons[reason] for reason in _LEFT_OUT if reason != Reason.ARCHITECTURE)
     if left_out and whole.updated + whole.failed + left_out >= whole.members:
         return next(_left_out(whole))
@@ -228,6 +245,7 @@ def _waits_for_operator(rollout: Rollout) -> Obstacle | None:
     """Return an obstacle if the plan has ended below 100 %, or a stage needs a confirmation."""
     if not rollout.plan.stages or rollout.percent >= 100:
         return None
+    # Only the variants that have come furthest can wait for an operator.
     leading = {
         variant: found
         for variant, found in rollout.evidence.items()
@@ -301,8 +319,9 @@ def _warnings(
             f"publish a fixed release, or if it is good, run `rollout start --version {head}`",
         )
     for version, halt in state.group.halts.items():
-        # The group was going back from `version`, and this rollout replaced the downgrade before
-        # that reached 100 %. The machines that are still on `version` no longer go back.
+        # For example, the group was being downgraded from 402.0.0 to 401.0.0 (`back_to`). This
+        # rollout replaced the downgrade before it had reached 100 %, so `recalled` is false. The
+        # machines that are still on 402.0.0 then no longer go back.
         is_ended = halt.back_to and not halt.recalled and not rollout.plan.downgrade
         if is_ended and (machines := whole.versions.get(version)):
             yield Obstacle(
@@ -313,7 +332,11 @@ def _warnings(
 
 
 def _untested(rollout: Rollout, whole: GroupCount) -> Iterator[Obstacle]:
-    """Yield why some machines wait although the rollout is in its last stage."""
+    """Yield why some machines wait for other machines to go first.
+
+    A finished rollout may have a variant that is still in an earlier stage. And an update barrier
+    is first given to one machine of each variant, the `pilot` of a trial.
+    """
     if not whole.reasons[Reason.UNPROVEN]:
         return
     hint = "in the last stage, `rollout advance` ends the wait"
@@ -362,12 +385,13 @@ def _noun(rollout: Rollout, variant: str) -> str:
 def _is_predictable(state: GroupState, rollout: Rollout, whole: GroupCount, now: float) -> bool:
     """Return whether the end depends only on the plan, the limits and the machines' usual pace."""
     policy = state.group.policy
+    # Progress is expected within two check intervals. If the group allows only so many updates per
+    # period, a whole period may be added to that.
     usual_gap: float = 2 * (policy.interval or DEFAULT_INTERVAL)
     if policy.max_per_period:
         usual_gap += policy.period
     longest_gap = max(usual_gap, policy.silence_timeout)
-    # Progress is expected within two check intervals, plus the period of a limit per period. After
-    # a longer gap, the past pace says nothing about the rest.
+    # After a longer gap, the past pace says nothing about the rest of the rollout.
     is_slow = rollout.moved_at is not None and now - rollout.moved_at > longest_gap
     needs_windows = policy.windows and (rollout.percent < 100 or limits.window_wait(policy, now))
     needs_operator = any(stage.confirm for stage in rollout.plan.stages[rollout.stage : -1])
@@ -410,7 +434,8 @@ def _seconds_to_update(
     """
     policy, plan = state.group.policy, rollout.plan
     previous_percent = plan.stages[rollout.stage - 1].percent if rollout.stage else 0
-    # The share includes the machines of the earlier stages, which say nothing about this one.
+    # The share includes the machines of the earlier stages. With 50 machines at 50 %, after a stage
+    # of 10 %, about 10 had updated before this stage began, and are left out of its pace.
     at_start = rollout.members * previous_percent / rollout.percent if previous_percent else 0
     goal = _needed(rollout) if later_stages else rollout.members
     part_done = min((rollout.updated - at_start) / (goal - at_start), 1) if goal > at_start else 1
@@ -419,7 +444,8 @@ def _seconds_to_update(
     per_stage = spent / part_done if part_done > 0 and rollout.members else interval
     stages_to_come = float(later_stages)
     if later_stages and rollout.percent and (policy.max_concurrent or policy.max_per_zone):
-        # With a fixed number of slots, a stage takes longer the more machines it has.
+        # If only so many machines may update at once, a stage takes longer the more machines it
+        # has. If this stage goes from 10 % to 20 %, the remaining 80 % take eight times as long.
         percent_to_come = plan.stages[-1].percent - rollout.percent
         stages_to_come = percent_to_come / (rollout.percent - previous_percent)
     return per_stage * (1 - max(part_done, 0) + stages_to_come)

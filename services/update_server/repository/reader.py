@@ -2,8 +2,15 @@
 
 `read` verifies the TUF metadata, and turns each release into a `Package` with one `Offer` for each
 channel. It also finds out which files can be downloaded, because a mirror may have the metadata
-before the files, and an export may have only some *variants* (flavors and architectures). At a URL,
-it looks only for the files of the newest releases and of update barriers.
+before the files, and an export may have only some *variants* (flavors and architectures).
+
+In a directory, the files of all releases are looked for at every reading. At a URL, each look costs
+a request, so it depends on the release's position in its channel:
+
+- The 2 newest releases are looked for at every reading.
+- The rest of the 10 newest, and the update barriers, are looked for until they are complete, and
+  again after each change of the repository.
+- Older releases are never looked for. Their files are assumed to be there.
 """
 
 from __future__ import annotations
@@ -93,23 +100,20 @@ def read(
         served: set[tuple[str, ...]] = set()
         missing: set[tuple[str, str]] = set()
         unchanged = previous is not None and previous.snapshot == session.snapshot.version
-        # At a URL, each look for a file costs a request. While the snapshot is the same, the
-        # releases that were complete at the previous reading are assumed to be so still.
         known_served = previous.served if previous and unchanged and not location.directory else ()
         for channel in channels:
             offers = sorted(channel.offers, key=lambda offer: offer.version, reverse=True)
-            barriers = {offer.floor for offer in offers}
+            barriers = {offer.floor for offer in offers}  # The metadata calls a barrier `floor`.
             for rank, offer in enumerate(offers):
                 version = str(offer.version)
                 key, package = (channel.name, version), packages[version]
                 if package.offers[channel.name].pruned:
                     continue
-                # `rank` is 0 for the channel's newest release. In a directory, all releases are
-                # looked for, and at a URL only the `_NEWEST` and the update barriers (`floor`). The
-                # files of a release that is not looked for count as present.
+                # `rank` is 0 for the channel's newest release.
                 present = signed = {files.variant.name for files in offer.all_files}
                 is_relevant = location.directory or rank < _NEWEST or offer.version in barriers
-                if is_relevant and (rank < _WATCHED or key not in known_served):
+                is_known_complete = rank >= _WATCHED and key in known_served
+                if is_relevant and not is_known_complete:
                     present = _present(source, channel.name, offer)
                 served.update([key] if present == signed else ((*key, name) for name in present))
                 if not present:
@@ -194,10 +198,14 @@ def _is_pruned(session: trust.Session, channel: str, offer: trust.Offer) -> bool
 def _notes(
     session: trust.Session, channel: str, package: Package, old: Package | None, *, unchanged: bool
 ) -> str:
-    """Return what a release changes in each of its channels, or else its own notes.
+    """Return the notes of a release.
+
+    Each channel signs its own notes, with what the release changes for that channel's machines.
+    These are joined under headings such as "In stable". If no channel has any, the release's notes
+    file is used.
 
     `old` is the release at the previous reading, or None. Its notes are reused if the repository is
-    `unchanged`. Otherwise they are read again, because a promotion to another channel adds notes.
+    `unchanged`. Otherwise the channels' notes are read again, because a promotion adds notes.
     """
     if old and unchanged:
         return old.release_notes
