@@ -9,8 +9,9 @@ a source is Debian's. The first of these facts that is known decides that:
 1. The `Origin` in the release file that apt has downloaded from the source.
 2. The key that the source names in `Signed-By`.
 3. The form of the source: a URL such as `.../debian`, a suite such as `trixie` or `trixie-updates`,
-   and the component `main`. Many vendors call their suite `stable`, so a source with that suite is
-   taken for Debian's only if the host also has one with a suite such as `stable-updates`.
+   and the component `main`. Many vendors call their suite `stable`. So a source with the suite
+   `stable` is taken for Debian's only if another source of this form has a suite such as
+   `stable-updates`.
 """
 
 from __future__ import annotations
@@ -28,8 +29,10 @@ SCHEMES = ("http", "https", "file", "copy")
 _CONF = re.compile(
     r'//.*|#.*|/\*[\s\S]*?\*/|"(?P<text>[^"]*)"|(?P<word>[^\s{};"]+)|(?P<mark>[{};])'
 )
+"""A token of apt.conf: a comment, a quoted text, a bare word, or a punctuation mark."""
 _PROXY = re.compile(r"acquire::(https?)::proxy(?:::(.+))?")
 _LINE = re.compile(r"deb\s+(?:\[([^]]*)\]\s+)?(\S+)\s+(\S+)([^#]*)")
+"""A line of sources.list: `deb [OPTIONS] URL SUITE COMPONENT...`."""
 _DEBIAN_SUITE = re.compile(r"[a-z]+(-(proposed-)?updates|-security|-backports\S*|/updates)?")
 _DEBIAN_KEYRING = "debian-archive-"
 

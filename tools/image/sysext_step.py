@@ -1,11 +1,20 @@
 """Build step that creates a systemd system extension (sysext) from the /usr of packages.
 
-Inputs: `packages.toml`, `layout.toml` (for its seed), `brand`, `version`, and `base` (to check that
-no file is also in the OS image). An optional input directory <name> holds an `overlay` and a
-`tree.toml` for the extension. For a brand's own extension, that directory is in the input
-`extensions`. Three more inputs are optional. `notices.json` has the notices of statically linked
-code. `modules` has a brand's kernel modules. `installed` has the packages that a brand has added to
-the OS image, whose libraries the extension may use.
+Inputs:
+
+    packages.toml   says which files of the packages are dropped
+    layout.toml     has the seed from which UUIDs and the verity salt are derived, reproducibly
+    brand, version  name the OS and the release that the extension fits
+    base            the files of the OS image, to check that the extension hides none of them
+
+Optional inputs:
+
+    <name>          a directory with an `overlay` and a `tree.toml` for the extension
+    extensions      for a brand's own extension, the directory that contains <name>
+    notices.json    the copyright notices of statically linked code
+    modules         a brand's kernel modules
+    installed       the packages that a brand has added to the OS image, whose libraries the
+                    extension may use
 
 Parameters: `name`, and `architecture` if it is not x86-64.
 
@@ -90,10 +99,10 @@ def compose(
     base = step.inputs["base"]
     present = tarball.load_index(base / "base.json", base / "base.tar").members
     image_notices = licences.in_tree({path: entry.node for path, entry in present.items()})
-    own = licences.of_packages(tree, step.debs, step.inputs.get(licences.LOCKED), image_notices)
+    notices = licences.of_packages(tree, step.debs, step.inputs.get(licences.LOCKED), image_notices)
     merge.drop(tree, [*rules.drop, "etc/*", "var/*"])
-    if own:
-        apply.overlay(tree, [licences.archive(f"extension-{name}", own)])
+    if notices:
+        apply.overlay(tree, [licences.archive(f"extension-{name}", notices)])
     apply.overlay(tree, module_bundle.shipped(step.inputs, name))
     source = (
         step.inputs["extensions"] / name if "extensions" in step.inputs else step.inputs.get(name)
@@ -114,7 +123,8 @@ def compose(
     apply.overlay(tree, [release_file(name, brand.id, level, flavor.architecture(step))])
     # An extension must not hide a file of the OS image, with two exceptions. A file of the
     # extension's overlay may do so on purpose. And both files may come from the same package,
-    # because a brand may have added one of the extension's packages to its image.
+    # because a brand may have added one of the extension's packages to its image. A node's `origin`
+    # is "overlay" or the name of its package.
     duplicates = sorted(
         path
         for path, node in tree.items()
@@ -136,7 +146,11 @@ def compose(
 
 
 def check_overlay(overlay: Iterable[Node], name: str) -> None:
-    """Raise ImageError for a file that the image would omit, or for which systemd rejects it."""
+    """Raise ImageError if the overlay has a file that an extension cannot contain.
+
+    The image has only /usr, so a file elsewhere would be lost. /usr/local has the files of the
+    machine's owner. And systemd rejects an extension that has /usr/lib/os-release.
+    """
     for path in (node.path for node in overlay if node.kind is not Kind.DIRECTORY):
         if not path.startswith("usr/") or path.startswith(("usr/local/", "usr/lib/os-release")):
             raise ImageError(

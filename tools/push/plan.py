@@ -6,7 +6,7 @@ changed and changed back is simply no longer in it.
 The *baseline* describes the running image. `baseline.sources` has the digest that each source file
 had at the build, and `baseline.rows` has the kind, origin, owner, mode and hash of each path of the
 image. `now` has the digests of the sources in the work tree. A digest is a SHA-256, with the suffix
-`EXECUTABLE` or `LINK` for such files.
+`EXECUTABLE` for an executable file, or `LINK` for a symbolic link.
 
 A file can be pushed if the build would only copy it. For example, you edit a script in the overlay.
 If the image's script has the hash that its source had at the build, the build has copied it
@@ -121,6 +121,7 @@ def make(sources: Sources, now: Digests, baseline: Baseline, extensions: Collect
         layer[etc_snapshot.ARCHIVE] = _etc_archive(_changed(tree, changes))
     is_interpreted = _outdates_compiled(modules, baseline, graph)
     if is_interpreted:
+        # Hide the compiled libraries, so that etcd runs from its source.
         layer |= {path: None for path in baseline.rows if path.startswith(_LIBRARY)}
     if changes:
         layer[development.RELEASE_FILE] = file(development.RELEASE_FILE, b"ID=_any\n", "push")
@@ -133,10 +134,12 @@ def _require_only_files(
 ) -> None:
     """Raise NeedsImage for a changed source that is neither a service's file nor in an overlay.
 
-    BUILD and .proto files always need a build. A source of a system extension is a special case: it
-    needs a build if the machine has that extension `loaded`, and is ignored otherwise. The sources
-    of the extension `cockpit` include services/console and, if it is loaded, all that those modules
-    import.
+    BUILD and .proto files need a build even there.
+
+    The sources of a system extension, such as docker, are a special case. A change to them needs a
+    build if the machine has that extension `loaded`, and is ignored otherwise. The extension
+    `cockpit` is built from services/console. If it is loaded, every module that services/console
+    imports counts as one of its sources too.
     """
     known = {"cockpit", "docker", "kubernetes", *sources.brand.extensions}
     console: set[str] = set()
@@ -150,9 +153,9 @@ def _require_only_files(
         if extension in known:
             if extension in loaded:
                 raise NeedsImage(f"{path} is a part of the extension {extension}")
-        elif path.endswith(("/BUILD", ".proto")) or not path.startswith(
-            ("services/", *sources.overlays)
-        ):
+            continue
+        is_build_input = path.endswith(("/BUILD", ".proto"))
+        if is_build_input or not path.startswith(("services/", *sources.overlays)):
             raise NeedsImage(f"{path} has changed")
 
 
@@ -180,11 +183,13 @@ def _overlay_changes(
         is_link = was.endswith(LINK) or digest.endswith(LINK)
         if is_link or _NEEDS_BUILD_OR_BOOT.fullmatch(path) or not _is_copied(path, was, baseline):
             raise NeedsImage(f"{source} takes effect only in a build or a boot")
+        # `covered` has the paths at which an overlay has replaced a package's file.
         if not digest and path in baseline.covered:
             raise NeedsImage(f"{source} is gone, so a package provides /{path} again")
         node = file(path, sources.read(source), "overlay", _mode(digest)) if digest else None
         if node and row and path in baseline.installed and is_from_brand:
-            # As in the build, a brand's file gets the owner and mode of the package's file.
+            # The brand's file replaces a file of a package that the brand has `installed`. As in
+            # the build, it gets the owner and mode of the package's file.
             old_file = replace(node, mode=int(row["mode"], 8), uid=row["uid"], gid=row["gid"])
             node = installed.in_place_of(old_file, node)
         elif node and row and was:
@@ -241,9 +246,10 @@ def _is_copied(path: str, was: str, baseline: Baseline) -> bool:
         return all(entry is None or entry["kind"] == Kind.DIRECTORY.value for entry in above)
     if was:
         return bool(row.get("sha256") == was.removesuffix(EXECUTABLE))
-    # A new file of the overlay replaces one that the image has. That is a plain copy if the old
-    # file came from a package. It need not be if the build made the old file, for example from
-    # brand.toml, a Containerfile or the presets.
+    # A new file of the overlay replaces one that the image has. If the old file came from a
+    # package, the build would just copy the new file over it. But if the build made the old file
+    # itself, for example from brand.toml, a Containerfile or the presets, only a build can tell
+    # which of the two wins.
     return row["kind"] != Kind.DIRECTORY.value and row["origin"] not in (
         *units.OWN_ORIGINS,
         units.ORIGIN,

@@ -158,8 +158,9 @@ def _architecture(path: Path) -> Architecture:
 def _prune(cache: Path) -> None:
     """Delete the cached disks that were used longest ago, so that `_CACHED_DISKS` remain.
 
-    A raw disk that a machine's own disk is based on has a second hard link, from `kept.hold`. It is
-    neither deleted nor counted.
+    A VM that is kept between runs has a qcow2 overlay, which needs its cached disk to stay. The
+    module `kept` marks such a cached disk with a second hard link. A disk with that mark is not
+    deleted, and does not count towards the limit.
     """
     unheld = (path for path in cache.glob("*.raw") if path.stat().st_nlink == 1)
     newest = sorted(unheld, key=lambda path: path.stat().st_mtime, reverse=True)

@@ -141,8 +141,8 @@ def add_files(tree: dict[str, Node], layer: Installed, listed: Collection[str]) 
     only as a dependency, the base's file stays. For example, a mere dependency on kmod does not
     replace the base's `modprobe`.
 
-    A directory that the tree has already is replaced only if the layer gives it another owner than
-    root:root.
+    If both have a directory at the same path, the tree's directory keeps its owner and mode. The
+    exception is a directory that the layer gives to an account other than root:root.
     """
     for path in layer.report.removed:
         if not state_files.on_state(path):
@@ -217,8 +217,9 @@ def accounts(report: Report, ids: InstallLock, known: Accounts) -> Node:
                 "give it the ID that your releases had, in both places",
             )
     owner_ids = install_lock.OWNER_IDS
-    # The `r` line makes systemd-sysusers on a machine give new accounts IDs from the range of the
-    # machine's owner. Debian's static accounts follow, unless their names or IDs are in use.
+    # `OWNER_IDS` are reserved for the system accounts that a machine's owner creates later. The `r`
+    # line makes systemd-sysusers take new IDs from that range. Then come the accounts that every
+    # Debian system has, except those whose name or ID the tree uses already.
     lines = [f"r - {owner_ids[0]}-{owner_ids[-1]}", *sysusers.unclaimed(report.static, known)]
     lines += [f"g {name} {ids.groups[name]}" for name in report.groups if name not in known.groups]
     lines += [
