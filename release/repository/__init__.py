@@ -17,8 +17,8 @@ The parts, from top to bottom:
     garbage                          removes files that the metadata no longer references
     withdrawn                        reads the manifest and the SBOMs of a withdrawn release
     synthetic                        a large fake channel for tests and benchmarks
-    publish, releases                the operations, one transaction each. The first has roll out,
-                                     withdraw and refresh, and the second has add and promote
+    publish, releases                the operations, one transaction each: roll out, withdraw and
+                                     refresh in `publish`; add and promote in `releases`
     release_files                    the files and deltas that adding and promoting publish
     repository                       a repository with its keys, and the steps of every change
     channel_log                      the history of a channel: its releases with their notes, read

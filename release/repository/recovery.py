@@ -4,10 +4,12 @@
 
 - The *served* copy, which machines read, has all that they have seen. `resume_from_served` simply
   allows publishing again.
-- A backup may lack roles that machines know, and TUF clients refuse a snapshot that drops a role.
-  They forget their snapshot only when its key is replaced (TUF specification, section 5.3.11). So
-  `move_past_lost_state` requires new snapshot and timestamp keys, and skips ahead in the metadata's
-  version numbers. By default it pauses every release, because later withdrawals may be lost.
+- A backup may be older than what machines have seen. Each release has a TUF role in each of its
+  channels, such as `stable-401.0.0`, so the backup may lack roles. TUF clients refuse a snapshot
+  that drops a role, and forget their old snapshot only when its key is replaced (TUF specification,
+  section 5.3.11). So `move_past_lost_state` requires new snapshot and timestamp keys, and skips
+  ahead in the metadata's version numbers. By default it pauses every release, because withdrawals
+  that were made after the backup may be lost.
 
 For example, the backup is from Monday. On Tuesday, this host published 402.0.0 and withdrew
 401.0.0. A restore from the backup repeats the withdrawal, which the host remembers. It also records
@@ -75,8 +77,9 @@ def take_copy(
     either side, a `SalvagedStore` looks for a good one in the further `copies`, and collects the
     good files in its `replacements`.
 
-    `is_served` means that machines read `origin`. If such a copy is the older side, its snapshot
-    must be one that the directory once had.
+    `is_served` means that machines read `origin`. That matters if the directory keeps its own
+    state, which machines will get next. The directory must then have had the snapshot of `origin`
+    at some time. If it never had, someone else has published there, and the restore is refused.
 
     Returns:
         the paths of the signed test results and rebuilder statements that the caller must add to
@@ -103,6 +106,7 @@ def take_copy(
         our_state = our_store.load(roots)
         own_retention = settings.load(store).keep_releases
         names = their_store.all_sizes().keys()
+        # These are the files that only the copy has, or only the directory.
         on_one_side = names ^ store.all_sizes().keys() if store.directory.is_dir() else ()
         if (
             our_state is None
@@ -175,7 +179,9 @@ def _repair(repository: Repository, copy: Path, names: Iterable[str]) -> None:
 def _set_retention(repository: Repository, keep: int | None, log: Log) -> None:
     """Set the number of releases that keep their images to `keep`, or to all if that is None.
 
-    This undoes the setting that came with a copy, which may be outdated and would delete images.
+    A restore also brings the copy's setting, which may be outdated. If the copy says 3 and the
+    owner has since chosen 10, the images of seven releases would be deleted. So the caller passes
+    the value that should apply, and the user is told how to get the copy's value.
     """
     if (found := settings.load(repository.store).keep_releases) != keep:
         settings.change(repository.store, lambda old: replace(old, keep_releases=keep))
@@ -206,7 +212,7 @@ def resume_from_served(repository: Repository, now: datetime.datetime) -> None:
 
 
 def _resume(repository: Repository) -> None:
-    """Allow publishing in a repository that has all that machines have seen."""
+    """Allow publishing, by removing the files that mark a copy and an unfinished restore."""
     if state := repository.state():
         stop_old_collectors(repository.store, state)
     for name in (COPY, RESTORING):
@@ -243,12 +249,13 @@ def move_past_lost_state(
 def _assume_promotions(edit: Edit) -> None:
     """Make new machines follow the safest channel, if their release may have been promoted to it.
 
-    For example, the backup has 400.0.0 in stable and 401.0.0 in beta. 401.0.0 may have reached
-    stable since, and users may have its images from there. A new machine finds its channel by the
-    names of the roles, so without a role `stable-401.0.0`, those machines would follow beta. This
-    adds that role. It is empty, and so offers nothing.
+    The safest channel is the last of alpha, beta and stable that has had a release. A new machine
+    follows the safest of those channels that have a role for the release that it runs.
 
-    The safest channel is the last of alpha, beta and stable that has had a release.
+    For example, the backup has 400.0.0 in stable and 401.0.0 in beta. 401.0.0 may have reached
+    stable since, and users may have downloaded its images from there. Without a role
+    `stable-401.0.0`, their machines would follow beta, so this function adds that role. The role is
+    empty, and so offers nothing.
     """
     channels = edit.published.channels
     used = [channels[name] for name in CHANNELS if name in channels and channels[name].versions]

@@ -14,6 +14,7 @@ Terms:
 
 - `subject` is the release that the request names, such as 402.0.0 above. The functions that take it
   look only at the other releases, because `admission` or `requalified` judges the subject.
+- A *barrier* is a release that machines must install before a later one.
 - A `Finding` is the status of one requirement. A release's `Record` has its findings from when it
   entered the channel.
 - A release's history has `waived`, the keys of the findings that were waived after it entered, and
@@ -71,7 +72,8 @@ def requalified(
     """Judge a release again before its rollout changes. Return the channel with any new waivers.
 
     The release must have no blocker, and must meet those of today's requirements that `_is_due`
-    selects. Once it does, the rules that older tools bypassed are settled, and are forgotten.
+    selects. If it passes, `bypassed` is cleared in its history: a release that older tools
+    published in breach of a rule is examined in full once, and is then treated like any other.
 
     Raises:
         RefusedError: a finding blocks, and the request does not waive it.
@@ -104,7 +106,11 @@ def requalified(
 def refuse_blocked_barriers(
     state: PublishedState, new: ChannelState, subject: Version | None, facts_of: FactsLookup
 ) -> None:
-    """Raise RefusedError if a change sends machines through a barrier with a blocker."""
+    """Raise RefusedError if a change sends machines through a barrier with a blocker.
+
+    `state` is from before the change, and `new` is the channel after it. A release that machines
+    were already installing before the change is not examined.
+    """
     old = state.channel(new.name)
     known = {offer.version for offer in installed_offers(old)}
     for offer in installed_offers(new):
@@ -154,13 +160,17 @@ def _reasons_against_path(
 ) -> Iterator[str]:
     """Yield why machines must not be sent to the release `goal`, each as the end of a sentence.
 
-    The reasons are the blockers of `goal`, what machines would lose by it without anyone having
-    accepted that, and the blockers of the barriers on the way. A barrier is not examined if
-    machines were already installing it before the change.
+    There are three kinds of reason:
+
+    - `goal` has a blocker.
+    - `goal` has a *loss* that nobody has waived: it lacks something that the channel's machines
+      have now.
+    - A barrier on the way to `goal` has a blocker. A barrier is not examined if machines were
+      already installing it before the change.
     """
     installed = {offer.version for offer in installed_offers(state.channel(channel.name))}
-    # `step` walks back from the goal to its barrier, to that one's barrier, and so on. The offers
-    # are newest first, so one pass finds them all.
+    # `step` walks back from the goal to its barrier, to the barrier's barrier, and so on. The
+    # offers are newest first, so one pass finds them all.
     step = goal.version
     for offer in installed_offers(channel):
         if offer.version != step:
@@ -184,7 +194,8 @@ def _is_due(channel: ChannelState, request: SetRollout, finding: Finding) -> boo
     - A requirement that was waived stays waived. Damaged results are left to `open_blockers`.
     - If no machine has been offered the release yet, it must meet every other requirement.
     - Otherwise, a requirement applies only if the percentage grows, and only if it was judged when
-      the release entered or its check has run since. The days are never asked for again.
+      the release entered or its check has run since. The requirement `DAYS`, which is a minimum
+      time in the previous channel, does not apply again.
 
     For example, 401.0.0 entered stable at 10 %, with a pass of `audit` that is valid for two days.
     To go to 100 % a week later, it needs a new pass. It does not need a check that stable began to
@@ -198,6 +209,7 @@ def _is_due(channel: ChannelState, request: SetRollout, finding: Finding) -> boo
         return False
     if set(history.waived).issuperset(_waiver_keys(finding)):
         return False
+    # `rollout` is the release's last percentage, and `spans` are the past periods of its offer.
     was_ever_offered = history.rollout or history.spans
     if not was_ever_offered:
         return True
@@ -211,8 +223,9 @@ def _blockers(
 ) -> Iterator[Finding]:
     """Yield all blockers of a release in a channel, waived or not.
 
-    A withdrawal with the reason `LOST` is none: a restore lost the release's files, which says
-    nothing against the release. A channel without a gate (`EXEMPT`) ignores all but withdrawals.
+    A withdrawal with the reason `LOST` is not a blocker: a restore lost the release's files, which
+    says nothing against the release. In alpha, which requires no checks (`EXEMPT`), only
+    withdrawals are blockers.
     """
     withdrawals = [
         f"was withdrawn from {other.name}: {withdrawal.why}"
@@ -224,6 +237,8 @@ def _blockers(
         yield Finding(WITHDRAWAL, Status.FAILED, "; ".join(sorted(withdrawals)))
     if channel.name in EXEMPT:
         return
+    # `before` is the release from which the channel's machines would update. If an upgrade from it
+    # has failed, only a retry from that same release settles the failure.
     before = upgraded_from(channel.listing, version)
     yield from standing_failures(facts.results or {}, before.manifest.sha256 if before else "")
     if facts.damaged:

@@ -82,9 +82,12 @@ def static_code(
 ) -> tuple[list[Component], dict[str, str]]:
     """Return components for the code that is statically linked into the `linking` components.
 
-    There is one for each source package that their `links` name. The caller must put these first in
-    the SBOM. A source package may have the name of a binary package, and a reader that indexes
-    components by name keeps the last one, which should be the binary package.
+    A component's `links` are the source packages in its fields `Built-Using` and
+    `Static-Built-Using`. Each of those source packages gets one new component.
+
+    A source package may have the same name as a binary package, such as openssl. A reader that
+    indexes components by name keeps the last one, which should be the binary package. So the caller
+    must put the new components first in the SBOM.
 
     Args:
         system: the component of the Debian release.
@@ -115,7 +118,10 @@ def static_code(
 
 
 def locked_notices(inputs: Mapping[str, Path]) -> dict[str, str]:
-    """Return the copyright files of statically linked code, of the base and of the brand."""
+    """Return the copyright files of statically linked code, by `NAME VERSION` of its source.
+
+    They come from two files notices.json: one for Strake's own packages, and one for the brand's.
+    """
     paths = (inputs.get(_NOTICES), inputs["brand"] / _NOTICES)
     documents = (json.loads(path.read_bytes()) for path in paths if path and path.is_file())
     return {source: text for document in documents for source, text in document["texts"].items()}

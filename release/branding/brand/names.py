@@ -1,7 +1,10 @@
 """Internal names that contain "strake" in every brand, because programs depend on them.
 
-These are paths, units, commands, variables, kernel arguments, signed fields, credential names and
-logger names. Unit, command and logger names (`strake.<package>`) are discovered from the source
+A brand's published files are scanned for leftovers of another brand, such as the word "strake". The
+scan must not report these names: "Welcome to Strake" is a leftover, but /usr/lib/strake is not.
+
+The names are paths, units, commands, variables, kernel arguments, signed fields, credential names
+and logger names. Unit, command and logger names (`strake.<package>`) are discovered from the source
 tree, so a new unit, command or service needs no entry here or in any brand.
 """
 

@@ -2,6 +2,10 @@
 
 Each file begins with a header. It has the settings from which the file was generated, and a
 checksum of those settings and of the file's body. Any edit makes the checksum wrong.
+
+The argument `pattern` is a glob for the files that may have been generated for a brand, such as
+`.github/workflows/acme-*.yml`. That also matches the files of a brand acme-lite, so only the header
+tells whose a file is.
 """
 
 from __future__ import annotations
@@ -90,12 +94,14 @@ def save(
 
 
 def _stamped(body: str, settings: Settings) -> str:
+    """Return a file's whole text: the header, and then `body`."""
     fields = json.dumps(dataclasses.asdict(settings))
     checksum = hashlib.sha256(f"{fields}\n{body}".encode()).hexdigest()[:16]
     return f"{_NOTICE}# settings: {fields}\n# checksum: {checksum}\n{body}"
 
 
 def _is_untouched(text: str, brand: str) -> bool:
+    """Return whether a file was generated for `brand`, and has not been edited since."""
     header, settings = _HEADER.search(text), _settings(text)
     if header is None or settings is None or settings.brand != brand:
         return False
@@ -103,6 +109,7 @@ def _is_untouched(text: str, brand: str) -> bool:
 
 
 def _settings(text: str) -> Settings | None:
+    """Return the settings in a file's header, or None if the header is missing or invalid."""
     header = _HEADER.search(text)
     try:
         return Settings(**json.loads(header[1])) if header else None

@@ -3,7 +3,8 @@
 act contacts servers on the internet by default, so both programs run in a network namespace that
 has only a loopback interface. They evaluate the pipeline files. This module adds what only the real
 platforms have: environments, identity tokens and GitHub's actions. Each job gets an empty home
-directory and a new clone.
+directory and a new clone. The *forge* is the mock of the platform itself: its git server, secrets
+and variables.
 
 In the clone, `./strake` is the script `LAUNCHER`. It writes its arguments and its environment to
 files, and signals the test through the FIFO `requests`. The test runs the command with fake builds,
@@ -71,7 +72,8 @@ git checkout -q -B "$GITHUB_REF_NAME" "origin/$GITHUB_REF_NAME"
 _KEEP_CHECKOUT = 'if [ "$2" = --delete-excluded ] && [ -e "${!#}/.git" ]; then exit 0; fi'
 """The first line of a wrapper for rsync, which skips the copy into an existing checkout.
 
-gitlab-ci-local uses that copy to reset a job's checkout before `after_script`. GitLab does not.
+Before `after_script`, gitlab-ci-local resets a job's checkout with `rsync --delete-excluded`, which
+GitLab does not do. `${!#}` is rsync's last argument, the destination.
 """
 _RESTORE = """\
 for saved in "$FORGE/cache/$RESTORE_KEYS"*; do
@@ -106,6 +108,7 @@ class RunnerPrograms:
 
     act: Path
     gitlab: tuple[Path, Path]
+    """The command of gitlab-ci-local: Node.js, and the script."""
     rsync: Path
 
     @classmethod
@@ -173,6 +176,7 @@ class PipelineRunner:
         return all(outcomes)
 
     def _github_job(self, argv: list[str | Path], job: Any, clone: Path, identity: str) -> bool:
+        """Run one job with its environment's secrets. `identity` goes into its identity tokens."""
         environment = job.get("environment", "")
         for name, value in self._forge.secrets.get(environment, {}).items():
             argv.append(f"--secret={name}={value}")
@@ -186,7 +190,7 @@ class PipelineRunner:
             return self._execute(argv, clone)
 
     def _gitlab(self, clone: Path, trigger: Trigger) -> bool:
-        _, jobs = yaml.load_all((clone / ".gitlab-ci.yml").read_text(), yaml.CSafeLoader)
+        _header, jobs = yaml.load_all((clone / ".gitlab-ci.yml").read_text(), yaml.CSafeLoader)
         # Make the clone look like GitLab's: a detached HEAD, and origin with the job's token.
         # gitlab-ci-local reads the project's name from the remote gcl-origin.
         for arguments in (
@@ -221,10 +225,11 @@ class PipelineRunner:
         return passed
 
     def _gitlab_variables(self, jobs: Any, branch: str, home: Path) -> dict[str, Any]:
-        """Return the content of gitlab-ci-local's variables file, with values by environment.
+        """Return the content of gitlab-ci-local's variables file.
 
-        gitlab-ci-local ignores `id_tokens`, so each token becomes a variable of its job's
-        environment.
+        Each variable has a value for each deployment environment in which it is set, as in
+        `{"HOME": {"values": {"*": PATH}}}`, where "*" means all environments. gitlab-ci-local
+        ignores `id_tokens`, so each token becomes a variable of its job's deployment environment.
         """
         forge = self._forge
         scopes = {name: dict(secrets) for name, secrets in forge.secrets.items()}
@@ -281,6 +286,7 @@ class PipelineRunner:
         return runner.returncode == 0
 
     def _answer(self) -> int:
+        """Run the command that `LAUNCHER` has asked for, and return its exit status."""
         directory = self._forge.directory
         arguments = (directory / "arguments").read_text().split("\0")[:-1]
         variables = (directory / "environment").read_text().split("\0")[:-1]
@@ -290,6 +296,11 @@ class PipelineRunner:
 
 
 def _write_action(forge: Path, name: str, inputs: Sequence[str], script: str) -> None:
+    """Write the substitute for one of GitHub's actions.
+
+    The script gets each input as a variable: `fetch-depth` as FETCH_DEPTH. The input `path` becomes
+    FILES, since PATH is taken, and a leading ~ in it is expanded.
+    """
     env = {"FORGE": str(forge)}
     for field in inputs:
         variable = "FILES" if field == "path" else field.upper().replace("-", "_")

@@ -1,7 +1,10 @@
 """Find approximate matches between old and new data, as bsdiff does.
 
-A recompiled program contains the same code at other offsets and with other addresses. A match
-therefore continues as long as most of its bytes are equal, and ends only where another offset fits
+A match has a *shift*, which is the position of its bytes in the old data minus their position in
+the new data. If 100 bytes are inserted into a file, everything after them has the shift -100.
+
+A recompiled program contains the same code at other positions and with other addresses. A match
+therefore continues as long as most of its bytes are equal, and ends only where another shift fits
 better. The search is deterministic. Its results are as good as those of bsdiff, whose suffix
 sorting takes minutes on long runs of zeros.
 """
@@ -34,7 +37,7 @@ number, a match that is off by one record would look good enough, and would neve
 _SCORE_LENGTH = 128
 """Number of bytes over which a candidate is compared with the current match."""
 _MIN_GAIN = 12
-"""Number of additional equal bytes that another offset needs to replace the current match."""
+"""Number of additional equal bytes that another shift needs to replace the current match."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,15 +57,16 @@ def find_matches(old: bytes, new: bytes, offset: int = 0, growth: int = 0) -> It
 
     `offset` is the approximate position of `new` within `old`. `growth` is the change in total
     size. If the data has grown by 1 MiB, a byte's old position may be 1 MiB earlier, so the search
-    reaches that much further back. If the data has shrunk, it reaches further ahead. The extension
-    is at most `WINDOW`.
+    reaches that much further back. If the data has shrunk, it reaches further ahead. In either
+    direction, it reaches at most `WINDOW` further.
     """
-    back, ahead = (REACH + max(0, min(moved, WINDOW)) for moved in (growth, -growth))
+    back = REACH + max(0, min(growth, WINDOW))
+    ahead = REACH + max(0, min(-growth, WINDOW))
     last: Match | None = None
     for at in range(0, len(new), WINDOW):
         # Each window of `new` is searched in `near`, the part of `old` that starts at `begin`. The
-        # search starts with the previous match's shift, and its positions are relative to both
-        # parts.
+        # search starts with the previous match's shift. It counts positions from the start of the
+        # window and of `near`, so that shift is converted first, and each result is converted back.
         begin = max(0, min(offset + at, len(old) - WINDOW) - back)
         near = old[begin : max(0, offset + at) + WINDOW + ahead]
         shift = (last.shift if last else offset) + at - begin
@@ -82,8 +86,8 @@ def find_matches(old: bytes, new: bytes, offset: int = 0, growth: int = 0) -> It
 class _Search:
     """The search for matches within one window.
 
-    The current match begins at `_start` in the new data, has the offset `_shift` to the old data,
-    and is known to hold up to `_matched_to`. `_index` finds old data by `_KEY` bytes of it.
+    The current match begins at `_start` in the new data, has the shift `_shift`, and is known to
+    be good up to `_matched_to`. `_index` finds old data by `_KEY` bytes of it.
     """
 
     def __init__(self, old: bytes, new: bytes, shift: int) -> None:
@@ -111,7 +115,11 @@ class _Search:
         return self._found
 
     def _find_better_match(self, at: int) -> int:
-        """Look for a better match for the next bytes. Return the offset to continue at."""
+        """Look for a better shift in the next `_SHORT` bytes. Return the position to continue at.
+
+        A candidate is a place where the index finds the same `_KEY` bytes in the old data. It
+        replaces the current match if it has clearly more equal bytes in the next `_SCORE_LENGTH`.
+        """
         new, get = self._new, self._index.get
         end = min(at + _SHORT, len(new))
         for here in range(at, end):
@@ -119,7 +127,7 @@ class _Search:
             if old_at is None or old_at - here == self._shift:
                 continue
             score = self._count_equal(here, old_at, _SCORE_LENGTH)
-            if score < 2 * _MIN_GAIN:
+            if score < 2 * _MIN_GAIN:  # Little more than the key itself is equal.
                 continue
             if score > self._count_equal(here, here + self._shift, _SCORE_LENGTH) + _MIN_GAIN:
                 self._end_match(here, old_at - here)
@@ -156,7 +164,7 @@ class _Search:
             end += _best_prefix(self._xor(matched_to, matched_to + shift, stop - matched_to))
         start = stop
         if next_shift is not None:
-            first = max(matched_to, -next_shift)
+            first = max(matched_to, -next_shift)  # It cannot grow past the start of the old data.
             start -= _best_prefix(self._xor(first, first + next_shift, stop - first)[::-1])
             if start < end:
                 current_xor = self._xor(start, start + shift, end - start)

@@ -108,9 +108,9 @@ def plan(
     Args:
         brands: the brands whose locks and architectures count.
         only: the source or binary names to update. If there are none, everything is updated.
-        built: the brand that is to be released. The archive has the packages that this brand uses,
-            but may lack others. If the locked version of such another package is gone from the
-            mirror too, the package is updated even if `only` does not name it.
+        built: the brand that is to be released. A package that this brand does not use, such as a
+            test tool, is updated even if `only` does not name it, if its locked version can no
+            longer be downloaded. See `_unavailable_unused`.
         frozen_base: whether only the brands' packages may change, as in a product.
 
     Raises:
@@ -175,7 +175,7 @@ def _holds_by_name(
     """Return the holds that have not expired, by the name of the package that they hold.
 
     A hold on a binary package, such as libssl3, is also listed under the package's source, openssl.
-    If the source has a hold of its own, that one stays.
+    If openssl has a hold of its own, the entry for openssl is that hold.
     """
     by_name = {entry.package: entry for entry in holds if not entry.expired}
     if not by_name:
@@ -184,7 +184,8 @@ def _holds_by_name(
         name for scope in scopes for installation in scope.installations for name in installation
     }
     for name in sorted(locked.intersection(by_name)):
-        by_name = dict.fromkeys(sorted(_with_sources([name], scopes)), by_name[name]) | by_name
+        for_source = dict.fromkeys(sorted(_with_sources([name], scopes)), by_name[name])
+        by_name = for_source | by_name  # The existing entries win.
     return by_name
 
 
@@ -199,8 +200,8 @@ def _kept_back(
     if not holds:
         return {}
     newest = functools.cache(scope.catalogue.newest)
-    # On an architecture that no brand uses, a hold does not apply to a package whose locked version
-    # is gone, so that this package does not make the update fail.
+    # Suppose that no brand is built for arm64, and the held version of a package is no longer
+    # available for arm64. The hold is then ignored there, so that the update does not fail.
     gone = {} if scope.is_used else _unavailable_unused(scope, (), built)
     found = {}
     for installation in scope.installations:
@@ -230,6 +231,7 @@ def _require_available(kept: Mapping[str, _KeptPackage], scope: _Scope) -> None:
 
 
 def _refuse_removed(kept: Mapping[str, _KeptPackage], relocked: Sequence[Relocked]) -> None:
+    """Raise BumpError if a held package has dropped out of the locks, as nothing needs it now."""
     before = {package.name for lock in relocked for package in lock.before.packages}
     after = {package.name for lock in relocked for package in lock.after.packages}
     if removed := sorted(kept.keys() & (before - after)):
@@ -240,6 +242,7 @@ def _refuse_removed(kept: Mapping[str, _KeptPackage], relocked: Sequence[Relocke
 
 
 def _refuse_held(kept: Mapping[str, _KeptPackage], moving: Collection[str]) -> None:
+    """Raise BumpError if a held package is among `moving`, and the mirror has another version."""
     for name, package in kept.items():
         if package.update and name in moving:
             raise BumpError(
@@ -303,33 +306,30 @@ class _Scope:
 
 
 def _relock(
-    root: Path, scope: _Scope, keeps: Callable[[str], bool], *, frozen_base: bool
+    root: Path, scope: _Scope, stays: Callable[[str], bool], *, frozen_base: bool
 ) -> list[Relocked]:
     """Resolve the locks of one architecture again, and return those that change.
 
-    A package for whose name `keeps` returns True stays at its version. All others are updated.
+    A package for whose name `stays` returns True keeps its version. All others are updated.
     """
     base, catalogue, architecture = scope.base, scope.catalogue, scope.architecture
 
-    def held(packages: Iterable[LockedPackage]) -> list[LockedPackage]:
-        return [p for p in packages if keeps(p.name)]
+    def staying(packages: Iterable[LockedPackage]) -> list[LockedPackage]:
+        return [package for package in packages if stays(package.name)]
 
     new_base = base
     if not frozen_base:
         listed = package_list.load(commands.package_list_path(root), architecture)
-        new_base = commands.resolve_lock(listed, catalogue, held(base.packages)).with_set_dates(
-            base
-        )
-    found = [
-        Relocked(
-            commands.lock_path(root, architecture), base, new_base, architecture, scope.is_used
-        )
-    ]
-    if not found[0].is_changed:  # That is the base's lock.
+        new_base = commands.resolve_lock(listed, catalogue, staying(base.packages))
+        new_base = new_base.with_set_dates(base)
+    base_path = commands.lock_path(root, architecture)
+    relocked_base = Relocked(base_path, base, new_base, architecture, scope.is_used)
+    found = [relocked_base]
+    if not relocked_base.is_changed:
         new_base = base  # It will not be written, so the brands are resolved against the old lock.
     for brand, before in scope.own:
         resolved = resolution.resolve_packages(
-            root, brand, new_base, catalogue, held(before.packages)
+            root, brand, new_base, catalogue, staying(before.packages)
         )
         path = brand_packages.lock_path(brand, architecture)
         found.append(
@@ -339,7 +339,7 @@ def _relock(
         )
     for brand in scope.with_modules:
         before = module_lock.load(brand)
-        after = module_lock.resolve(root, brand, new_base, catalogue, held(before.packages))
+        after = module_lock.resolve(root, brand, new_base, catalogue, staying(before.packages))
         found.append(Relocked(brand.directory / module_lock.FILE, before, after))
     return [relocked for relocked in found if relocked.is_changed]
 
@@ -430,13 +430,19 @@ def _select(
 
 
 def _refuse_base_packages(scope: _Scope, named: set[str], required: Collection[str]) -> None:
-    """Raise BumpError if a product's update would have to change packages of the base."""
+    """Raise BumpError if a product's update would have to change packages of the base.
+
+    For example, a product adds htop. Naming openssl is refused. Naming htop is refused only if its
+    new version requires a newer package of the base, such as libc6.
+    """
     of_base = {package.name for package in (*scope.base.subset("image"), *scope.module_tools)}
     of_product = {
         name for installation in scope.installations[1:] for name in installation
     } - of_base
-    # If none of the named packages is the product's own, all of them belong to the base.
-    refused = of_base & {*named, *required} if named & of_product else named
+    # If the product has none of the named packages, all of them are refused. That includes those of
+    # the base's other sets, such as a compiler, which are not in `of_base`.
+    is_any_own = bool(named & of_product)
+    refused = (of_base & {*named, *required}) if is_any_own else named
     if refused:
         raise BumpError(
             f"a product cannot update {', '.join(sorted(refused))}",
@@ -452,21 +458,22 @@ def _unavailable_unused(scope: _Scope, named: Collection[str], built: Brand) -> 
     of a test tool, which no cut has archived. Resolving the lock would fail on that tool, and hold
     up the fix. So the tool is updated too, unasked. Each package maps to the reason for the report.
     """
-    is_used = scope.architecture in brand_packages.debian_architectures(built)
+    is_built = scope.architecture in brand_packages.debian_architectures(built)
     optional = set(_OPTIONAL_SETS)
     if scope.architecture == NATIVE:
         optional |= archive.unused_sets(built)
-    extras = [
+    unused = [
         package
         for package in scope.base.packages
-        if not is_used or optional.issuperset(package.sets)
+        if not is_built or optional.issuperset(package.sets)
     ]
     for brand, lock in (
         *scope.own,
         *((brand, module_lock.load(brand)) for brand in scope.with_modules),
     ):
-        extras += lock.packages if brand.directory != built.directory else ()
-    lost = set(extras) - scope.catalogue.available_controls(extras).keys()
+        if brand.directory != built.directory:
+            unused += lock.packages
+    lost = set(unused) - scope.catalogue.available_controls(unused).keys()
     return {
         package.name: "the locked version is gone" for package in lost if package.name not in named
     }

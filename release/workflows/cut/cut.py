@@ -82,7 +82,8 @@ class CutError(ReleaseError):
 class Request:
     """The parameters of a cut. If `version` is None, the next version as of `now` is used.
 
-    `guard` finds what the release would take away from the channel.
+    `guard` compares the release with the channel's earlier releases, to find its losses and to
+    write the channel's notes. If `guard` is None, neither is done.
     """
 
     root: Path
@@ -163,7 +164,8 @@ def cut(request: Request, effects: SideEffects) -> Result:
         tree.require_full_history()
         _require_clean_tree(tree)
         _require_complete_brand(request.root, request.brand)
-        # Loading the state also sets the flag for rotated keys, which the next line checks.
+        # The repository may have newer keys than this checkout. Loading its state notes that in
+        # `repository.keys`, where `require_current_keys` looks for it.
         request.repository.state()
         require_current_keys(request.repository.keys)
         _check_keys(request, tree)
@@ -194,8 +196,8 @@ def plan_cut(request: Request) -> tuple[Version, ApprovedChange]:
         ReleaseError: the cut would be refused, whatever the build produces.
     """
     repository = request.repository
-    # The keyring says that the channel has a gate, but the caller has supplied no gate rules.
-    if repository.keys.keyring.gates(request.channel) and not repository.publisher.gates():
+    needs_gate = repository.keys.keyring.gates(request.channel)
+    if needs_gate and not repository.publisher.gates():  # These are the checkout's gate rules.
         raise CutError(f"{request.channel} takes only qualified releases", "supply its rules")
     state = repository.state()
     require_current_keys(repository.keys)
@@ -246,7 +248,9 @@ def _preview(
 ) -> ApprovedChange:
     """Return what adding the release would change, without publishing. Raises if it is refused."""
     offer = offer_of(manifest, now)
-    addition = AddRelease(request.channel, offer, request.policy, "", facts, request.overrides)
+    addition = AddRelease(
+        request.channel, offer, request.policy, facts=facts, overrides=request.overrides
+    )
     return request.repository.preview(state, addition, now)
 
 
@@ -343,7 +347,10 @@ def _check(
     manifest: Manifest,
     gate: Record | None,
 ) -> tuple[CheckResult, ...]:
-    """Run the release checks. Raises CutError if any of them fails."""
+    """Run the release checks on each variant, which is a flavor on an architecture.
+
+    Return the results of the first variant. Raises CutError if a check fails on any of them.
+    """
     candidate = Candidate(
         root=request.root,
         directory=stage.files,
@@ -443,6 +450,7 @@ def _sign_for_secure_boot(
     roles = [variant.role(role) for variant in brand.variants for role in signed]
 
     def build_unsigned() -> tuple[bytes, ...]:
+        """Build the UKIs, and return the data that still lacks a signature."""
         effects.build(tuple(built.addresses[role] for role in roles))
         facts = (built.output(role, "uki.json", request.root) for role in roles)
         return tuple(
@@ -452,6 +460,7 @@ def _sign_for_secure_boot(
         )
 
     module_digests = tuple(modules.unsigned(request.root, brand, effects.build).values())
+    # Signing a module changes the UKI, so the UKI is built only once all modules are signed.
     payloads = () if module_digests else build_unsigned()
     _require_clean_tree(tree)
     if not payloads and not module_digests:
@@ -465,8 +474,8 @@ def _sign_for_secure_boot(
             modules.require_signed(request.root, brand, effects.build)
             payloads = build_unsigned()
         effects.detail(f"sign the UKI and its TPM policy with {brand.keys.key_uri}")
-        secureboot.sign(brand, payloads, signer)
-        secureboot.sign(brand, build_unsigned(), signer)
+        secureboot.sign(brand, payloads, signer)  # round 2
+        secureboot.sign(brand, build_unsigned(), signer)  # round 3
         tree.commit(f"Sign the UKI of {version}", file)
     except BaseException:
         tree.restore(file)
@@ -497,10 +506,12 @@ def _choose_version(request: Request, state: State | None) -> Version:
 
 def _fields(request: Request, tree: WorkTree) -> dict[str, Json]:
     """Return the additional manifest fields. They are identical in every clone."""
+    # A *line* is a brand's own channel, such as lts2027. For alpha, beta and stable, this is "".
     line = versions.line_of(request.channel)
     own: dict[str, Json] = {LINE: line} if line else {}
-    # CHOOSES_CHANNEL says that a new machine follows the most stable channel with this release. The
-    # update agent can do that in exactly those trees whose commands obey published rules.
+    # CHOOSES_CHANNEL says that a new machine follows the most stable channel that has this release.
+    # The update agent of an old tree, as on a hotfix branch, cannot do that. The trees whose agent
+    # can are the same ones that have the package of release rules, which `has_rules` detects.
     if Tools.at(tree, "HEAD").has_rules:
         own[CHOOSES_CHANNEL] = True
     return {
@@ -567,7 +578,7 @@ def _check_keys(request: Request, tree: WorkTree) -> None:
     for role in (request.channel, "snapshot", "timestamp"):
         keys.require_threshold(role)
     signers = keys.signers(request.channel)
-    if request.channel == TEST_KEY_CHANNEL:
+    if request.channel == TEST_KEY_CHANNEL:  # That is alpha, which public test keys may sign.
         return
     brand = request.brand
     name = brand.directory.name

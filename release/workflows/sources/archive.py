@@ -37,8 +37,9 @@ from tools.debian.transport import Transport
 
 DIRECTORY = ".packages"
 
+_BASE_LOCK = "os/packages/packages.lock"
 _LOCKS = (
-    "os/packages/packages.lock",
+    _BASE_LOCK,
     "3rdparty/debian/bookworm.lock",
     "3rdparty/debian/bullseye.lock",
 )
@@ -55,7 +56,7 @@ def unused_sets(brand: Brand) -> set[str]:
     if flavors.METAL not in brand.flavors:
         unused.add("metal")
     elif brand.metal_only:
-        unused.add("kbuild")
+        unused.add("kbuild")  # Only the default flavor has a kernel that is compiled here.
     if not brand.images and not (brand.directory / "Containerfile").exists():
         unused.add("buildkit")
     if not brand.architectures:
@@ -100,9 +101,9 @@ def save(
         local_files.add_to_store(listed, brand.directory, store)
     packages = {package.sha256: package for listed in locks.values() for package in listed}
     unused = unused_sets(brand)
-    # A rebuild needs only the files named packages.lock. The lock of another architecture is in a
-    # directory of that name, such as arm64, and all of its packages are needed. Of the locks for
-    # x86-64, a package is needed unless all of its sets are unused.
+    # A rebuild needs only the locks that are named packages.lock, and not bookworm.lock, say. From
+    # the lock of another architecture, such as arm64/packages.lock, it needs every package. From a
+    # lock for x86-64, it needs each package that is in at least one set that the brand uses.
     needed = [
         package
         for path, listed in locks.items()
@@ -204,7 +205,7 @@ def restore(packages: Iterable[LockedPackage], repository: Path, store: Path) ->
 
 def _lock_paths(brand: str, architectures: Iterable[str]) -> list[Path]:
     """Return the paths of all locks that a brand may have. Some of the files may not exist."""
-    base, own = Path(_LOCKS[0]), BRANDS / brand / "packages.lock"
+    base, own = Path(_BASE_LOCK), BRANDS / brand / "packages.lock"
     by_name = (lock.for_architecture(path, name) for name in architectures for path in (base, own))
     return list(dict.fromkeys([*map(Path, _LOCKS), *by_name, BRANDS / brand / module_lock.FILE]))
 
