@@ -5,6 +5,9 @@ the cause of any problem, and publishes the result in `local`, from which the ag
 
 A unit is *displaced* if its name now belongs to a unit of the machine itself, and *overridden* if a
 drop-in on the machine changes its `ExecStart=`. Either is reported as `Outcome.REFUSED`.
+
+A timer's *job* is the unit that the timer starts, such as backup.service for backup.timer. A queued
+start or stop is always called a *systemd job* here.
 """
 
 from __future__ import annotations
@@ -110,7 +113,7 @@ class UnitStates:
         self.local.pop(name, None)
 
     def interrupt_runs(self, job: str) -> None:
-        """Note that a unit which timers may have started is being stopped before its end."""
+        """Note that the unit `job` is being stopped, so that its timers do not count this run."""
         for timer in self._timers_of(job):
             timer.was_interrupted |= timer.is_triggered
 
@@ -150,7 +153,9 @@ class UnitStates:
         self._status_reads = reading = self._status_reads + 1
         for entry in entries:
             entry.status = found.get(entry.unit.name, _NOT_LOADED)
-        for entry, status, since in [(entry, entry.status, entry.since) for entry in entries]:
+        # Copy these values now, because other tasks may change the entries during each `await`.
+        readings = [(entry, entry.status, entry.since) for entry in entries]
+        for entry, status, since in readings:
             displaced = entry.refusal or await self._diagnose(entry, status)
             # The diagnosis takes time. Meanwhile, another refresh may have published a later
             # reading, or the unit may have been started, stopped or replaced. This reading is then
@@ -191,15 +196,16 @@ class UnitStates:
     async def _follow_runs(self, entry: Entry, timer: TimerRuns, status: UnitStatus) -> None:
         """Note whether the unit that a timer starts, its job, is running. Count a finished run."""
         # The stamp is the time at which the timer last started its job. systemd sets it after it
-        # has queued the job. Reading the stamp before the job's status therefore never pairs a new
-        # stamp with the idle status from before that run.
+        # has queued that start. Reading the stamp before the job's status therefore never pairs a
+        # new stamp with the idle status from before that run.
         stamp, name = timer.stamp(), timer.settings.job
         found = (await self._systemd.status([name])).get(name, _NOT_LOADED)
         is_running = found.active in RUNNING and found.sub != "exited"
         job = self.entries.get(name)
-        # A move waits for a triggered job, so a job that runs forever must not count. A job is
-        # expected to end if its file says so, or if it was neither started by fleet nor has
-        # `Restart=always`.
+        # While `is_triggered` is set, a move to another machine waits for the job to end. For a
+        # server that a timer merely starts, that wait would be in vain. So the flag is set only if
+        # the job is expected to end: its file says so, or else fleet has not started it and it does
+        # not have `Restart=always`.
         may_end = job is not None and (job.ends or not (job.since or job.restarts_always))
         timer.is_triggered = is_running and may_end
         # If fleet has started the timer and it is no longer active, the machine is probably
@@ -233,7 +239,8 @@ class UnitStates:
             restarts=run.restarts,
             last_run=timer.last_run if timer else 0.0,
         )
-        # During a stop, no request counts as carried out, so the reconciler repeats a failed stop.
+        # The reconciler stops a unit if the cluster's request is later than this time. Until a stop
+        # has succeeded, -1 makes every request look new, so that a failed stop is tried again.
         stop_request = -1.0 if entry.stopping else entry.stop_request
         local = LocalUnit(
             *(self.amend(unit, state), unit.requirements.cut_off, stop_request, unit.contents),

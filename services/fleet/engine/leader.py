@@ -3,9 +3,9 @@
 A new leader rebuilds its state from the registry. Each decision is guarded by the leader key, so a
 former leader cannot commit anything.
 
-A leader of an older release would not carry out the drains and updates that the API stores. A
-leader of this release shows that it does so by copying the leader key to the key `MOVER`. If this
-engine finds a leader without that copy, it takes over at once.
+A leader of an older release would ignore the drains and rolling updates that operators ask for. To
+tell the two apart, a leader of this release writes the leader key's value to a second key, `MOVER`.
+If this engine finds a leader that has not done so, it takes over at once.
 """
 
 from __future__ import annotations
@@ -83,7 +83,12 @@ class Engine:
             self._metrics.clear("fleet_engine_leader_start_time")
 
     async def _lead(self, leader_guard: Guard) -> None:
-        """Turn each batch of events into decisions, commit them, and set their timers."""
+        """Turn each batch of events into decisions, commit them, and set their timers.
+
+        `step` decides what one event calls for, and `pursue` then takes the next steps of drains,
+        rolling updates and rebalancing. Conflicts, timers and deadlines go back into the `feed`
+        after a delay, and so cause further events.
+        """
         cluster = self.cluster = ClusterState()
         log.info("this engine is now the leader")
         self._metrics.set("fleet_engine_leader_start_time", time.time())

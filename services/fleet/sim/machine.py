@@ -41,7 +41,7 @@ class SimulatedMachine:
         self.can_receive = self.can_send = True
         """Whether messages from and to the registry are delivered."""
         self._unanswered = False
-        """Whether a request has arrived whose response was lost. No further one then arrives."""
+        """Whether a response was lost, after which `send_request` drops all further requests."""
         self.powered = False
         self._world = world
         self._boot_count = 0
@@ -270,8 +270,9 @@ class _Agent:
 
         def fetch() -> Callable[[], None]:
             keys, assigned = self._world.keys, {}
-            for item in keys.read(f"placed/{self._machine.id}/"):
-                name = item.key.split("/", 2)[2]
+            prefix = f"placed/{self._machine.id}/"
+            for item in keys.read(prefix):
+                name = item.key.removeprefix(prefix)
                 stored = keys.get(f"units/{name}")
                 unit = decode_unit(name, stored.value or b"") if stored else Unit(name, "")
                 assigned[name] = AssignedUnit(
@@ -355,7 +356,11 @@ class _Agent:
     def _release(self, name: str, revision: int) -> None:
         def write() -> Callable[[], None]:
             changes: tuple[Change, ...] = release(name, self._machine.id, revision)
-            any(self._world.commit(change) for change in changes)  # The second is a fallback.
+            # The first change succeeds only if this machine is the unit's holder. Otherwise the
+            # second one deletes just this machine's assignment and state.
+            for change in changes:
+                if self._world.commit(change):
+                    break
             return lambda: None
 
         self._machine.send_request(write)

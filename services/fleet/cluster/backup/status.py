@@ -82,11 +82,16 @@ class Attempt(Record):
     schedule: float = 0.0
     """For a scheduled backup, the schedule's `created`."""
     warning: str = ""
+    """Why old backups were not deleted, although this one has succeeded."""
 
 
 @dataclass(frozen=True, slots=True)
 class Outcome(Record):
-    """The result of the child process that makes one scheduled backup."""
+    """The result of the child process that makes one scheduled backup.
+
+    `name` is the new backup's file name, and `stored` has the names for the record `Stored`. The
+    other fields are like those of `Attempt` and `Schedule`.
+    """
 
     name: str = ""
     ca: str = ""
@@ -170,7 +175,8 @@ def due(report: Report, issuer: str, now: float) -> float | None:
     if last is None or last.schedule != schedule.created:
         # This schedule has had no attempt yet, so one has been due since it was set.
         return min(now, schedule.created)
-    if last.time > now + schedule.every:  # A clock was wrong.
+    if last.time > now + schedule.every:
+        # The last attempt is dated far in the future, so a clock was wrong. Do not wait that long.
         return now
     if last.error:
         return last.time + min(RETRY_S, schedule.every)
@@ -183,13 +189,11 @@ def problem(report: Report, issuer: str, now: float, is_full: bool = False) -> P
     `issuer` is the fingerprint of the CA that signs certificates now. `is_full` says that etcd
     refuses writes, in which case there may be newer backups than the records show.
     """
-    schedule, scheduled, good = report.schedule, report.scheduled, report.last_good
-    # A failure under an earlier schedule no longer counts.
-    if schedule and scheduled and scheduled.error and scheduled.schedule == schedule.created:
-        message = f"the scheduled backup of {_when(scheduled.time)} failed: {scheduled.error}"
-        return Problem(
-            message, f"{_remedy(scheduled)}, then run `fleetctl backup run`", failing=True
-        )
+    schedule, attempt, good = report.schedule, report.scheduled, report.last_good
+    # A failed attempt is reported only if it was made under the present schedule.
+    if schedule and attempt and attempt.error and attempt.schedule == schedule.created:
+        message = f"the scheduled backup of {_when(attempt.time)} failed: {attempt.error}"
+        return Problem(message, f"{_remedy(attempt)}, then run `fleetctl backup run`", failing=True)
     if report.paused:
         message = f"the scheduled backups to {report.paused.destination} are paused since a restore"
         return Problem(message, RESUME_HINT, failing=False)

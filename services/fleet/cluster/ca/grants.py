@@ -60,6 +60,7 @@ def check_overlaps(prefix: str, read_only: bool, granted: Mapping[str, bool]) ->
     if read_only:
         return
     for narrower in sorted(granted):
+        # A read-only grant that another grant already makes writable has nothing left to lose.
         is_read_only = granted[narrower] and not covering(narrower, granted, writable=True)
         is_below_prefix = narrower.startswith(prefix) and narrower != prefix
         if is_read_only and is_below_prefix:

@@ -5,7 +5,8 @@ machine accepts it, so an order for a machine that cannot obey does no harm.
 
 A member runs etcd and has the CA's key, and a worker has neither. A machine's `Enrollment` stores
 its role, and in `knows` the fingerprint of the last CA whose key it may have. If a machine that has
-been demoted or evicted may have the key of the current CA, that CA is rotated.
+been demoted or evicted may have the key of the current CA, that CA is rotated. No order is given,
+and no worker becomes a member, while a rotation is due or under way (`rotation.require_none`).
 
 In each function, the argument `member` is the machine that serves the request. The machine whose
 role changes is the one that the URL names.
@@ -61,7 +62,8 @@ async def order(member: Member, request: Request) -> HttpResponse:
 
 async def progress(member: Member, request: Request) -> HttpResponse:
     """The route that tells whether the machine has accepted its order."""
-    return reply({"accepted": (await _read_order(member, request.name))[0].accepted})
+    role_order, _ = await _read_order(member, request.name)
+    return reply({"accepted": role_order.accepted})
 
 
 async def withdraw(member: Member, request: Request) -> HttpResponse:
@@ -92,6 +94,8 @@ async def accept(member: Member, request: Request) -> HttpResponse:
         # The worker is about to get the CA's key. Record that, so that the CA is rotated if the
         # worker is evicted before it has become a member.
         enrollment = replace(enrollment, knows=state.trust.issuer, demoted=False)
+    # One transaction stores the enrollment and marks the order as accepted. It fails if the
+    # enrollment, the order or the list of trusted CAs (`TRUST`) has changed since it was read.
     change = state.change({records.MACHINES + machine_id: enrollment}, records.TRUST)
     put = unchanged.key, replace(role_order, accepted=True).encode()
     change = Change((*change.guards, unchanged), (*change.puts, put))
@@ -119,6 +123,7 @@ async def _demote(member: Member, machine_id: str, enrollment: Enrollment, publi
             role=WORKER,
             public_key=public_key,
             etcd_id="",
+            # If a rotation has begun meanwhile, the member may have the new CA's key already.
             knows=state.rotation.ca if state.rotation else state.trust.issuer,
             demoted=True,
         )
@@ -135,8 +140,9 @@ async def _demote(member: Member, machine_id: str, enrollment: Enrollment, publi
 async def _copy_metadata_to_overrides(registry: Registry, machine_id: str) -> None:
     """Store a machine's current metadata as if an administrator had set it.
 
-    The metadata that a worker reports about itself may select no group configs, but these overrides
-    do. Without them, a demoted member would lose its configs.
+    Metadata such as `role=db` selects a machine's group configs. A cluster may refuse to do that by
+    what a worker reports about itself, but it always accepts what an administrator has set. Without
+    this copy, a demoted member could lose its configs.
     """
     for machine in await registry.machines():
         if machine.id == machine_id and machine.metadata:
@@ -144,7 +150,7 @@ async def _copy_metadata_to_overrides(registry: Registry, machine_id: str) -> No
 
 
 async def leave(member: Member, request: Request) -> HttpResponse:
-    """The route with which a machine evicts itself. The token of a worker stays valid."""
+    """The route with which a machine evicts itself. The token that it joined with stays valid."""
     request.require_json()
     request.caller.require_own(request.name, "remove")
     if not request.caller.machine:

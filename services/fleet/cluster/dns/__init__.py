@@ -5,10 +5,12 @@ A unit's address takes three steps. `feature` runs them in fleetd.
 1. The unit's machine adds the health, the address and the ports to the state that it reports.
    `local_units` does that, by the rules of `endpoints`. It learns about containers from
    `container_watch`, and runs `HealthCheck=` with `health_check`.
-2. One elected machine, the `publisher`, compares the states with the assignments. Its `catalog`
-   gives the verified ones their names, and it stores them in etcd as `records`.
-3. Every machine keeps a `mirror` of those records. Its `server` answers from that, with `zone` for
-   the content and `wire` for the format. `resolver` makes the host and its containers ask it.
+2. One elected machine runs the `publisher`. Its `catalog` checks that each reported unit is really
+   assigned to the machine that reports it, and gives the unit a DNS name. The publisher stores the
+   results in etcd as `records`.
+3. Every machine keeps a `mirror` of those records, from which its DNS `server` answers, with `zone`
+   for the content and `wire` for the format. `resolver` makes the host and its containers ask that
+   server.
 
 The parts, from top to bottom:
 

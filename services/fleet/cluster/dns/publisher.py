@@ -5,6 +5,10 @@ The records have no lease, so they stay while there is no publisher.
 
 A *copy* is one unit on one machine. `Catalog` takes in the machines, assignments and unit states,
 and says which record each copy should have. This module writes the differences.
+
+Normally, a copy gets a record only if the unit is assigned to that machine. But if the registry is
+emptied or restored from a backup, assignments are lost, and the machines *keep* their units running
+without them. A kept copy gets a record if it had one before.
 """
 
 from __future__ import annotations
@@ -33,7 +37,8 @@ async def run(
 ) -> None:
     """Campaign and publish until cancelled. Raises StoreError.
 
-    `former` returns the copies that had records in a registry that has just been lost.
+    If the registry has just been emptied or restored, `former` returns the copies that had records
+    before that, as this machine remembers them. Otherwise it returns none.
     """
     while True:
         await campaign(
@@ -57,8 +62,8 @@ class _Term:
     async def run(self, former: Callable[[], Iterable[Copy]]) -> None:
         log.info("this machine now publishes the DNS records")
         revision = await self._store.scan(f"{records.MARKER}/", self._note_published)
-        # A machine may keep a unit running without an assignment, after the registry was emptied or
-        # restored. Such a copy gets a record only if it had one, so tell the catalog which had.
+        # Tell the catalog which copies may have a record without an assignment: the kept ones that
+        # an earlier publisher has accepted, and those in `former`.
         kept = (copy for copy, record in self._published.items() if record.kept)
         self._catalog = Catalog((*kept, *former()))
         self._catalog.changed.update(self._published)
@@ -71,10 +76,11 @@ class _Term:
         await until_first_error(*work, *map(self._follow, SOURCES, revisions))
 
     async def _follow_restored_key(self, revision: int) -> None:
-        """End the catalog's exception for a restore when the key `restored` expires.
+        """Clear the catalog's `is_restored` when the key `restored` expires.
 
-        While that key exists, nobody may remember the earlier records, so the catalog believes each
-        machine's own list of the units that it keeps running.
+        After a restore onto new members, it is possible that no member remembers which copies had
+        records. So while that key exists, the catalog believes each machine's own list of the units
+        that it keeps running.
         """
         async for _ in self._store.watch(records.RESTORED, revision + 1, only_deletes=True):
             self._catalog.is_restored = False

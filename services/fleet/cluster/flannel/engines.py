@@ -5,8 +5,9 @@ the whole subnet, unless Docker Engine is installed or another bridge has the su
 
 In that case the subnet is shared. With 10.1.5.0/24, Docker's bridge has 10.1.5.1/24 but gives its
 containers only addresses in 10.1.5.0/25. podman gets 10.1.5.128/25, whose route wins because it is
-more specific. Docker's containers take podman's for neighbours on their own bridge, so that bridge
-answers ARP requests for podman's addresses (proxy ARP).
+more specific. A Docker container still has the /24, so it looks for a podman container such as
+10.1.5.130 on Docker's bridge. The host therefore answers ARP requests for podman's addresses on
+that bridge (proxy ARP), and forwards the packets.
 
 Both engines read files that survive a reboot, so containers need not wait for flanneld at boot.
 """
@@ -60,7 +61,10 @@ def subnet_env(state: State, mtu: int) -> str:
 
 
 def docker_opts_env(state: State, mtu: int) -> str:
-    """Return the content of CoreOS's flannel_docker_opts.env."""
+    """Return the content of CoreOS's flannel_docker_opts.env.
+
+    Docker is told to masquerade only if flannel does not.
+    """
     return (
         f'DOCKER_OPT_BIP="--bip={gateway(state.subnet)}"\n'
         f'DOCKER_OPT_IPMASQ="--ip-masq={str(not state.options.ip_masq).lower()}"\n'
@@ -145,8 +149,8 @@ class Engines:
             if present != wanted:
                 # If only the options differ, which hold the MTU, the containers can stay
                 # connected. Any other change needs them to be disconnected first.
-                in_place = present | {"options": wanted["options"]} == wanted
-                self._redefine(link, target, wanted, in_place)
+                with_new_options = present | {"options": wanted["options"]}
+                self._redefine(link, target, wanted, in_place=with_new_options == wanted)
         finally:
             moved = self._reconnect()
         return moved

@@ -1,6 +1,7 @@
 """Finds the etcd keys that a config's templates use, but that workers may not read.
 
-This concerns only secure clusters, where a worker needs a grant to read an application's keys.
+This concerns only secure clusters, where a worker needs a grant to read an application's keys. A
+*name* here is a key that a template reads together with all keys below it, such as `/app/db`.
 """
 
 from __future__ import annotations
@@ -15,7 +16,8 @@ from services.fleet.cluster.hosting import FeatureHost
 
 async def ungranted(host: FeatureHost, names: Sequence[str]) -> list[str]:
     """Return the names for which workers need a grant. Raises StoreError."""
-    if host.identity is None or not names:
+    is_secure = host.identity is not None
+    if not is_secure or not names:
         return []
     granted = await EtcdAuth(host.etcd).permissions(grants.ROLE) or ()
     return uncovered(names, (*permissions.shared(host.settings().etcd_key_prefix), *granted))

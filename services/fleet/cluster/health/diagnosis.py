@@ -22,6 +22,7 @@ From `WARN_AT`, there is a warning. In a secure cluster, etcd refuses large writ
 """
 _MAX_REQUEST_BYTES = 3 << 19
 """The largest request that etcd accepts by default, 1.5 MiB."""
+_SMALL_WRITE_BYTES = 4096
 _FREE_SPACE = (
     "as the administrator, delete the keys that are not needed (`etcdctl del`), drop their history"
     " (`etcdctl compact REVISION`, with the revision from `etcdctl endpoint status -w fields`),"
@@ -126,10 +127,12 @@ def _of_member(member: EtcdMember, secure: bool) -> Problem | None:
     check = f"on {host}, check the address, the ports 2379 and 2380 and `journalctl -u etcd`"
     if member.learner:
         message = f"the etcd member {host} is a learner, which does not vote: it {_cause(member)}"
-        promote = f"once it has caught up, run `etcdctl member promote {member.id}`"
-        hint = check if secure or member.state is not State.HEALTHY else promote
         if secure:
             hint = f"a joining member is promoted once it has caught up; if this lasts, {check}"
+        elif member.state is State.HEALTHY:
+            hint = f"once it has caught up, run `etcdctl member promote {member.id}`"
+        else:
+            hint = check
         return Problem("etcd-learner", message, hint, subject=host)
     # A healthy member has a `detail` only if it responds at another URL than it advertises.
     if member.state is State.HEALTHY and member.detail:
@@ -157,12 +160,12 @@ def _of_space(members: Sequence[EtcdMember], secure: bool) -> Iterator[Problem]:
         )
     elif fullest and fullest.size >= WARN_AT * fullest.quota:
         size, quota = fullest.size, fullest.quota
-        # With a small quota, one request of the largest size can exceed `FULL_AT` even below
-        # `RESERVED_FROM`. Within 4096 bytes of `FULL_AT`, the message calls all writes refused.
-        if secure and (
-            size >= RESERVED_FROM * quota or size + _MAX_REQUEST_BYTES > FULL_AT * quota
-        ):
-            refused = "all writes" if size >= FULL_AT * quota - 4096 else "large writes"
+        # With a small quota, large writes are refused even below `RESERVED_FROM`. If 6.2 of 8 MiB
+        # are used, which is 78 %, one request of 1.5 MiB would already pass `FULL_AT`.
+        fits_large_write = size + _MAX_REQUEST_BYTES <= FULL_AT * quota
+        fits_small_write = size < FULL_AT * quota - _SMALL_WRITE_BYTES
+        if secure and (size >= RESERVED_FROM * quota or not fits_large_write):
+            refused = "large writes" if fits_small_write else "all writes"
             message = f"etcd is nearly full{usage}, and refuses {refused} from workers"
             yield Problem("cluster-space", message, _FREE_SPACE, "critical")
         else:
@@ -277,7 +280,8 @@ def of_enrolled(rows: Iterable[Json]) -> Iterator[Problem]:
             yield Problem(
                 "machine-down", message, hint, "critical" if is_member else "warning", row["id"]
             )
-        # etcd no longer has this member. "replaced" means that another has its address now.
+        # etcd's member list no longer has this machine. With "replaced", another member has its
+        # address now. Until it is evicted, the CA's key on its disk stays valid.
         elif row["state"] in ("removed", "replaced"):
             message = f"the former member {label} is not evicted, so its disk controls the cluster"
             hint = f"run `sudo fleetctl member rejoin` on it, or `fleetctl evict {row['id'][:8]}`"
@@ -303,8 +307,9 @@ def of_grants(useless: Mapping[str, str]) -> Iterator[Problem]:
 def open_claims(why: str = "") -> Problem:
     """Return the problem that workers can choose their own config groups.
 
-    Without `why`, the cluster's setting allows that. `why` says which member is too old to enforce
-    the setting.
+    If `why` is empty, the cause is that the cluster's setting allows such claims. Otherwise the
+    setting denies them but is not enforced, and `why` is the cause, such as "a member's fleetd is
+    too old".
     """
     message = "root on a worker can claim any group in its fleet.conf, and read that group's config"
     if why:

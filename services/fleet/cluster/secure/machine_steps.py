@@ -45,7 +45,8 @@ _UNSUPPORTED = {
 async def describe(member: bool) -> dict[str, Any]:
     """Return this machine's `MachineFacts`. `member` says that it is meant to run etcd."""
     running = local.process(ETCD) if member else None
-    problem, etcd_id = obstacle(running) if member else "", ""
+    problem = obstacle(running) if member else ""
+    etcd_id = ""
     if member and not problem:
         await local.with_retries(_check_etcd, _SURVEY_TIMEOUT_S)
         with closing(local.etcd()) as etcd:
@@ -71,6 +72,7 @@ def obstacle(etcd: Process | None) -> str:
         return ""  # An earlier attempt has passed these checks, and has added TLS.
     if variables.get("ETCD_STRICT_CERT_AUTH") == "true":
         return "it is a member of a secure cluster already"
+    # /usr/bin/etcd runs this Python module, so any flags would follow the module's name.
     if etcd.arguments[-1:] != ["services.etcd.entry_point"]:
         return f"{ETCD} must run /usr/bin/etcd without flags: move them to ETCD_* variables"
     listeners = (variables.get(f"ETCD_LISTEN_{side}_URLS", "") for side in ("CLIENT", "PEER"))
@@ -102,7 +104,7 @@ async def add_tls(seed: str, address: str) -> None:
         MemberSeed.decode(seed), address, read_machine_id(), time.time(), PATHS
     )
     found = socket.getaddrinfo(address, None, type=socket.SOCK_STREAM)
-    addresses = sorted(str(entry[4][0]) for entry in found)
+    addresses = sorted(str(socket_address[0]) for *_, socket_address in found)
     secure = etcd_settings.environment(own)
     await _override(etcd_overrides.transitional(secure, local.etcd_variables(), addresses))
     own.save()  # From now on fleetd uses TLS, so this comes after etcd has it.
@@ -137,7 +139,11 @@ async def require_tls() -> None:
 
 
 async def finish() -> None:
-    """Turn off a worker's etcd proxy, and check that the worker can still reach the registry."""
+    """Turn off a worker's etcd proxy, and check that the worker can still reach the registry.
+
+    A proxy cannot pass its clients' certificates on. It is recognized by the directory `proxy` in
+    its data directory.
+    """
     running = local.process(ETCD)
     if running and Path(running.variables.get("ETCD_DATA_DIR", "/"), "proxy").is_dir():
         etcd_overrides.write_drop_in(etcd_overrides.NO_PROXY)
@@ -151,10 +157,14 @@ async def _override(variables: Mapping[str, str]) -> None:
     etcd_overrides.write(variables)
     etcd_overrides.write_drop_in(etcd_overrides.MEMBER)
     systemctl.run("daemon-reload")
-    if not variables.items() <= local.etcd_variables().items():
+    if not _etcd_runs_with(variables):
         await local.restart(ETCD)
-    if not variables.items() <= local.etcd_variables().items():
+    if not _etcd_runs_with(variables):  # Something else in the unit overrides the drop-in.
         raise SecuringError(f"etcd ignores {etcd_overrides.DROP_IN}: see `systemctl cat {ETCD}`")
+
+
+def _etcd_runs_with(variables: Mapping[str, str]) -> bool:
+    return variables.items() <= local.etcd_variables().items()
 
 
 async def _restart_fleet(own: Identity) -> None:

@@ -52,8 +52,9 @@ class Member:
     is_founder: bool = False
     """Whether the entry has a name.
 
-    The members with which a cluster starts have one from the beginning, while an added member gets
-    one when it starts. So the field tells the two apart only until `has_started`.
+    A *founder* is one of the members with which the cluster was created. etcd lists a founder with
+    its name from the beginning, but a member that was added later has no name until it first
+    starts. So this field is meaningful only while `has_started` is False.
     """
     has_started: bool = False
     is_learner: bool = False
@@ -73,7 +74,7 @@ class Etcd:
     def last_known_members(self) -> list[Member]:
         """Return the members that this etcd last knew of. Asking needs no quorum.
 
-        The list is empty if the host has no data yet, and waits to start a new cluster.
+        A host that has no data yet, and is waiting to create a cluster, returns an empty list.
         """
         response = self._exchange(PEER_PORT, self.paths.peer_certificate, "GET", "/members")
         try:

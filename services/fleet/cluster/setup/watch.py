@@ -1,7 +1,13 @@
-"""Notices what a machine would otherwise notice only when it boots, and starts `fleet-join`.
+"""Watches a running machine for changes to its membership, and starts `fleet-join` to handle them.
 
-`fleet-join.service` does the work. This module only leaves it a *marker*, a small file, where that
-is needed to say what has happened.
+This module starts `fleet-join.service` in three cases. In two of them, it first leaves a *marker*,
+which is a small file that says what has happened.
+
+- An administrator has ordered a worker to become a member, or the reverse (marker `WANTED_ROLE`).
+- A member's address no longer belongs to this machine.
+- Another machine with a copy of this member's disk has replaced it in etcd (marker `CLONE`).
+
+If etcd has simply removed this member, the module only shows a message at login.
 """
 
 from __future__ import annotations
@@ -37,7 +43,7 @@ _REMOVED = (
 
 
 class Watch:
-    """Follows the orders to change the role, and on a member its address and its place in etcd."""
+    """Runs the checks in fleetd. A worker only watches for an order to change its role."""
 
     routes: Sequence[Route] = ()
 
@@ -65,7 +71,8 @@ class Watch:
         """Have `fleet-join` carry out the latest order, if it is new and has not expired."""
         with suppress(ValueError, IndexError):
             order, own = RoleOrder.decode(items[-1].value or b""), identity.load(self._paths)
-            if own and order.role != own.role and not order.accepted and time.time() < order.until:
+            is_open = not order.accepted and time.time() < order.until
+            if own and order.role != own.role and is_open:
                 log.info("an administrator wants this machine to become a %s", order.role)
                 markers.WANTED_ROLE.set(self._paths, order.role)
                 await _start_joining()
@@ -86,9 +93,10 @@ class Watch:
                 await _start_joining()
 
     async def _check_etcd_health(self) -> None:
-        """While etcd is unhealthy, look for a removal. Once it is healthy, clear the message.
+        """While the local etcd is unhealthy, check whether this member has been removed.
 
-        The login has room for one problem, so nothing is examined while a problem is shown.
+        The login message can show only one problem, so the check is skipped while it shows any.
+        Once etcd is healthy again, the message `_REMOVED` is cleared.
         """
         while True:
             await asyncio.sleep(_PLACE_POLL_S)
@@ -107,13 +115,17 @@ class Watch:
             return
         others = [host for host in own.members if host != own.address]
         quorum = (await asyncio.to_thread(survey.take, others, self._paths)).quorum
-        listed = [entry.address for entry in quorum[1]] if quorum else []
+        if not quorum:
+            return  # Only a member that is part of a quorum has a reliable list of members.
+        _, members = quorum
+        listed = [entry.address for entry in members]
         if not listed or own.address in listed:
-            return  # No member can tell, or this machine is still a member.
+            return
         from services.fleet.cluster.setup import clones  # It loads a large library.
 
-        # If a listed member has this machine's key, that copy has taken the place. This machine
-        # then counts as the clone, and `fleet-join` keeps it out.
+        # Suppose that this machine was off, and a copy of its disk was booted at another address
+        # and took over its membership. That `twin` is a listed member with this machine's key. The
+        # twin stays, and this machine is marked as the clone, which `fleet-join` keeps out.
         if twin := await asyncio.to_thread(clones.twin_among, own, listed):
             markers.CLONE.set(self._paths, twin)
             await _start_joining()
