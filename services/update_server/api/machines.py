@@ -186,12 +186,14 @@ async def list_machines(
 ) -> Items[Machine]:
     """Search for machines. `start` and `end` limit the time of their last request."""
     # The primary key breaks ties. If the sort is by ID, the primary key alone is the order.
-    key = [machines.c[query.sort.removeprefix("-")], machines.c.app_id, machines.c.id]
-    key = key[1:] if key[0] is machines.c.id else key
+    sorted_by = machines.c[query.sort.removeprefix("-")]
+    primary_key = [machines.c.app_id, machines.c.id]
+    key = primary_key if sorted_by is machines.c.id else [sorted_by, *primary_key]
     order = [column.desc() if query.sort.startswith("-") else column for column in key]
     async with access.db.read() as conn:
         total, narrowing = None, _narrowing(query)
-        # If the tallies can answer the filter, their sum saves counting the machines.
+        # For a filter such as `version=401.0.0`, the total is a sum of tallies. For one such as
+        # `zone=a`, which the tallies have no column for, `page` has to count the machines.
         if not narrowing:
             counted = await _tallied(access, conn, tallies, query)
             total = await conn.scalar(sa.select(sa.func.sum(tallies.c.machines)).where(counted))

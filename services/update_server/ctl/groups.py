@@ -104,8 +104,9 @@ def _settings(call: Call, *, new_group: bool = False) -> dict[str, Any]:
     if call["window"]:
         # The given windows replace all others. `--window none` is no dict, and so leaves none.
         policy["windows"] = [window for window in call["window"] if isinstance(window, dict)]
-    # The flags change the group's plan, or if it has none, the plan of its last rollout that was no
-    # downgrade. The result is None if no flag of a plan is given.
+    # A flag such as --stages changes only its own part of the group's plan. If the group has no
+    # plan, the other parts come from its last rollout that was not a downgrade. Without any such
+    # flag, `plan` is None.
     plan = plans.from_flags(call, new_group=new_group, inherited=True)
     if plan and call["no-plan"]:
         raise UsageError("--no-plan excludes the flags of a plan")

@@ -1,21 +1,32 @@
 """What operators and failures do to a rollout. Each function returns the new record.
 
-A rollout takes one version to a group of machines, in stages or as a steadily growing *ramp*. Each
-*variant* (a flavor of x86-64, or another architecture) has a stage of its own, in `by_variant`. The
-rollout's `stage` and `percent` are those of the furthest one. `cleared` lists the variants that
-have left their first stage, and a variant whose first machine appears after that starts in the
-first stage. While `cleared` is None, such a variant starts in the rollout's own stage instead.
+A rollout takes one version to a group of machines. Its *plan* has either stages, such as 10 %, 50 %
+and 100 %, or a steadily growing *ramp*. A first stage of 0 % has only the named *canaries*. A stage
+is passed when enough updated machines have still checked in after its *soak* time.
 
-`evidence` has each variant's last count of machines. A *proof* is an updated machine that was heard
-from after the stage's *soak* time. Errors and silent machines put a variant *on hold*, which ends
-when the machines work again. An *update barrier* is a release that cannot be skipped.
+Each *variant* (a flavor of x86-64, or another architecture) goes through the stages on its own:
 
-Rollbacks *stop* a rollout, and its `note` then says why. The `brake_*` totals count the updates
-since the last reset. A stop or a cancellation also *halts* the version in the group, which outlasts
-the rollout. `was_paused` keeps an operator's pause while the rollout is in another state.
+- `by_variant` has each variant's stage. The rollout's `stage` and `percent` are the furthest of
+  them: with metal at 50 % and arm64 at 10 %, the rollout is at 50 %.
+- `evidence` has each variant's machines as they were last counted, and `variants` has each
+  variant's running totals of granted, successful and failed updates.
+- `cleared` lists the variants that have left their first stage. If the group's first arm64 machine
+  appears while metal is at 50 %, arm64 is not listed, and so starts in the first stage.
+- `cleared` is None until some variant has left its first stage, and again after an operator has
+  ended all waits (see `_waive`). A new variant then starts in the rollout's own stage.
 
-For example, a machine rolls back 402.0.0. `brake` stops its rollout, and `remember` halts the
+Three things keep machines from getting the version after failures:
+
+- Errors and silent machines put a variant *on hold*, which ends when the machines work again.
+- Rollbacks *stop* the rollout until an operator resets it, and its `note` says why. The totals that
+  decide this are the `brake_*` fields, which count from the last reset.
+- A stop or a cancellation also *halts* the version in the group, which outlasts the rollout.
+
+For example, a machine rolls back 402.0.0. `brake` stops the rollout, and `remember` halts the
 version. If the channel later returns to 402.0.0, `follow` creates a rollout that is stopped too.
+
+An operator's pause also outlasts a rollout. If a paused rollout is superseded, its state is no
+longer `PAUSED`, so `was_paused` records the pause.
 """
 
 from __future__ import annotations
@@ -71,7 +82,11 @@ def new(
 
 
 def with_cohort(catalog: Catalog, group: Group, rollout: Rollout) -> Rollout:
-    """Return a new rollout that selects machines in the same order as the signed percentage."""
+    """Return a rollout that picks machines in the same order as the release repository does.
+
+    The repository's signed metadata can also offer a release to a percentage of machines. Both
+    order the machines by a hash of their ID and of a version, the `cohort`.
+    """
     return replace(rollout, cohort=catalog.cohort(catalog.source(group.channel), rollout.version))
 
 
@@ -99,8 +114,8 @@ def follow(
 
     `previous` is the group's current rollout, and `earlier` is its last rollout of the same
     version, if there was one. The new rollout is paused if either of them is. It takes over the
-    counts of `earlier`, and usually its progress. If the version is halted, it is stopped or
-    cancelled at once.
+    counts of `earlier`, and its progress as `_continued` describes. If the version is halted, the
+    new rollout is stopped or cancelled at once.
     """
     paused = previous is not None and is_paused(previous)
     paused = paused or (earlier is not None and earlier.was_paused)
@@ -131,8 +146,13 @@ def _continued(group: Group, rollout: Rollout, earlier: Rollout) -> Rollout:
     new rollout of 401.0.0 has the old plan, and goes on at 10 %. Only the stage's soak starts
     again.
 
-    That applies if the earlier rollout still serves machines, or had not reached 100 % and went in
-    the same direction (upgrade or downgrade). Otherwise, the new rollout starts from the beginning.
+    The progress is taken over in two cases:
+
+    - The new rollout is an upgrade, and the earlier one is still giving the version to the machines
+      that its replacement has not reached. `group.earlier` lists such versions.
+    - The earlier rollout had not reached 100 %, and both are upgrades or both are downgrades.
+
+    Otherwise, the new rollout starts from the beginning.
     """
     is_still_serving = rollout.version in group.earlier and not rollout.plan.downgrade
     was_under_way = earlier.percent < 100 and earlier.plan.downgrade == rollout.plan.downgrade
@@ -150,12 +170,13 @@ def _continued(group: Group, rollout: Rollout, earlier: Rollout) -> Rollout:
         }
         elapsed = earlier.elapsed if plan.ramp else 0
         return replace(rollout, **progress, plan=plan, elapsed=elapsed, by_variant=by_variant)
-    # The new rollout normally keeps the group's plan. But that plan may start at 100 %, and be only
-    # what the last rollout used, not the group's policy. The version's old plan is then used,
-    # unless it was a downgrade.
-    if rollout.percent < 100 or earlier.plan.downgrade or group.policy.plan:
-        return rollout
-    return replace(rollout, plan=plan, percent=stages.first_percent(plan))
+    # A group whose policy has no plan reuses that of its last rollout. Suppose that 401.0.0 went
+    # out in stages, and an operator then sent 402.0.0 to all machines at once. A new rollout of
+    # 401.0.0 would inherit "all at once", which nobody chose for it, so it gets its old plan.
+    inherits_all_at_once = rollout.percent >= 100 and not group.policy.plan
+    if inherits_all_at_once and not earlier.plan.downgrade:
+        return replace(rollout, plan=plan, percent=stages.first_percent(plan))
+    return rollout
 
 
 def is_paused(rollout: Rollout) -> bool:
@@ -164,7 +185,11 @@ def is_paused(rollout: Rollout) -> bool:
 
 
 def under_halt(group: Group, rollout: Rollout, now: float) -> Rollout:
-    """Return a rollout that is stopped or cancelled if its version is halted in the group."""
+    """Return a rollout that is stopped or cancelled if its version is halted in the group.
+
+    A rollout that waits for approval is not stopped yet. It only gets the halt's `note`, by which
+    `approve` stops it.
+    """
     halt = group.halts.get(rollout.version)
     if halt is None or rollout.state is RolloutState.CANCELLED:
         return rollout
@@ -191,9 +216,12 @@ def supersede(rollout: Rollout, now: float) -> Rollout:
 def remember(group: Group, rollout: Rollout, now: float, *, current: bool = True) -> Group:
     """Return a group in which a rollout's version is halted, if the rollout calls for that.
 
-    A stopped or cancelled rollout does, and so does a paused one whose `note` says that machines
-    rolled it back. A replaced rollout, which is not `current`, never enters the stopped state. Its
-    version is halted as soon as its rollbacks would have stopped it.
+    The version is halted in three cases:
+
+    - The rollout is stopped or cancelled.
+    - It is paused, and its `note` says that machines have rolled it back.
+    - A newer rollout has replaced it (`current` is False), and it has enough rollbacks for a stop.
+      A replaced rollout never enters the stopped state, so its rollbacks are compared here.
     """
     if rollout.state in (RolloutState.STOPPED, RolloutState.CANCELLED):
         return halts.add(group, rollout, rollout.note or excess(rollout), now)
@@ -214,8 +242,12 @@ def approve(rollout: Rollout, by: str, now: float) -> Rollout:
         raise ConflictError(
             f"{by} created rollout {rollout.id} and cannot approve it", "ask a second person"
         )
-    state = RolloutState.RUNNING if rollout.halted_at is None else RolloutState.PAUSED
-    state = RolloutState.STOPPED if rollout.note else state
+    if rollout.note:
+        state = RolloutState.STOPPED
+    elif rollout.halted_at is not None:  # `new` sets this time for a rollout that starts paused.
+        state = RolloutState.PAUSED
+    else:
+        state = RolloutState.RUNNING
     rollout = replace(rollout, was_paused=rollout.was_paused and state is RolloutState.STOPPED)
     return replace(
         rollout, state=state, approved_by=by, stage_started_at=now, ticked_at=now, moved_at=now
@@ -245,7 +277,10 @@ def cancel(rollout: Rollout, now: float) -> Rollout:
 
 
 def reset(rollout: Rollout, now: float, *, retry: bool) -> Rollout:
-    """Count failures and missing machines from zero, and continue a stopped rollout."""
+    """Count failures and missing machines from zero, and continue a stopped rollout.
+
+    With `retry`, the machines that have failed so far may try the version again.
+    """
     _require(rollout, "reset", [*SERVING, RolloutState.PAUSED, RolloutState.STOPPED])
     stopped = rollout.state is RolloutState.STOPPED
     return replace(
@@ -281,7 +316,8 @@ def advance(rollout: Rollout, now: float, expected: int | None = None) -> Rollou
     metal machine has updated and no arm64 machine has, metal goes on and arm64 stays behind.
 
     If the rollout is in its last stage already, the variants that stayed behind catch up, and
-    machines no longer wait for another machine to test an update barrier.
+    machines no longer wait for another machine to test an update barrier, which is a release that
+    cannot be skipped.
 
     Args:
         expected: the stage that the operator has seen. The rollout must still be in it.
@@ -312,7 +348,11 @@ def advance(rollout: Rollout, now: float, expected: int | None = None) -> Rollou
 
 
 def _waive(rollout: Rollout) -> Rollout:
-    """Let all variants catch up, and let machines pass update barriers that are not tested."""
+    """End all waits: let all variants catch up, and let machines pass untested update barriers.
+
+    Setting `cleared` to None does both. No machine then waits for the test of a barrier, and a
+    variant that is missing from `by_variant` is in the rollout's own stage.
+    """
     behind = [
         name
         for name, stage_state in rollout.by_variant.items()
@@ -321,7 +361,6 @@ def _waive(rollout: Rollout) -> Rollout:
     has_untested = rollout.cleared is not None and not all(t.passed for t in rollout.barriers)
     if not behind and not has_untested:
         raise ConflictError(f"rollout {rollout.id} has no further stage")
-    # With `cleared` set to None, a variant that is not in `by_variant` is in the rollout's stage.
     ahead = {
         name: stage_state for name, stage_state in rollout.by_variant.items() if name not in behind
     }
@@ -332,7 +371,8 @@ def _has_live_update(rollout: Rollout, variant: str) -> bool:
     """Return whether some machine of a variant has updated, and still checks in."""
     found, tally = rollout.evidence.get(variant, Evidence()), rollout.variants.get(variant)
     # `found` is counted periodically, and may not have the first success yet. `tally` is always
-    # current, but includes the machines that have gone missing since (`lost`).
+    # current, but includes the machines that have gone missing since (`lost`). Of the updated
+    # machines, `overdue` have missed their last check.
     updated = max(found.updated, tally.succeeded - found.lost if tally else 0)
     return updated > found.overdue
 
@@ -397,7 +437,12 @@ def lacks_canaries(rollout: Rollout) -> bool:
 
 
 def has_passed(rollout: Rollout, variant: str) -> bool:
-    """Return whether a variant had the proofs for its stage at the last count."""
+    """Return whether a variant had passed its stage at the last count.
+
+    Enough updated machines, and at least one, must have checked in after the soak time
+    (`confirmed`). `stuck` is set if more machines are missing or have rolled back than the stage
+    tolerates.
+    """
     found = rollout.evidence.get(variant)
     return found is not None and not found.stuck and found.confirmed >= max(found.needed, 1)
 
@@ -436,7 +481,11 @@ def excess(rollout: Rollout) -> str:
 
 
 def over_threshold(plan: Plan, failed: int, granted: int, noun: str, verb: str = "failed") -> str:
-    """Return a sentence about failures that reach a plan's threshold, or "" if they do not."""
+    """Return a sentence about failures that reach a plan's threshold, or "" if they do not.
+
+    If the plan sets no threshold, it takes at least three failures that are more than 5 %. That
+    default is for putting a variant on hold: `excess` stops such a rollout at the first rollback.
+    """
     total = max(granted, failed)
     share = 100 * failed / total if total else 0
     summary = f"{failed} of {counted(total, noun)} {verb}"
