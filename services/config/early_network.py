@@ -42,7 +42,11 @@ def removals(paths: Iterable[str], machine: MachineView) -> list[Remove]:
 
 
 def _unit_files(desired: DesiredState) -> Iterator[File]:
-    """Yield the networkd files and drop-ins that a config gives as units, and not as files."""
+    """Yield the networkd files and drop-ins that a config gives as units, and not as files.
+
+    `own_files` yields the path of the unit's file, if it has content, and then those of its
+    drop-ins. For a masked unit it yields no path, so that unit is skipped.
+    """
     for unit in desired.units:
         if unit.name.endswith(units.NETWORK) and "/" not in unit.name:
             texts = [] if unit.content is None else [unit.content]

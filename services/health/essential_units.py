@@ -19,7 +19,11 @@ _LIST = ("/usr/lib/strake/health.d/20-units", "--list")
 
 
 def is_needed(root: Path, active_units: Set[str]) -> bool:
-    """Return whether the boot is over, and one of the usual units is off or logins are blocked."""
+    """Return whether `collect` is worth running.
+
+    It is once the boot is over, if networkd, logind or ssh.socket is not active, or if logins are
+    blocked.
+    """
     # systemd creates this link when it starts the unit that runs the checks at boot.
     has_booted = os.path.lexists(root / "run/systemd/units/invocation:strake-health.service")
     runs_all = active_units >= {"systemd-networkd.service", "systemd-logind.service", "ssh.socket"}

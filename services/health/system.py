@@ -62,8 +62,11 @@ def failing(manager: ServiceManager, settled: Container[str] = ()) -> Iterator[P
     """Yield a problem for each unit that has failed or keeps restarting.
 
     `settled` names the services that are known not to have restarted lately, so that systemd need
-    not be asked about them. A unit that failed while it was stopping is left out. That is no
-    problem if the owner has stopped it, which only root can find out, from the journal.
+    not be asked about them.
+
+    A unit that failed while it was stopping is left out, because that is harmless if the owner has
+    stopped it. Only the journal tells who did, and reading it needs root, so such units are judged
+    separately, by `enabled_units.failed_stops`.
     """
     failed, suspects = [], []
     for name, unit in manager.listed.items():
@@ -89,7 +92,8 @@ def failing(manager: ServiceManager, settled: Container[str] = ()) -> Iterator[P
 def failed_while_stopping(manager: ServiceManager) -> list[str]:
     """Return the failed services whose process ended after they had begun to stop.
 
-    Most containers end so after `systemctl stop`, with the status 143 or 137.
+    For example, `systemctl stop` makes most containers exit with the status 143 or 137, which
+    systemd records as a failure.
     """
     failed = [name for name, unit in manager.listed.items() if unit.active == "failed"]
     manager.load(failed)

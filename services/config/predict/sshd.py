@@ -86,6 +86,8 @@ _NO_SSH = "nobody can log in over SSH"
 _DROP_IN = re.compile(r"/(?:etc|run)/systemd/system/sshd?(@?)\.service\.d/([^/]+\.conf)")
 """A drop-in for sshd. Group 1 is the "@" of the template unit, and group 2 the file name."""
 _IMAGE_DROP_IN = "/strake.conf"
+_PORT_OF_ADDRESS = r"(?:^[^:]+|\]):(\d+)$"
+"""The port in a `ListenAddress` such as `10.0.0.5:2222` or `[::1]:2222`. A bare `::1` has none."""
 
 
 def check(setup: ProvisionedMachine) -> Iterator[Notice]:
@@ -104,6 +106,7 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
 
 
 def _syntax_problem(setting: Setting) -> str:
+    """Return why sshd would refuse a line, as the end of a sentence, or "" if it is valid."""
     keyword = _BY_KEY.get(setting.key)
     if keyword is None:
         return f"is not a known option{did_you_mean(misspelling_of(setting.keyword, KEYWORDS))}"
@@ -125,6 +128,8 @@ def _syntax_problem(setting: Setting) -> str:
 
 
 def _missing_file(setting: Setting, setup: ProvisionedMachine) -> Iterator[Notice]:
+    """Report a setting of `_NEEDS_FILE` whose absolute path does not exist."""
+    # In `Subsystem sftp /usr/lib64/misc/sftp-server`, the path comes after the subsystem's name.
     words = setting.words[1:] if setting.key == "subsystem" else setting.words
     if setting.key not in _NEEDS_FILE or not words or not words[0].startswith("/"):
         return
@@ -141,6 +146,7 @@ def _host_keys(setup: ProvisionedMachine, config: SshdConfig) -> Iterator[Notice
     """Report host keys that are missing, that others can read, or whose type is not allowed."""
     machine = setup.machine
     named = config.all("hostkey")
+    # Without any `HostKey`, sshd looks for its three default keys.
     paths = [word for setting in named for word in setting.words[:1]] or [
         _HOST_KEY.replace("ed25519", kind) for kind in ("ed25519", "ecdsa", "rsa")
     ]
@@ -172,11 +178,17 @@ def allows(algorithms: Setting, *names: str) -> bool:
     if algorithms.value.startswith(("+", "^")):
         return True
     patterns = algorithms.value.removeprefix("-").split(",")
-    return any(matches([name], patterns) is not algorithms.value.startswith("-") for name in names)
+    if algorithms.value.startswith("-"):
+        return any(not matches([name], patterns) for name in names)
+    return any(matches([name], patterns) for name in names)
 
 
 def _listener(setup: ProvisionedMachine, config: SshdConfig) -> Iterator[Notice]:
-    """Report if nothing listens for SSH, or if SSH listens where the config does not want it."""
+    """Report if nothing listens for SSH, or if SSH listens where the config does not want it.
+
+    The image has ssh.socket, which starts ssh.service. A config may instead run the service without
+    a socket, which is called `standalone` here. It may also name sshd.socket or sshd.service.
+    """
     units = setup.units
     sockets = [name for name in ("ssh.socket", "sshd.socket") if _is_listening(name, setup)]
     standalone = not units.is_masked("ssh.service") and any(
@@ -213,7 +225,7 @@ def _other_ports(config: SshdConfig, socket: str, listens: Sequence[str]) -> Ite
     named = config.all("port")
     wanted = {setting.value for setting in named}
     for setting in config.all("listenaddress"):
-        wanted.update(re.findall(r"(?:^[^:]+|\]):(\d+)$", setting.value))
+        wanted.update(re.findall(_PORT_OF_ADDRESS, setting.value))
     ports = {value.rpartition(":")[2] for value in listens}
     others = sorted(port for port in ports - wanted if port.isdigit())
     # If the socket lacks a wanted port, `_ineffective_addresses` reports that. Its advice also
@@ -241,7 +253,9 @@ def _ineffective_addresses(
             )
         if not effective:
             address = setting.value
-            if setting.key != "port" and not re.search(r"(?:\.\d+|\]):\d+$", address):
+            # The advice needs a port, so 10.0.0.5 becomes 10.0.0.5:22, and ::1 becomes [::1]:22.
+            has_port = setting.key == "port" or re.search(r"(?:\.\d+|\]):\d+$", address)
+            if not has_port:
                 address = f"[{address}]:22" if ":" in address else f"{address}:22"
             text = (
                 f"{setting} has no effect, because {socket} listens on {', '.join(listens)}: "
@@ -308,7 +322,8 @@ def _switches(setup: ProvisionedMachine) -> Iterator[Notice]:
         ("systemd-networkd.service", "it configures the network"),
     ):
         is_off = setup.units.is_masked(name) or name in _stopped_now(setup)
-        if is_off or (name.startswith("systemd") and not setup.units.is_enabled(name)):
+        must_be_enabled = name == "systemd-networkd.service"
+        if is_off or (must_be_enabled and not setup.units.is_enabled(name)):
             yield Notice(f"{_NO_SSH} without {name}: {reason}", (name,))
     sources = re.search(r"^passwd:(.*)", setup.machine.text("/etc/nsswitch.conf"), re.MULTILINE)
     if sources and not {"files", "compat"} & set(sources[1].split()):

@@ -74,6 +74,7 @@ def first_of_service(client: Client, target: Locator) -> Locator:
     found_services = {member.name.rpartition("-")[0] for member in found}
     if len(found_services) < 2:
         return (found or [target])[0]
+    # The name means a project with several services. Look for a service with the project's name.
     project = _survey(client, target.host)["Deployments"].get(target.name)
     for instance, names in _instances(project["Current"]["Deployment"]) if project else ():
         if target.name in names:
@@ -115,7 +116,11 @@ def _is_here(record: Any) -> bool:
 
 
 def _instances(deployment: Any) -> Iterator[tuple[str, set[str]]]:
-    """Yield a project's instances in start order, each with the names of its service."""
+    """Yield a project's containers in start order, each with the names that mean its service.
+
+    For shop-web-1, those are `web`, `shop-web`, and the `container_name` if the Compose file gives
+    one. That name is stored in a label. Raises LookupError if the deployment is not a project.
+    """
     if not deployment["OneHost"]:
         raise LookupError("it is no Compose project")
     services = {component["Name"]: component for component in deployment["Containers"]}

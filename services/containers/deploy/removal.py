@@ -38,7 +38,8 @@ def choose_volumes(
         } - machine.containers.keys()
         # These are the volumes on this machine that the record lists, as current or outdated, and
         # those that the deployment's containers mount.
-        known = {volume for on, volume in record.current_hosts | record.copies if on == key}
+        recorded = record.current_hosts | record.copies
+        known = {volume for recorded_key, volume in recorded if recorded_key == key}
         known.update(
             mount.source for mount in machine.mounts if mount.container not in foreign_containers
         )
@@ -47,9 +48,10 @@ def choose_volumes(
                 mount.container for mount in machine.mounts if mount.source == volume
             } & foreign_containers
             label = f"the volume {volume} on {machine.host}"
+            is_named_after_container = bool(volume_owner(volume))
             if foreign_users:
                 say(f"keep {label}, which {min(foreign_users)} uses")
-            elif volume in declared or volume_owner(volume):
+            elif volume in declared or is_named_after_container:
                 say(f"{'would' if order.dry_run else 'will'} remove {label}")
                 chosen.append((machine, volume))
             else:

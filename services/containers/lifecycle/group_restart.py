@@ -44,6 +44,8 @@ def _only_needs_restart(container: Container) -> bool:
     """Return whether a container runs, and its unit and directories need no update first."""
     is_running = container.started and network.process_of(container.name)
     variables = store.find_variables(container.environment_id) or {}
+    # `relinked`: a mounted path leads through a symbolic link that now points elsewhere.
+    # `is_unfinished`: the unit file does not match the stored container, as after a power cut.
     is_outdated = storage.relinked(container) or is_unfinished(container, variables)
     # A container from an older gear lacks `has_identity`, and must first get a stable host name and
     # address. A socket-activated one must have its connections diverted during the restart.

@@ -20,7 +20,7 @@ class Installer(Protocol):
     def running(self) -> Version: ...
     @property
     def is_development(self) -> bool:
-        """Whether the machine runs a development image, and not the published `running`."""
+        """Whether the machine runs a development image instead of a published release."""
 
     @property
     def boot_unconfirmed(self) -> bool:
@@ -40,8 +40,14 @@ class Installer(Protocol):
         been promoted since, for example from alpha to stable, the result is stable.
         """
 
-    def attempt(self, request: UpdateRequest) -> Outcome: ...
-    def preview(self, request: UpdateRequest) -> Preview: ...
-    def roll_back(self) -> Outcome: ...
+    def attempt(self, request: UpdateRequest) -> Outcome:
+        """Check for an update and stage it, or return to a release that is on the machine."""
+
+    def preview(self, request: UpdateRequest) -> Preview:
+        """Describe what `attempt` would do."""
+
+    def roll_back(self) -> Outcome:
+        """Make the inactive slot boot next."""
+
     def cancel_staged(self) -> None:
         """Cancel a staged update or rollback, so that the running release boots next."""
