@@ -2,7 +2,8 @@
 
 Inputs: `kernel` (a directory with bzImage), `slot` (the outputs of slot_step), `cmdline.toml`,
 `brand` and `version`. With the parameter `flavor`, `kernel` also has an initrd, and
-`arguments.toml` has further kernel arguments. Debs: the set `shim`, and `efi` for arm64.
+`arguments.toml` has further kernel arguments. The step also gets the Debian packages of the set
+`shim`, and for arm64 those of the set `efi`.
 
 Outputs: strake.efi, systemd-boot.efi (also signed) and uki.json. The UKI carries the shim, the boot
 loader and the key lists for the ESP; see `services.lib.secureboot.boot_files`.
@@ -48,7 +49,7 @@ POLICY = "the TPM policy"
 
 def build(step: guest.Step, more_arguments: tuple[str, ...] = ()) -> None:
     """Build and sign the UKI and the boot loader, and write uki.json."""
-    step = flavor.with_plain_inputs(step)  # The input `metal-slot` is now called `slot`.
+    step = flavor.with_plain_inputs(step)  # This renames an input such as `metal-slot` to `slot`.
     brand, version = load_for_image(step.inputs["brand"], step.inputs["version"])
     slot = json.loads((step.inputs["slot"] / "slot.json").read_text())
     architecture, is_x86 = flavor.architecture(step), flavor.variant(step).is_x86
@@ -83,7 +84,10 @@ def build(step: guest.Step, more_arguments: tuple[str, ...] = ()) -> None:
     def build_uki(sections: Mapping[str, bytes]) -> None:
         ukify(stub, kernel, line, os_release, release, unsigned, {**boot_section, **sections})
 
-    key, missing = authenticode.public_key(signing.certificate), signing.missing
+    key = authenticode.public_key(signing.certificate)
+    # This maps a name to the data that lacks a signature. It is `signing`'s own dictionary, so it
+    # also gains an entry if signing the UKI fails below.
+    missing = signing.missing
     if (policy := add_policy(build_uki, unsigned, key, signing.signer)) is not None:
         missing[POLICY] = policy.hex()
     uki = unsigned.read_bytes()

@@ -4,8 +4,9 @@ A lab is a few test systems, each with its own systemd. Linux allows each user 1
 default, and a system takes about 14. So all of a user's processes share a number of *slots*, one
 for each system that fits. The rules are:
 
-- A process starts its first system once five slots are free, and takes three of them. Most labs
-  then never wait again.
+- A process starts its first system once five slots are free, and takes three of them. Three are
+  enough for most labs, and the other two leave room for a lab to grow to five systems. If there are
+  fewer than five slots in all, the process waits until all of them are free.
 - For its fourth system, a process takes two more slots at once, or none. Otherwise two labs of five
   systems could each take four of eight slots, and wait for each other.
 - From the sixth system on, each takes one more slot.
@@ -15,7 +16,7 @@ for each system that fits. The rules are:
 
 For example, a server has nine slots. Two test processes take three each. A third process finds only
 three free, and waits until one of the two has finished. A desktop that uses 60 instances has only
-four slots. A process there waits until all four are free, so one lab runs at a time.
+four slots, so one lab runs at a time there.
 
 A slot is a Unix socket with an abstract name, so the kernel frees it however its process ends.
 """
@@ -114,6 +115,7 @@ class Slots:
     def _make_room(self, total: int) -> bool:
         """Return whether another system may start now."""
         if not self._running:
+            # Take five slots to see that they are free, and then keep only three.
             is_admitted = self._take(min(LARGE_LAB, total), total)
             self._release(keep=USUAL_LAB if is_admitted else 0)
             return is_admitted

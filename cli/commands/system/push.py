@@ -6,6 +6,10 @@ brand, flavor and architecture.
 A *baseline* is this host's record of the sources from which an image was built. If the machine's
 image has a baseline, the work tree is compared with it, and sending the changed files may be
 enough. Otherwise a whole image is built and sent.
+
+A *product* is a brand in a repository of its own. There, the command runs in a tree that is merged
+from the product and Strake, and `assembled_product` returns the product's directory, which has the
+files that the user edits. In a clone of Strake, it returns None.
 """
 
 from __future__ import annotations
@@ -168,7 +172,8 @@ def _watch(
         while _stats(sources) == seen and not machine.session.has_ended:
             time.sleep(_POLL_S)
         # An editor or git may still be writing. Wait until two readings in a row are equal.
-        while seen != (seen := _stats(sources)):
+        while (latest := _stats(sources)) != seen:
+            seen = latest
             time.sleep(_POLL_S / 3)
 
 

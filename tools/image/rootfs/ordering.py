@@ -92,7 +92,8 @@ def predecessors(units: Mapping[str, Settings]) -> dict[str, set[str]]:
 def _implicit_ordering(name: str, unit: Settings) -> Iterator[tuple[str, str]]:
     """Yield the implicit ordering dependencies of a unit, as (earlier, later) pairs."""
     stem, dot, kind = name.rpartition(".")
-    # A socket, timer or path unit comes before the unit that it activates.
+    # A socket, timer or path unit comes before the unit that it activates. `Service=` or `Unit=`
+    # names that unit, and the default for a.timer is a.service.
     if (target := _ACTIVATORS.get(dot + kind)) is not None:
         yield name, (unit["Service"] or unit["Unit"] or [f"{stem}.service"])[0]
     if not _has_default_dependencies(unit):
@@ -126,13 +127,14 @@ def _units(tree: Mapping[str, Node]) -> dict[str, Settings]:
         # b.service. For a unit file, `rest` is empty, and `name` is the unit.
         name, _, rest = path.removeprefix(f"{scope}/").partition("/")
         owner, _, kind = name.rpartition(".")
+        is_template = "@." in name
         if any(fnmatchcase(name if not rest else owner, other) for other in _EXCLUDED_UNITS):
             continue
         if rest and kind in ("wants", "requires"):
             links.append((owner, kind.capitalize(), rest))
         elif node.kind is Kind.SYMLINK:
-            continue
-        elif not rest and name.endswith(SUFFIXES) and "@." not in name:
+            continue  # Any other link, such as an alias, has no settings of its own.
+        elif not rest and name.endswith(SUFFIXES) and not is_template:
             units[name] = defaultdict(list)
             _read(units[name], content(tree, path))
         elif kind == "d" and rest.endswith(".conf"):
