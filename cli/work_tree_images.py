@@ -82,7 +82,7 @@ def _record(image: Path, sources: Digests, layer: Path) -> None:
 def _sibling(disk: str, role: str) -> str:
     """Return the address of another step for the same variant as the disk image `disk`.
 
-    For the role `development`, there are three forms:
+    `role` names the step. For the role `development`, there are three forms:
 
         os/image:strake       gives os/image:development
         os/brands/acme:image  gives os/brands/acme:development
@@ -92,8 +92,10 @@ def _sibling(disk: str, role: str) -> str:
     """
     directory, _, name = disk.partition(":")
     if disk == IMAGE and role == "tree-layer":
-        directory = "os/rootfs"
-    return f"{directory}:{role}" if disk == IMAGE or name == "image" else f"{disk}-{role}"
+        return "os/rootfs:tree-layer"
+    if disk == IMAGE or name == "image":
+        return f"{directory}:{role}"
+    return f"{disk}-{role}"
 
 
 def _extension(sources: Sources, disk: str, name: str) -> str:
@@ -111,5 +113,6 @@ def _extension(sources: Sources, disk: str, name: str) -> str:
 
 
 def _outputs(target: str) -> Path:
+    """Return where Pants puts a target's outputs: dist/os.rootfs/tree for os/rootfs:tree."""
     directory, _, name = target.partition(":")
     return repo_root() / "dist" / directory.replace("/", ".") / name

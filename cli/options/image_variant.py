@@ -56,7 +56,7 @@ def is_given(name: str) -> bool:
 
 
 def flavor_of(brand: str, option: str) -> str:
-    """Return the value of `--flavor` if it was given, and else the brand's first flavor."""
+    """Return the value of `--flavor` if it was given, and else the brand's `main_flavor`."""
     return option if is_given("flavor") else main_flavor(brand)
 
 
@@ -71,7 +71,11 @@ def require_flavor_of(architecture: Architecture, flavor: str) -> None:
 
 
 def main_flavor(brand: str) -> str:
-    """Return the flavor that commands use for a brand unless told otherwise."""
+    """Return the flavor that commands use for a brand unless told otherwise.
+
+    That is the first flavor that the brand builds. A brand that does not exist is no error here,
+    and gets the default flavor.
+    """
     directory = repo_root() / "os/brands" / brand
     if brand == DEFAULT_BRAND or not (directory / "brand.toml").is_file():
         return flavors.DEFAULT

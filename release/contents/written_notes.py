@@ -87,17 +87,27 @@ def new_text(known: str, versions: Sequence[str], edits: Iterable[NotesEdit] = (
     """
     old = blocks(known)
     *gained_earlier, gained_now = (_gained(text, old) for text in versions)
-    # Map each block of the skipped releases to its latest wording, or to "" if it is dropped.
-    # `changed.get(block)` brings a dropped block back if a later commit adds its first wording.
-    last_forms = {block: block for gained in gained_earlier for block in gained}
+    skipped = [block for gained in gained_earlier for block in gained]
+    return _joined([*_without(_last_wordings(skipped, edits, old), gained_now), *gained_now])
+
+
+def _last_wordings(
+    skipped: Sequence[str], edits: Iterable[NotesEdit], old: Sequence[str]
+) -> list[str]:
+    """Follow the blocks of the skipped releases through the commits, and return them as they end.
+
+    A block that was corrected has its last wording, and one that was reverted is left out. If a
+    later commit adds the reverted block again as it was released, the block is back.
+    """
+    # The latest wording of each block, by its released wording. "" means that it is dropped.
+    wordings = {block: block for block in skipped}
     for edit in edits:
-        changed = _changed_forms(edit, old)
-        last_forms = {
-            block: changed.get(block) or changed.get(form, form)
-            for block, form in last_forms.items()
+        changed = _changed_wordings(edit, old)
+        wordings = {
+            released: changed.get(released) or changed.get(latest, latest)
+            for released, latest in wordings.items()
         }
-    kept = dict.fromkeys(filter(None, last_forms.values()))
-    return _joined([*_without(list(kept), gained_now), *gained_now])
+    return list(dict.fromkeys(filter(None, wordings.values())))
 
 
 def _gained(text: str, old: Sequence[str]) -> list[str]:
@@ -105,7 +115,7 @@ def _gained(text: str, old: Sequence[str]) -> list[str]:
     return [_new_part(block, old) for block in _without(blocks(text), old)]
 
 
-def _changed_forms(edit: NotesEdit, old: Sequence[str]) -> dict[str, str]:
+def _changed_wordings(edit: NotesEdit, old: Sequence[str]) -> dict[str, str]:
     """Map each block that a commit adds, corrects or reverts to its wording after the commit.
 
     `old` are the blocks that the channel's machines have already been told. A block maps to "" if
@@ -115,16 +125,16 @@ def _changed_forms(edit: NotesEdit, old: Sequence[str]) -> dict[str, str]:
     before = [_new_part(block, old) for block in blocks(edit.before)]
     after = [_new_part(block, old) for block in blocks(edit.after)]
     removed, added = _without(before, after), _without(after, before)
-    forms = {block: block for block in added}
+    wordings = {block: block for block in added}
     if edit.is_revert:
-        forms |= dict.fromkeys(removed, "")
+        wordings |= dict.fromkeys(removed, "")
     for new in added:
         # A new block corrects the removed blocks that it contains, or else the most similar one.
         extended = [block for block in removed if block in new]
         edited = extended or get_close_matches(new, removed, n=1, cutoff=_CORRECTION)
-        forms |= dict.fromkeys(edited, "" if new in old else new)
+        wordings |= dict.fromkeys(edited, "" if new in old else new)
         removed = _without(removed, edited)
-    return forms
+    return wordings
 
 
 def _without(listed: Sequence[str], others: Iterable[str]) -> list[str]:

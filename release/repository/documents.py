@@ -133,9 +133,11 @@ def split_archive(
 ) -> tuple[Targets, Targets | None]:
     """Split a release list into the channel role and the archive role.
 
-    The channel role gets the newest releases and withdrawals. The archive is None if all of them
-    fit into the channel role, and the channel's history is short too. The channel role also
-    delegates to a role for each kind in `supplements`, such as `advisories`.
+    The channel role gets the newest `MAX_RECENT_RELEASES` releases, and as many withdrawals. If
+    there are no more than that, and the field `HISTORY` is within `_MAX_HISTORY_BYTES`, the archive
+    is None. Otherwise the archive gets the older entries, and the whole of `HISTORY`.
+
+    The channel role also delegates to a role for each kind in `supplements`, such as `advisories`.
     """
     versions = sorted((_version(path) for path in releases.targets), reverse=True)
     withdrawn = releases.unrecognized_fields.get(WITHDRAWN, [])
@@ -195,7 +197,7 @@ def delegations(
 
     A release or a supplement is trusted only for its own folder. The `other_roles`, such as the
     archive, are trusted for all paths of the channel. A client stops at the first delegation that
-    matches a path, so those must come last.
+    matches a path, so the `other_roles` must come last.
     """
     paths = {
         release_role(channel, version): target_path(channel, version, "*") for version in versions

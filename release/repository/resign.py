@@ -3,8 +3,9 @@
 A signature is a Sigstore *bundle*. It signs either a file's digest or a statement in an `Envelope`.
 Its *hint* identifies the key, and is None if the bundle is keyless and has a certificate instead.
 
-The new signature covers whatever the old bundle says that it covered. That is safe even if the old
-key was stolen, because the channel's key has signed the digest of each bundle.
+The digest or statement to sign is taken from the old bundle. That is safe even if the old key was
+stolen. The channel's TUF metadata, which another key signs, lists the hash of each bundle, so a
+bundle that the thief has made is rejected when it is read.
 """
 
 from __future__ import annotations
@@ -107,6 +108,8 @@ def _revoked_signer(
     bundle = _bundle(repository, file)
     signers = release_signers(repository.keys)
     if bundle.hint or isinstance(bundle.content, Envelope):
+        # The hint decides. A manifest is signed by its digest, so a keyless `Envelope` is not
+        # expected here. It has no hint, and gives None.
         return None if bundle.hint in signers.keys else bundle.hint
     # A keyless bundle names no key, so only verifying it shows whether its identity is trusted.
     try:

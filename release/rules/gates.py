@@ -47,9 +47,13 @@ class GateRules:
 def stricter(published: GateRules | None, proposed: GateRules | None) -> GateRules:
     """Combine the published rules and those of a checkout, taking the stricter of each part.
 
-    The result has the checks of both, and the higher numbers of days and rebuilders. If both have a
-    check of one name, the published command and inputs stay, with the shorter maximum age; an age
-    of 0 means no limit. Support ends on the later day, and never if either side says never.
+    The result has the checks of both, and the higher numbers of days and rebuilders. Its policy is
+    `long` if either side says so. Support ends on the later day, and never if either side says
+    never. A side that is None has no rules, and the other side is returned as it is.
+
+    If both sides have a check of the same name, its published definition stays. Only its
+    `max_age_days`, the time for which a pass is valid, becomes the shorter of the two. An age of 0
+    means no limit, so 0 and 7 give 7.
     """
     if published is None or proposed is None:
         return published or proposed or GateRules()
@@ -78,7 +82,7 @@ def loosenings(old: GateRules, new: GateRules) -> Iterator[str]:
             yield f"no check {check.name}"
         elif not check.is_same_check(other):
             yield f"another definition of the check {check.name}"
-        elif check.max_age_days and not 0 < other.max_age_days <= check.max_age_days:
+        elif _accepts_older_results(check, other):
             yield f"older results of {check.name}"
     if new.days < old.days:
         yield f"days = {new.days} instead of {old.days}"
@@ -86,3 +90,10 @@ def loosenings(old: GateRules, new: GateRules) -> Iterator[str]:
         yield f"rebuilders = {new.rebuilders} instead of {old.rebuilders}"
     if new.support_end and new.support_end < (old.support_end or datetime.date.max):
         yield f"support ends on {new.support_end} instead of {old.support_end or 'never'}"
+
+
+def _accepts_older_results(old: Requirement, new: Requirement) -> bool:
+    """Return whether `new` raises or removes the maximum age of a pass. 0 means no limit."""
+    if not old.max_age_days:
+        return False
+    return not 0 < new.max_age_days <= old.max_age_days

@@ -56,7 +56,7 @@ root.
 
 def build(step: guest.Step) -> None:
     """Build the disk image and image.json."""
-    step = flavor.with_plain_inputs(step)
+    step = flavor.with_plain_inputs(step)  # An input such as `metal-slot` is now called `slot`.
     disk_layout = layout.load(step.inputs["layout.toml"])
     uki = json.loads((step.inputs["uki"] / "uki.json").read_text())
     slot = json.loads((step.inputs["slot"] / "slot.json").read_text())
@@ -85,7 +85,7 @@ def build(step: guest.Step) -> None:
         raw = sparse.digest(disk)
         compressed.result()
     metadata = describe(step.out, raw, table, uki, slot)
-    if "architecture" in uki:
+    if "architecture" in uki:  # uki.json leaves it out for x86-64, and so does image.json.
         metadata["architecture"] = uki["architecture"]
     (step.out / "image.json").write_text(json.dumps(metadata, indent=1, sort_keys=True) + "\n")
 
@@ -110,8 +110,12 @@ def partition_table(
         kind = partition_types.ROOT[architecture] if is_slot else spec.type
         parts.append(gpt.Partition(kind, uuid, at, end, spec.label, attributes))
         at += sectors
+    # The last MiB has the backup of the table. The BIOS loader is before the first usable sector.
     return gpt.Table(
-        derive.uuid(disk_layout.seed, "disk"), at + _ALIGN, tuple(parts), bios.END_SECTOR
+        derive.uuid(disk_layout.seed, "disk"),
+        sectors=at + _ALIGN,
+        partitions=tuple(parts),
+        first_usable=bios.END_SECTOR,
     )
 
 

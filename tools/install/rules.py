@@ -1,21 +1,27 @@
 """The parser of `install.toml`, which adjusts how dpkg installs a brand's packages.
 
-dpkg runs in the *scratch root*, a temporary copy of the base. What it changes there is the *layer*,
-which goes into the image. Each of these tables maps a name or a pattern to the reason for the
-entry:
+The *base* is the set of Debian packages that every image has. dpkg installs the brand's packages in
+the *scratch root*, a temporary copy of the base. What it changes there is the *layer*, which goes
+into the image. Each of these tables maps a name or a pattern to the reason for the entry:
 
-    [tools]          packages for the installation, shipped only if a brand's package needs them
+    [tools]          packages that the installation needs, such as debconf. They are shipped only if
+                     one of the brand's packages needs them
     [emulator]       the package that runs another architecture's programs
-    [assumed]        packages of the base that scripts use without depending on them
-    [skip]           programs that do nothing during the installation
-    [restore]        files that the base drops from its packages, and that the layer brings back
+    [assumed]        packages of the base, such as mawk, that maintainer scripts use without
+                     depending on them. They are always in the scratch root
+    [skip]           programs that are replaced by one that does nothing during the installation,
+                     such as update-initramfs
+    [restore]        files, such as usr/bin/iconv, that the image normally leaves out of the base's
+                     packages. They go into the layer although dpkg has not changed them
     [needs_port_53]  DNS servers; if one is installed, systemd-resolved does not listen on port 53
     [leave_out]      files that never go into the layer
 
-`[reads]` maps a file of a brand's overlay to the package whose script reads it.
+`[reads]` maps a file of a brand's overlay to the package whose script reads it, as in
+`"etc/locale.gen" = "locales"`. Such a file is put into the scratch root before dpkg runs.
 
-`[[first_boot]]` lists the files of a package that each machine makes for itself. It has the keys
-`name` (the package), `files` and `before`. Its command is the script first-boot/NAME.
+`[[first_boot]]` is for files that each machine must make for itself, such as a private key. `name`
+is the package, and the image leaves out its `files`. On the machine, the script first-boot/NAME
+makes them, ahead of the units in `before`.
 """
 
 from __future__ import annotations

@@ -30,7 +30,8 @@ class Baseline:
         excerpt: the image's units, presets and /etc, and a few other files, with their contents.
         covered: the paths at which an overlay has replaced the file of a package.
         installed: the regular files of the brand's packages.
-        read: the files and directories from which the build derives other files.
+        read: the files and directories from which the build derives other files. Copying such a
+            file to the machine is not enough, so a change to it needs a new image.
     """
 
     sources: Digests

@@ -88,7 +88,8 @@ def bump(
 
     In a product, this updates only the packages that brand.toml adds.
     """
-    # `--only openssl curl` gives click one option and one argument. `more` has such arguments.
+    # Click reads `--only openssl curl` as the option `--only openssl` and the argument `curl`. So
+    # the names after the first arrive in `more`.
     if more and not only:
         raise click.UsageError(f"to update only some packages, write --only {' '.join(more)}")
     names = tuple(dict.fromkeys(n.strip() for word in (*only, *more) for n in word.split(",")))
@@ -166,7 +167,9 @@ def _check(root: Path, brand: Brand) -> None:
     # The inventories to record. Each key is the options for one run of `./strake config inventory`,
     # and its value is the root.tar that this run reads.
     inventories: dict[tuple[str, ...], Path] = {}
-    if assembled_product() is None:  # In a clone, the shared packages have changed too.
+    # In Strake's own repository, unlike in a product, the bump also updates the packages that all
+    # brands share. So the default brand's inventory is recorded, whichever brand was asked for.
+    if assembled_product() is None:
         targets = list(dict.fromkeys([*targets, _BASE_TREE]))
         inventories["--brand", DEFAULT_BRAND] = root / "dist/os.rootfs/tree/root.tar"
     if name == DEFAULT_BRAND and flavors.METAL in brand.flavors:

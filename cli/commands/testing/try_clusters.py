@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 
 import click
@@ -147,9 +148,11 @@ def cluster_life(
     may be missing unless a restore has undone it, and no unit may have stopped. A failure prints
     the seed and the steps, and the exit status is 1.
     """
-    # The steps are those of --only, or the fixed ones of --mixed-with. If `given` is empty, each
-    # seed draws its own.
-    given = only.split(",") if only else life.MIXED_STEPS if mixed_with else ()
+    given: Sequence[str] = ()  # If no steps are given, each seed draws its own.
+    if only:
+        given = only.split(",")
+    elif mixed_with:
+        given = life.MIXED_STEPS
     if (step := life_plan.impossible(members, given)) is not None:
         known = ", ".join(life_plan.STEPS)
         raise click.UsageError(f"{step!r} is not possible at its place; the steps are {known}")

@@ -1,7 +1,7 @@
 """Verify and count the rebuilder statements about a release.
 
 A *rebuilder* builds a release from its sources, and signs a `Report` of the artifacts that it has
-reproduced and of those that came out different. The latter is a *dispute*.
+reproduced and of those that came out different. A report of a difference is a *dispute*.
 """
 
 from __future__ import annotations
@@ -57,9 +57,8 @@ def tally(manifest: Manifest, bundles: Iterable[tuple[str, bytes]], rebuilders: 
     """Count the statements about this exact release that trusted keys have signed.
 
     `bundles` yields the file name and content of each statement. A rebuilder may sign several, and
-    only its newest counts, as on a machine. So a rebuilder ends its dispute by signing a later,
-    successful rebuild. Of two statements with the same time, the one that disputes more artifacts
-    counts.
+    only its newest counts. So a rebuilder ends its dispute by signing a later, successful rebuild.
+    Of two statements with the same time, the one that disputes more artifacts counts.
 
     A statement that is dated in the future cannot end a dispute, because it would outrank every
     honest later one. For example, a key signs a dispute today, and has also signed a success that
@@ -87,18 +86,13 @@ def tally(manifest: Manifest, bundles: Iterable[tuple[str, bytes]], rebuilders: 
     now = datetime.datetime.now(datetime.UTC)
     for signer, own_reports in reports.items():
         report = max(own_reports, key=_precedence)
-        if report.is_ahead_of(now) and any(stated.different for stated in own_reports):
+        has_disputed = any(stated.different for stated in own_reports)
+        if has_disputed and report.is_ahead_of(now):
             rejected.append(
                 f"a statement of key {signer[:12]}… is dated in the future, so it ends no dispute"
             )
-            report = max(
-                (
-                    stated
-                    for stated in own_reports
-                    if stated.different or not stated.is_ahead_of(now)
-                ),
-                key=_precedence,
-            )
+            countable = (stated for stated in own_reports if not _is_future_success(stated, now))
+            report = max(countable, key=_precedence)
         for artifact in report.reproduced:
             signers.setdefault(artifact, set()).add(signer)
         for artifact in report.different:
@@ -117,6 +111,10 @@ def read(data: bytes, where: str, rebuilders: Verifier) -> tuple[str, Report]:
     verified = rebuilders.check_statement(bundle, where)
     # A keyless signature has a certificate and no hint. All such signers count as one.
     return bundle.hint or "identity", parse_report(verified, where)
+
+
+def _is_future_success(report: Report, now: datetime.datetime) -> bool:
+    return not report.different and report.is_ahead_of(now)
 
 
 def _precedence(report: Report) -> tuple[float, int]:

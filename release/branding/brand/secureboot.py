@@ -28,6 +28,7 @@ _MAX_COMMON_NAME, _NAME_SUFFIX = 64, " Secure Boot"
 
 _KEYS = re.compile(r"(?m)^[ \t]*\[[ \t]*keys[ \t]*\]")
 _VALUE = r"""(?:"[^"\n]*"|'[^'\n]*'|true|false)"""
+"""The patterns for the line `[keys]` in brand.toml, and for a TOML string or Boolean."""
 
 
 class SecureBootKeyError(ReleaseError):
@@ -88,7 +89,8 @@ def replace_test_key(brand: Brand, now: datetime.datetime) -> Path:
         SecureBootKeyError: the brand already has such a pair, or brand.toml cannot be edited
             automatically.
     """
-    # `secure_boot_key` is the file of a committed key. Without one, the brand has a key URI.
+    # `secure_boot_key` is the path of the committed test key. It is None if brand.toml names the
+    # key by a URI, such as the `file:` URI that an earlier call has written.
     if brand.keys.secure_boot_key is None:
         raise SecureBootKeyError(
             f"{brand.name} already signs with {brand.keys.key_uri}",
@@ -130,9 +132,9 @@ def with_own_key(path: Path, uri: str, certificate: Path) -> str:
     text = textfile.read(path, SecureBootKeyError)
     table = _KEYS.search(text)
     for name, value in expected.items():
-        entry = re.compile(rf"(?m)^([ \t]*{name}[ \t]*=[ \t]*){_VALUE}")
+        entry = re.compile(rf"(?m)^[ \t]*{name}[ \t]*=[ \t]*(?P<value>{_VALUE})")
         if found := entry.search(text, table.end() if table else 0):
-            text = text[: found.end(1)] + json.dumps(value) + text[found.end() :]
+            text = text[: found.start("value")] + json.dumps(value) + text[found.end() :]
     keys = toml.parse(text, str(path), SecureBootKeyError).table("keys")
     written = {
         name: keys.boolean(name) if name == "test" else keys.string(name) for name in expected

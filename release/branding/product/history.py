@@ -116,7 +116,10 @@ class History:
         return self._base(self._tree(commit))
 
     def bases(self, commit: str) -> frozenset[str]:
-        """Return the base commits pinned by the untranslated ancestors of `commit`, inclusive."""
+        """Return the base commits that `to_merged(commit)` will need, and that must be fetched.
+
+        These are pinned by `commit` and by its ancestors, apart from those already translated.
+        """
         new = (ancestor for ancestor in self.git.ancestry(commit) if ancestor not in self.known)
         return frozenset(base for ancestor in new if (base := self.base(ancestor)))
 
@@ -182,7 +185,8 @@ class History:
 
         Each entry is stored as the mode, a space, the name, a NUL, and the object ID in binary.
         """
-        content, id_bytes = self.git.read_object("tree", tree), len(tree) // 2
+        content = self.git.read_object("tree", tree)
+        id_bytes = len(tree) // 2  # `tree` is itself an ID, in hex: SHA-1 or SHA-256.
         found: dict[str, Entry] = {}
         at = 0
         while at < len(content):

@@ -104,7 +104,10 @@ class KeyDirectory:
 
     @property
     def is_behind(self) -> bool:
-        """Whether the repository has root or targets metadata that this directory lacks."""
+        """Whether the repository has root or targets metadata that this directory lacks.
+
+        Callers use `following` only in that case, so this is true for the copy that it returns.
+        """
         return self._published is not None
 
     def mismatch(self, role: str) -> ThresholdError:
@@ -219,8 +222,8 @@ class KeyDirectory:
         root = self.complete_roots()[-1].signed
         known = self._targets()
         if self._published:
-            # Version N is at index N - 1. So the published one goes just after our own of the same
-            # version, and the search below, which starts at the end, prefers it.
+            # The list is searched from its end. If the repository has version 3, that is inserted
+            # after this directory's version 3, and so wins over it, but not over a version 4.
             known.insert(self._published.targets.signed.version, self._published.targets)
         for targets in reversed(known):
             if _accepts(root, targets):
@@ -292,19 +295,19 @@ class KeyDirectory:
         targets_version = max((candidate.signed.version for candidate in accepted), default=0) + 1
         root = make_root(self.keyring, keys, len(complete) + 1, now)
         targets = make_targets(self.keyring, keys, targets_version, now, files)
-        if "root" in renew or not (roots and same_content(root, roots[-1])):
+        is_root_unchanged = bool(roots) and same_content(root, roots[-1])
+        if "root" in renew or not is_root_unchanged:
             roots.append(root)
             self._save(root)
-        # If the new root does not accept the current targets, they need a new version even though
-        # their content is unchanged.
-        orphaned = (
-            bool(accepted)
-            and accepted[-1] is all_targets[-1]
-            and not _accepts(roots[-1].signed, all_targets[-1])
+        # Suppose that the targets key was replaced. The content of the targets is unchanged, but
+        # the new root does not accept their signatures, so they need a new version too.
+        is_newest_complete = bool(accepted) and accepted[-1] is all_targets[-1]
+        has_obsolete_signatures = is_newest_complete and not _accepts(
+            roots[-1].signed, all_targets[-1]
         )
         if (
             "targets" in renew
-            or orphaned
+            or has_obsolete_signatures
             or not (all_targets and same_content(targets, all_targets[-1]))
         ):
             self._save(targets)
@@ -417,6 +420,7 @@ class KeyDirectory:
         }
 
     def _trusted_root(self) -> bytes | None:
+        """Return Sigstore's trusted root, which is no TUF root, if the keyring signs keyless."""
         keyless = self.keyring.keyless
         return (self.path / keyless.trusted_root).read_bytes() if keyless else None
 

@@ -60,18 +60,21 @@ def channel_notes(
 def _previous(guard: Guard, state: State, name: str, version: Version) -> Contents | None:
     """Return the release at which the notes start, or None if `version` has no predecessor.
 
-    That is the oldest release from which the channel's machines update to `version`. If the channel
-    offers no lower version, it is the oldest withdrawn release below `version`. If the files of
-    that release are damaged or gone, the result has no packages, and only the commit that the
-    release's tag names.
+    Only releases below `version` are considered. The notes start at the newest one that the channel
+    offers to all machines. Without such a release, they start at the oldest one that the channel
+    offers. If it offers none, they start at the oldest one that it has withdrawn.
+
+    If the files of the chosen release are damaged or gone, the result has no packages. It has only
+    the commit that the release's git tag names.
     """
     channel = state.channel(name)
     if channel is None:
         return None
     if offers := list(replaced(channel, version)):
+        start = offers[-1]  # `replaced` yields the newest first, and stops at an offer to all.
         with suppress(DamagedError):
-            return guard.published(state, name, offers[-1])
-        return Contents(offers[-1].version, guard.tagged_commit(offers[-1].version))
+            return guard.published(state, name, start)
+        return Contents(start.version, guard.tagged_commit(start.version))
     if withdrawn := [gone.version for gone in channel.withdrawn if gone.version < version]:
         oldest = min(withdrawn)
         found = contents.of_withdrawn(guard.store, state, name, oldest)
