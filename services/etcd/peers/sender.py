@@ -51,7 +51,14 @@ class PeerStats:
 
 
 class Sender:
-    """A persistent connection to one peer for raft messages. Also dials for RPCs and snapshots."""
+    """A persistent connection to one peer for raft messages. Also dials for RPCs and snapshots.
+
+    Args:
+        cluster, own, member: the IDs of the cluster, of this member, and of the peer.
+        unreachable: is called with the peer's ID when messages to the peer may have been lost.
+        self_removed: is called if the peer says that this member was removed from the cluster.
+        receive: gets the messages that the peer sends on this connection, and their size in bytes.
+    """
 
     def __init__(
         self,

@@ -5,10 +5,11 @@ on the machine that is its leader. For example, `drain` stores the request under
 polls until the leader has written its first report, and returns that report.
 
 In a cluster of mixed releases, the leader may be too old to know goals. Normally a newer machine
-then takes the lead. If none does, because all newer ones have `disable_engine`, this backend plans
-a drain or a rebalancing itself and stops the units that should move. The older leader then starts
-them again elsewhere. An update is refused with `NoGoals`, and the client replaces the units one at
-a time.
+then takes the lead. That cannot happen if all newer machines have `disable_engine`, and so:
+
+- For a drain or a rebalancing, this backend makes the plan itself, and stops the units that should
+  move. The older leader then starts them again elsewhere.
+- An update is refused with `NoGoals`, and the client replaces the units one at a time.
 """
 
 from __future__ import annotations
@@ -96,6 +97,8 @@ class GoalBackend:
         """Return the report on a machine's drain, or None if it is not being drained."""
         key = f"changed/{machine}"
         item = (await self._registry.get(key)).get(key)
+        # Only the overrides matter here, so an empty value stands in for the machine's
+        # registration.
         drain = changes.decode_machine(machine, b"", item.value).drain if item else None
         if drain is None:
             return None
@@ -159,7 +162,7 @@ class GoalBackend:
             [Removal(move.name, move.source, move.reason) for move in planned]
         )
         note = f"; it stops first, because {OLDER_LEADER}"
-        # A planned reason may have such a note after a semicolon already, which is replaced.
+        # If the engine has added a note of its own after a semicolon, this note replaces it.
         return [replace(move, reason=move.reason.partition(";")[0] + note) for move in planned]
 
     # Updates
@@ -222,7 +225,7 @@ class GoalBackend:
         """Return what the engine would decide now, given only these goals and the drains."""
         view = await self._snapshot()
         view.goals = {goal.id: goal for goal in goals}
-        view.ready = True
+        view.ready = True  # The engine decides nothing until its view is marked as complete.
         return pursue(view)
 
 

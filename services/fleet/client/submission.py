@@ -48,7 +48,8 @@ def submit(
     """Write new and changed units, and return the outcome for each. Raises FleetError.
 
     `command` is a key of `STATES`. `alone` says that the user has named only one unit, which can
-    then be created and given its desired state in one request.
+    then be created and given its desired state in one request. In every other case, a unit with the
+    outcome `SUBMITTED` is left inactive, and the caller loads or starts it afterwards.
     """
     if alone and submissions and submissions[0].existing is None and command != "submit":
         return _create_and_activate(client, submissions[0], STATES[command])
@@ -71,13 +72,13 @@ def submit(
 
 def _replace(client: Client, units: Sequence[Submission], state: str, wait: Wait) -> None:
     versions = [_version(unit, state if _is_scheduled(unit) else "inactive") for unit in units]
-    announced = updates.announce(client, versions)
+    warned_units = updates.announce(client, versions)  # Warns of units that will be interrupted.
     update = updates.begin(client, versions, wait)
     if update is None:
-        # The cluster cannot carry the update out.
+        # The cluster cannot carry the update out, so this client replaces the units itself.
         older_servers.replace(client, [unit.existing or {} for unit in units], versions, wait)
     elif wait.block:
-        updates.follow(client, update, announced)
+        updates.follow(client, update, warned_units)
 
 
 def _version(unit: Submission, state: str) -> Json:

@@ -35,7 +35,10 @@ class FeatureHost:
     systemd: Systemd
     units: UnitManager
     identity: Identity | None
-    """This machine's place in a secure cluster when fleetd started, or None in an open one."""
+    """This machine's role and certificates in a secure cluster, as they were when fleetd started.
+
+    It is None in an open cluster, which is one without access control.
+    """
     leadership: TaskScope[Guard]
     """The periods in which this machine's engine, the scheduler, is the cluster's leader.
 
@@ -44,7 +47,11 @@ class FeatureHost:
     add that guard to whatever it writes as the leader.
     """
     lease: TaskScope[int]
-    """The leases to which this machine's registration is attached, one after another."""
+    """The periods in which this machine is registered in etcd, each with the ID of its lease.
+
+    `lease.run(work)` calls `work` with each new lease, and cancels it when that lease ends.
+    `leadership.run` does the same with the guard.
+    """
     retire: Callable[[], Awaitable[None]]
     """Stops and unloads all units of fleet, because the machine has been evicted."""
     join_error: Callable[[], str]
@@ -53,6 +60,7 @@ class FeatureHost:
     """Calls the API of a member. It works only in a secure cluster."""
     metrics: Metrics
     users: Users
+    # A feature's function `create` (see `Feature`) registers its callbacks in these three lists.
     start_barrier: list[Callable[[], Awaitable[None]]]
     """`create` may append a function that must return before the agent loads its first unit."""
     on_reload: list[Callable[[], object]]

@@ -66,6 +66,7 @@ def stop(client: Client, flags: Arguments) -> int:
             )
     if first_inactive < len(units):
         raise FleetError(f"Unable to stop unit {units[first_inactive]['name']} in state inactive")
+    # A non-global unit without a machine runs nowhere, so there is nothing to wait for.
     stopping = [unit for unit in launched if unit.get("machineID") or is_global(unit)]
     lifecycle.await_stopped(
         client, wait_of(flags), [*stopping, *running], "stop", "loaded", "stopped"
@@ -98,7 +99,9 @@ def restart(client: Client, flags: Arguments) -> int:
         return 0
     unit_sources.submit(client, flags, "submit")
     named, status = set(map(from_argument, flags.args)), 0
-    units = [u for u in find(client, flags.args) if desired(u) != "inactive" or u["name"] in named]
+    # As in `stop`, an inactive unit is ignored if only a glob selects it.
+    found = find(client, flags.args)
+    units = [unit for unit in found if desired(unit) != "inactive" or unit["name"] in named]
     if not units:
         raise FleetError("Units not found in registry")
     for unit in units:
@@ -123,13 +126,15 @@ def _find_or_warn(
 ) -> list[Json] | None:
     """Return the units that the arguments select, or None after a warning if there are none.
 
-    Raises FleetError for a unit that a machine keeps running after a loss of the registry.
+    If etcd is emptied or restored from a backup, machines go on running their units, and list them
+    as `kept` until an operator runs `fleetctl recover`. Selecting such a unit raises FleetError.
     """
     if _warn_if_empty(args):
         return None
     units, machines = find(client, args, templates), client.machines_by_id.values()
     kept = [name for machine in machines for name in machine.get("kept", ())]
-    waiting.check_not_kept(machines, [n for n in kept if any(_selects(a, n) for a in args)])
+    selected = [name for name in kept if any(_selects(argument, name) for argument in args)]
+    waiting.check_not_kept(machines, selected)
     if not units:
         print("Units not found in registry", file=sys.stderr)
     return units or None

@@ -66,8 +66,8 @@ async def run(
             serving.serve_until_cancelled(make_api(routes, gate), listeners, config.api_tls)
         )
         if not config.disable_engine:
-            # If the leader's machine dies, its units are due to move after `agent_ttl`. The
-            # leader's lease lasts half as long or less, so a new leader is there to move them.
+            # A dead machine's units move after `agent_ttl`, say 30 s. That machine may have been
+            # the leader. So leadership expires within 15 s, and a new leader is there in time.
             ttl = min(TTL_S, math.ceil(config.agent_ttl / 2))
             engine = Engine(registry, host.machine_id, ttl, host.metrics, host.leadership)
             old_registry = GatewayStore(host.etcd, _old_prefix(config))
@@ -77,7 +77,10 @@ async def run(
 async def _lead(
     registry: Registry, old_registry: Store, engine: Engine, agent: Agent, config: settings.Settings
 ) -> None:
-    """Open the registry and run the engine, once this machine has no machine ID conflict."""
+    """Open the registry and run the engine.
+
+    This first waits while `agent.join_error` is set, as when another machine has this machine's ID.
+    """
     while agent.join_error:
         await asyncio.sleep(RETRY_DELAY_S)
     retry = Retry(RETRY_DELAY_S)
@@ -97,8 +100,9 @@ async def _lead(
 async def _migrate_v2(store: Store, config: settings.Settings) -> None:
     """Migrate fleet 1.0's units from an etcd v2 store.
 
-    If `take_over_from` is set, retry until that etcd responds. Otherwise make at most one attempt
-    per member of the cluster's own etcd.
+    The setting `take_over_from` may name the endpoints of another etcd, which is then retried until
+    it responds. Without it, the cluster's own etcd is read, with as many attempts as it has
+    configured endpoints.
     """
     endpoints, last_error = config.take_over_from, ""
     client = GatewayClient(replace(config.etcd, servers=endpoints or config.etcd.servers))

@@ -39,6 +39,11 @@ def _of_drain(view: ClusterState, intent: DrainRequest) -> dict[str, str]:
 
 
 def _of_metadata(view: ClusterState, intent: MetadataRequest) -> dict[str, str]:
+    """Return the units that would have to leave a machine if it had the new metadata.
+
+    Units that `MachineOf=` ties together move as a group. Each planned move reserves capacity on
+    its target, so that the next group cannot count on the same capacity.
+    """
     host, found = view.host(intent.machine), dict[str, str]()
     if not host.alive:
         return {}
@@ -51,6 +56,7 @@ def _of_metadata(view: ClusterState, intent: MetadataRequest) -> dict[str, str]:
             move = moves.plan(view, job, host)
             for member in moves.group_of(view, job):
                 if isinstance(move, str):
+                    # No machine fits, and `move` says why. That interrupts only a unit that is up.
                     found[member.unit.name] = move if member.is_serving(host) else ""
                 else:
                     found[member.unit.name] = moves.interruption(move, member)

@@ -22,8 +22,9 @@
 
 Different versions of fleetd share these keys, so they must not change. The JSON keys "text",
 "alone" and "room" store the fields `contents`, `exclusive` and `capacity`. Decoders ignore
-unknown JSON keys. Version 1 of fleetd rejects them at the top level of a unit state, so newer
-fields of a state are stored in `used.details`.
+unknown JSON keys. The exception is version 1 of fleetd, which rejects a unit state that has an
+unknown key at its top level. So newer fields, such as `health`, are stored in the nested object
+`used.details`.
 
 A *worker* is a machine that is no member of etcd, and has limited rights in it. It writes its own
 keys under `machines/` and `states/`, so the decoders of those keys validate what they read.
@@ -75,8 +76,8 @@ _HEALTHS = {health.value: health for health in Health}
 _ENDS_A_MOVE = re.compile(r"it runs on \S+|\S+ is no longer on this machine")
 """The `reason` texts with which a leader removes the old copy of a unit that has moved.
 
-Such a removal is graceful. A leader of an older release does not write `graceful`, so the decoder
-recognizes the move by these texts.
+Such a removal has the flag `graceful`. A leader of an older release does not write that flag, so
+the decoder sets it when it finds one of these texts.
 """
 
 
@@ -164,7 +165,8 @@ def kept_key(name: str, machine: str) -> str:
 def keep(unit: Unit, machine: str, lease: int, by_worker: bool = False) -> Change:
     """Build the transaction with which a machine announces that it keeps a unit.
 
-    The value has the whole unit, so that the unit can be submitted again from it.
+    The value has the whole unit, so that the unit can be submitted again from it. `by_worker` marks
+    the value as coming from a worker, which is trusted less than a member.
     """
     value = encode_unit(unit)
     if by_worker:

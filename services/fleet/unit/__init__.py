@@ -66,6 +66,8 @@ def lint(options: Sequence[Option]) -> Iterator[str]:
     """Yield a warning for each setting that has no effect, or that defeats another."""
     yield from fleet_section.lint(options)
     with suppress(UnitError):
+        # An exclusive unit must never run twice, so it is not kept running on a machine that is cut
+        # off from the cluster. The unit's name does not matter for that.
         exclusive = requirements("any@.service", options).cut_off is not CutOff.KEEP
         if exclusive and service.sets_restart_policy(options):
             yield (

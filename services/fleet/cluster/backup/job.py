@@ -60,15 +60,16 @@ def _to_directory(
 ) -> Outcome:
     """Save a backup in a directory, and delete the oldest of those that are this cluster's.
 
-    Two clusters of the same name may share the directory. So a file is deleted only if it is older
-    than the new backup, and is either in `stored` or passes `_is_ours`. The others cause a warning.
+    Two clusters of the same name may share the directory. So a file may be deleted only if it is
+    older than the new backup, and is either in `stored` or passes `_is_ours`. Any other file that
+    is named like a backup of this cluster is kept, and causes a warning.
     """
     directory = Path(schedule.destination)
     existing = next(folder for folder in (directory, *directory.parents) if folder.exists())
     is_mounted = existing.stat().st_dev != paths.directory.stat().st_dev
-    # The directory was on another file system, such as NFS, when the schedule was set. If that is
-    # not mounted now, the backup would end up on the very disk whose failure it is meant to
-    # survive.
+    # `schedule.mounted` says that the directory was on another file system, such as NFS, when the
+    # schedule was set. If that is not mounted now, the backup would end up on the very disk whose
+    # failure it is meant to survive.
     if schedule.mounted and not is_mounted:
         raise BackupError(f"{directory} is on the member's own disk", "mount its file system")
     directory.mkdir(0o700, parents=True, exist_ok=True)
@@ -102,10 +103,11 @@ def _to_directory(
 
 
 def _is_ours(path: Path, own: Manifest, schedule: Schedule) -> bool:
-    """Return whether a file is an intact backup of this cluster, whose new backup has `own`.
+    """Return whether a file is an intact backup of this cluster.
 
-    It is if the two backups have a CA in common. Retired CAs count, because the CA may have been
-    replaced between the two.
+    `own` is the manifest of the backup that has just been made. The file is from the same cluster
+    if the two backups have a CA in common. Retired CAs count, because the cluster's CA may have
+    been replaced between the two.
     """
     try:
         if not path.is_file():

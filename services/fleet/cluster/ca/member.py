@@ -79,22 +79,24 @@ class Member:
         else has no etcd user: viewers, operators, and those who are evicted or revoked.
 
         Another member may evict a machine just while this one creates the machine's user. The
-        enrollment is therefore read again after each change, until its role is the one that was
-        applied.
+        enrollment is therefore read again after the user was changed. If the enrollment now has
+        another role, the user is changed again.
         """
         if name == ADMIN_NAME:  # The user `root` always exists, because the members use it too.
             return
-        applied_role: str | None = None
+        applied_role: str | None = None  # None before the first change, and "" for no user.
         async for state in self.attempts(records.enrollment_key(name)):
             enrollment = state.enrollment(name)
             role = enrollment.role if enrollment and not enrollment.revoked else ""
             if role == applied_role:
                 return
             if role == WORKER:
-                if enrollment and enrollment.demoted:
+                if enrollment and enrollment.demoted:  # It was a member, and had `root`.
                     await self.auth.revoke_role(name, ROOT)
                 own_permissions = permissions.own(self.prefix, name.removeprefix(MACHINE_PREFIX))
                 await self.auth.ensure_role(name, own_permissions)
+                # A worker has three roles: one for its own keys, which is named like the user, the
+                # one that all workers share, and the one for the keys of applications.
                 await self.auth.ensure_user(name, (name, WORKER_ROLE, grants.ROLE))
             elif role in (MEMBER, "admin"):
                 await self.auth.ensure_user(name, (ROOT,))

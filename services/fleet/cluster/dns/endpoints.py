@@ -37,9 +37,11 @@ def is_serving(state: UnitState) -> bool:
     """Return whether a unit should have DNS records: it is up, and reports no health problem.
 
     `state.health` is empty for a healthy unit, and also in the states from an older fleetd, which
-    reports no health. A service may be active although its program has exited, as after `docker run
-    -d` with `RemainAfterExit=`. Such a service gets records only if its machine has reported an
-    address for it.
+    reports no health.
+
+    A service may be active although its program has exited, as after `docker run -d` with
+    `RemainAfterExit=`. Such a service gets records only if its machine has reported an address for
+    it.
     """
     return is_up(state) and not state.health and (state.sub != "exited" or bool(state.address))
 
@@ -74,10 +76,13 @@ def _container_ports(settings: Discovery, container: Container) -> tuple[str, ..
     with `-p 8080:80`, the named port `web:8080` becomes `web:80`.
     """
     exposed = _ports(container.exposed)
+    # Map each port that the settings may name to the port inside the container. If a number is both
+    # a port of the host and an exposed port, it means the exposed one.
     inside = {outside: port for port, _, outside in _published(container)}
     inside |= {port: port for port in exposed}
-    # A reserved port that the container publishes is the host's, so it is left out. Only numbers
-    # are compared, because `fleetctl run` writes `Ports=` without a protocol.
+    # With `Ports=8080` and `-p 8080:80`, nothing listens on 8080 at the container's address, so
+    # that port is left out. Only numbers are compared, because `fleetctl run` writes `Ports=`
+    # without a protocol.
     taken = {outside.number for _, _, outside in _published(container)}
     reserved = [port for port in settings.reserved if port.number not in taken]
     named = [
@@ -110,6 +115,7 @@ def _machine_ports(
             if address in (*_ALL_ADDRESSES, machine):
                 pairs.append((port, outside))
     pairs += [(port, port) for port in settings.reserved if port.number not in taken]
+    # Map each port that the settings may name to the host's port: both 80 and 8080 give 8080.
     reachable = {outside: outside for _, outside in pairs} | dict(pairs)
     has_own_network = containers and all(found.network != "host" for found in containers)
     named = [
@@ -123,9 +129,9 @@ def _machine_ports(
 def _texts(named: Sequence[Port], others: Sequence[Port]) -> tuple[str, ...]:
     """Return the ports as texts such as `http:80/tcp`, with the `named` ones first.
 
-    One of the `others` is left out if a named port has its number and protocol. It loses its name
-    if a named port has that name and protocol. With `http:8080/tcp` named, `http:80/tcp` becomes
-    `80/tcp`.
+    The `others` must not repeat the number or the name of a named port of the same protocol.
+    Suppose that `http:8080/tcp` is named. Among the others, `8080/tcp` is then left out, and
+    `http:80/tcp` becomes `80/tcp`.
     """
     numbers, names = set(map(_unnamed, named)), {(port.name, port.protocol) for port in named}
     rest = (

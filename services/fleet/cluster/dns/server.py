@@ -42,17 +42,19 @@ async def serve(zone: Zone, sockets: Sequence[socket.socket]) -> None:
     """Answer queries until cancelled. The sockets stay open."""
     # systemd may pass the two sockets in either order.
     udp, tcp = sorted(sockets, key=lambda sock: sock.type != socket.SOCK_DGRAM)
-    loop, connections = asyncio.get_running_loop(), dict[asyncio.StreamWriter, None]()
+    loop = asyncio.get_running_loop()
+    connections: dict[asyncio.StreamWriter, None] = {}  # Used as a set, with the oldest first.
 
     async def converse(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         if len(connections) >= _MAX_CONNECTIONS:  # Idle clients must not lock others out.
-            del connections[oldest := next(iter(connections))]
+            oldest = next(iter(connections))
+            del connections[oldest]
             oldest.transport.abort()
         connections[writer] = None
         try:
             with suppress(OSError, EOFError):
                 while await _answer_next(zone, reader, writer):
-                    await asyncio.sleep(0)  # Pipelined queries must not hold up the agent.
+                    await asyncio.sleep(0)  # Pipelined queries must not hold up fleetd.
         finally:
             connections.pop(writer, None)
             writer.close()

@@ -20,15 +20,20 @@ from typing import Any
 
 from services.fleet.cluster.flannel.network_config import NetworkConfig, decode_key
 
-_NAME = re.compile(r"([0-9.]+)-([0-9]+)(&[0-9a-f:]+-[0-9]+)?")
+_NAME = re.compile(r"(?P<address>[0-9.]+)-(?P<length>[0-9]+)(&[0-9a-f:]+-[0-9]+)?")
 """The last part of a key: the address, the prefix length, and the IPv6 subnet that a dual-stack
 flannel appends, which is ignored."""
 _MAC = re.compile(r"[0-9a-f][02468ace](:[0-9a-f]{2}){5}")
+"""A unicast MAC address, which is one whose first byte is even."""
 
 
 @dataclass(frozen=True, slots=True)
 class Endpoint:
-    """How to reach a machine: the value of its lease. A reservation may have only the address."""
+    """How to reach a machine: the value of its lease.
+
+    A *reservation* is a lease that never expires. One that was written in advance may have only the
+    address. `vni` and `mac` are for the backend vxlan, and `public_key` and `port` for wireguard.
+    """
 
     address: IPv4Address
     backend: str = ""
@@ -86,7 +91,7 @@ def subnet_of(name: str) -> IPv4Network | None:
     """Return the IPv4 subnet that the last part of a key names, if it is valid."""
     found = _NAME.fullmatch(name)
     try:
-        return IPv4Network(f"{found[1]}/{found[2]}") if found else None
+        return IPv4Network(f"{found['address']}/{found['length']}") if found else None
     except ValueError:
         return None
 

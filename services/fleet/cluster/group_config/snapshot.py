@@ -4,6 +4,10 @@ A group's `History` has the revisions of its config. The newest may be *pending*
 rolled out, and the newest whose rollout has succeeded is the *good* one. A machine runs one
 *layer*, which is such a revision, for each of its groups. The leader orders other layers in the
 machine's *target*, and the machine's *status* repeats the serial of the last target that it took.
+A rollout changes one machine at a time, and it is then that machine's *turn*.
+
+In a secure cluster, a *member* runs etcd, and a *worker* is any other machine. A worker joins with
+a token, which may carry metadata such as `role=web`.
 """
 
 from __future__ import annotations
@@ -55,10 +59,13 @@ class Node:
     def belongs_to(self, group: str) -> bool:
         """Return whether the machine is in a group.
 
-        A worker could declare any metadata in order to get a group's secrets, so two limits exist.
-        If `granted` is set, only that metadata counts. Otherwise, if `assigned` has keys, the group
-        must be `all` or use one of those keys. A worker whose token has `role=web`, and that
-        declares `zone=a`, is then in `role=web,zone=a`, but not in `zone=a`.
+        A group is named by the metadata that selects it, as in `role=web,zone=a`. A worker could
+        declare any metadata in order to get a group's secrets, so two limits exist:
+
+        - If `granted` is not None, only that metadata counts.
+        - Otherwise, if `assigned` has keys, the group must be `all` or use one of those keys.
+          Suppose that a worker's token has `role=web`, and the worker declares `zone=a`. It is then
+          in the group `role=web,zone=a`, but not in the group `zone=a`.
         """
         if self.granted is not None:
             return groups.selects(group, self.granted)
@@ -78,7 +85,7 @@ class Node:
 
     @property
     def unresponsive(self) -> bool:
-        """Whether the leader has withdrawn its last target, because it did not take it in time.
+        """Whether the machine did not take its last target in time, so the leader withdrew that.
 
         A withdrawn target has the serial 0.
         """
@@ -86,7 +93,10 @@ class Node:
 
     @property
     def postponed(self) -> bool:
-        """Whether it has answered its last target without trying it."""
+        """Whether the machine has taken its last target, but has kept its layers without failing.
+
+        For example, it reports `POSTPONED` because it is about to reboot for an update.
+        """
         if self.target is None or self.busy or self.target.serial != self.status.serial:
             return False
         declined = self.status.state not in (State.IDLE, State.FAILED)
@@ -98,11 +108,11 @@ class Node:
 
     @property
     def stuck(self) -> bool:
-        """Whether it has failed with a target whose revisions were not on trial.
+        """Whether the machine has failed with revisions that work on other machines.
 
-        A *trial* gives a pending revision to a machine. If a trial fails, the revision is blamed,
-        and the leader deletes the machine's target. So a failed target that still exists had only
-        revisions that work on other machines.
+        For example, it was down during a successful rollout, and fails when it gets that revision
+        later. Its target then stays in etcd, which is what is tested here. If a machine fails with
+        a pending revision instead, the leader blames the revision and deletes the target.
         """
         answered = self.target is not None and self.target.serial == self.status.serial
         return answered and self.status.state is State.FAILED
@@ -171,7 +181,7 @@ class Snapshot:
 
     @property
     def turn(self) -> Turn | None:
-        return self._turn.get("")
+        return self._turn.get("")  # The key is the prefix itself, so its name is empty.
 
     def is_evicted(self, machine: str) -> bool:
         return self._enrollments.get(machine, _Enrollment()).is_evicted
@@ -234,20 +244,25 @@ def _wanted(node: Node, stored: History) -> Layer | None:
     exceptions.
     """
     own = node.layer(stored.group)
-    # etcd was emptied or restored, and lacks the revision that the machine runs. It keeps that.
+    # The machine runs revision 5, but etcd was restored from a backup that ends with revision 3.
+    # The machine keeps 5. The same goes for an etcd that was emptied.
     if own and stored.has_lost(own):
         return own
-    failed = stored.outcomes.get(own) is Outcome.FAILED
-    # The machine gave up such a revision for a new one, which has failed. It goes back to the old.
-    if failed and node.id in stored.lost:
+    runs_failed_revision = stored.outcomes.get(own) is Outcome.FAILED
+    # That machine was then given a new revision, whose rollout has failed. It goes back to 5, which
+    # the leader has noted in `lost`.
+    if runs_failed_revision and node.id in stored.lost:
         return stored.lost[node.id]
     if not node.belongs_to(stored.group):
         return None
-    # During a rollout, a machine keeps what it has, because only its turn may change that. But a
-    # machine with a failed revision gets the good one. So does a machine without a layer, unless
-    # the pending revision removes the config (it has no digest).
-    if stored.pending and not failed and (own or not stored.pending.digest):
-        return own
+    if stored.pending and not runs_failed_revision:
+        # During a rollout, a machine keeps its layer until its turn comes.
+        if own:
+            return own
+        # A pending revision without a digest removes the config. A machine that has no layer is not
+        # given the good revision in the meantime.
+        if not stored.pending.digest:
+            return None
     return stored.layer(stored.good)
 
 

@@ -6,10 +6,12 @@ work is done. `fleet-join.service` is also started later: by fleetd when the mac
 role has to change, and by etcd's unit when etcd has lost its data.
 
 The *seed* is the secret file from the machine's config: a join token for a worker, or the cluster's
-settings and CA for a member. The result is the machine's `Identity`, called `own` here. Progress is
-kept in *markers*, small files that survive a reboot:
+settings and CA for a member. A *member* runs etcd, and a *worker* does not. The result of a join is
+the machine's `Identity`, called `own` here. Progress is kept in *markers*, small files that survive
+a reboot:
 
-    JOINING         a join is unfinished. With `Stage.AGAIN`, fleetd may run meanwhile
+    JOINING         a join is unfinished. Its value is `Stage.AGAIN` if the cluster has already
+                    admitted the machine, and fleetd may then run meanwhile
     HAD_DATA        this member's etcd has run, so an empty data directory means lost data
     WANTED_ROLE     an administrator has ordered the machine to become a member or a worker
     CLONE           the machine is a copy of a running member, and stays out
@@ -104,8 +106,8 @@ class Setup:
                 if joined:
                     self._announce(joined)
             except (StrakeError, OSError) as error:
-                # A new cluster starts only when most of its members have no data. While this one
-                # waits for the others, `probe_server` tells them that it has no data either.
+                # A new cluster starts only when most of its members report that they have no data.
+                # While this member waits for the others, `probe_server` reports that for it.
                 if isinstance(error, membership.FoundersMissing):
                     with suppress(OSError):  # This machine's etcd has the port, and answers.
                         probe_server.start()
@@ -125,7 +127,7 @@ class Setup:
                     return 0
 
     def _attempt(self, probe_server: BootstrapProbeServer) -> Identity | None:
-        """Do whatever is pending: the first join, a change of role, or etcd's entry or move.
+        """Do whatever is pending: the first join, a change of role, or the work of `_enter_etcd`.
 
         Return the machine's identity if this attempt has completed a join. Return None if there was
         no join to complete, as when only the address has changed.
@@ -144,7 +146,7 @@ class Setup:
             raise clones.stay_out(own, seed.own_subnet(self.paths, self.seeds))
         own = self._change_role(own)
         has_joined = own.is_member and self._enter_etcd(own, configure_etcd, is_admitted)
-        system.start_skipped()
+        system.start_skipped()  # Start the units that could not run before the machine had joined.
         if not own.is_member and markers.JOINING.get(self.paths):
             worker.confirm(own)
             markers.JOINING.clear(self.paths)
@@ -210,13 +212,13 @@ class Setup:
         """Bring a member's etcd into the cluster, at the address that the machine has now.
 
         Return whether it had to join. `is_admitted` says that this attempt has just configured a
-        new etcd, which is expected to have no data. Any other member without data has to ask the
-        cluster for a place again: either its join was interrupted, or it has lost its data.
+        new etcd, which is expected to have no data. Any other member without data has to be added
+        to etcd again: either its join was interrupted, or it has lost its data.
         """
         paths, machine_id = self.paths, read_machine_id()
         stage, subnet = markers.JOINING.get(paths), seed.own_subnet(paths, self.seeds)
-        may_need_place = not is_admitted and (stage or markers.HAD_DATA.get(paths))
-        if may_need_place and not self._has_data():
+        has_begun_before = not is_admitted and (stage or markers.HAD_DATA.get(paths))
+        if has_begun_before and not self._has_data():
             if not stage:
                 log.warning("etcd has lost its data, so it joins again as a new member")
                 markers.JOINING.set(paths, stage := Stage.AGAIN)
@@ -259,7 +261,7 @@ class Setup:
                     self.sleep(1)
             return membership.confirm(own.address, own.members, prefix, self.paths)
         except membership.Removed:
-            system.set_aside_etcd_data()  # The next attempt asks for a new place.
+            system.set_aside_etcd_data()  # The next attempt then joins as a new member.
             raise
 
     def _move(self, own: Identity, subnet: str, machine_id: str) -> Identity:
@@ -277,7 +279,11 @@ class Setup:
         return moved
 
     def _await_address(self) -> None:
-        """Give an interface that is slow to come up the time to get its address."""
+        """Wait up to `ADDRESS_GRACE_S` for a member to have its recorded address again.
+
+        Its interface may only be slow to come up. A clone does not wait, because the original
+        machine has that address.
+        """
         own = identity.load(self.paths)
         if own and clones.is_clone(own, self.sleep):
             return

@@ -1,13 +1,16 @@
 """Applies the group configs that the cluster's leader orders, and reports the machine's status.
 
 A *target* is such an order. It has a serial number, and one *layer* for each of the machine's
-groups: a revision of that group's config, whose file, the *text*, is named by its digest.
+groups. A layer is a revision of that group's config. It refers to the config's file, the *text*, by
+its digest. The machine's *status* has the serial of the last target that it took, and the result.
 
-1. With each new lease, the machine writes its status, and a `live` key on that lease.
+1. Whenever it gets a new lease in etcd, the machine writes its status. It also attaches a `live`
+   key to that lease, so that the key disappears when the machine is down.
 2. It takes a target only if the target's serial is greater than the serial in its status. After a
    factory reset, the machine has no stored status, but etcd may still have a target from before.
    The machine copies that serial into its status, and so does not carry out the old target.
-3. It fetches the texts, and writes `APPLYING` in a transaction that requires the same target.
+3. It fetches the texts, and sets its status to `APPLYING`. That write fails if the leader has
+   changed the target in the meantime.
 4. A job of the config service applies the layers, checks the machine's health, and reverts if that
    is bad. The result becomes the status.
 
@@ -50,6 +53,7 @@ class Follower:
         self._target_key, self._status_key, self._live_key = (
             prefix + host.machine_id for prefix in (keys.TARGETS, keys.STATUSES, keys.LIVE)
         )
+        # `jobs.exist` is false in an image without the config service, which takes no targets.
         stored = record.load(jobs) if jobs.exist else Record(Status(state=State.UNSUPPORTED))
         self._record, self._is_new = stored or Record(), stored is None
         """`_is_new` says that there was no stored record, and is cleared at the first contact with
@@ -57,13 +61,16 @@ class Follower:
         self._started_new = self._is_new
         self._target, self._target_revision = Target(0), 0
         self._published: bytes | None = None
+        """The status that etcd has, or None if that is unknown or etcd has none."""
         self._writing = asyncio.Lock()
-        self._changed, self._target_read = asyncio.Event(), asyncio.Event()
-        self._announced, self._target_taken, self._target_done = (
-            asyncio.Event(),
-            asyncio.Event(),
-            asyncio.Event(),
-        )
+        self._changed = asyncio.Event()
+        """Set when the status may have to be published again."""
+        self._target_read = asyncio.Event()
+        """Set when the target has been read from etcd, and may be a new one."""
+        # These three are set once, and mark the steps for which `first_config` waits.
+        self._announced = asyncio.Event()
+        self._target_taken = asyncio.Event()
+        self._target_done = asyncio.Event()
         self._templates = Templates(host.etcd, jobs, self.refresh)
 
     def refresh(self) -> None:
@@ -78,13 +85,14 @@ class Follower:
         first layers, only the last wait remains. Any other machine does not wait.
         """
         status = self._record.status
+        is_applying_first_layers = status.state is State.APPLYING and not status.layers
         with suppress(TimeoutError):
             if self._started_new:
                 async with asyncio.timeout(_JOIN_WAIT_S):
                     await self._announced.wait()
                 async with asyncio.timeout(_TARGET_WAIT_S):
                     await self._target_taken.wait()
-            elif status.layers or status.state is not State.APPLYING:
+            elif not is_applying_first_layers:
                 return
             async with asyncio.timeout(_FIRST_CONFIG_WAIT_S):
                 await self._target_done.wait()
@@ -124,6 +132,7 @@ class Follower:
         await self._read_target()
         if self._is_new:
             self._is_new = False
+            # Skip any target from before a factory reset (step 2).
             self._update(Record(Status(self._target.serial)))
         await self._publish()
         if not (is_live and self._live_key in found):
@@ -171,10 +180,13 @@ class Follower:
     def _encode(self, state: Record) -> bytes:
         """Return the status to publish.
 
-        Its metadata selects the machine's groups, so it leaves out what configs have set. Otherwise
-        a config could move its machine into or out of a group. `state.shadowed` has the original
-        values of the keys that configs have changed. While a target is being applied, the metadata
-        from before that target is used.
+        The metadata in the status selects the machine's groups. A config must not move its machine
+        into or out of a group, so the status hides what configs have set. For example, a config
+        changes `role` from web to db. `state.shadowed` then has `role=web`, and the status reports
+        that value, with a note about `role=db`.
+
+        While a target is being applied, it is not yet known what its configs change. So the
+        metadata from before that target is used.
         """
         machine, status = self._host.machine(), state.status
         metadata = status.metadata if status.state is State.APPLYING else machine.metadata
