@@ -144,14 +144,15 @@ class App:
         async with self._server.db.read() as conn:
             self._admission.machines = await machines.total(conn)
             # `update-server move` refuses to copy a database while a server is connected to it. But
-            # a connection pooler can hide this server, so it looks for the mark that a move leaves.
+            # behind a connection pooler, the command may not see this server. So the server itself
+            # looks for the mark that a move leaves in the old database.
             self._database_moved = bool((await restore_history.load(conn)).moved_to)
 
     def _outdated(self, path: str) -> str:
         """Return the reason to refuse a request with status 503, or "" if it can be answered.
 
-        Once the database has been moved elsewhere, every request is refused. Once the repository
-        has, only the requests for its files are.
+        If the database has been moved elsewhere, every request is refused. If the release
+        repository has been moved, only the requests for its files are refused.
         """
         if self._database_moved:
             return "the database has moved, and the update server still uses the old one"
@@ -163,8 +164,8 @@ class App:
         """Return whether a request may take or release the reboot lock in a client's name.
 
         If the server requires credentials for locks, the request needs a valid machine credential.
-        If `client` is a machine in a group that requires credentials, it must be one for that
-        group.
+        `client` may be the lock ID of a machine whose update group requires credentials too. The
+        request's credential must then be valid for that group.
         """
         if not self._options.require_lock_credential:
             return True

@@ -68,6 +68,7 @@ def report(config: Settings, state: State, now: datetime.datetime) -> Report:
     """Describe the pending reboot and the reboot lock, for `strakectl status`."""
     pending = need(state)
     at = None
+    # `held` means that the update server has not allowed the reboot yet.
     held = reboot_approval.hold(config, state) is not None
     # If two reboots in a row have not started the staged version, for example because the firmware
     # prefers another disk, the machine stops rebooting for that version.
@@ -106,15 +107,16 @@ def own_wait() -> str:
         found = report(config, status.load(), utc_now())
     except StrakeError as error:
         return error.message
-    if found.postponed is not None:
+    if found.postponed is not None:  # The last attempt has failed, as when the lock was taken.
         return found.postponed.message
     if found.at is not None and found.window:
         return f"the machine reboots at {found.at:%Y-%m-%d %H:%M} UTC, {found.window}"
     if found.at is not None or found.held or not found.pending:
         return ""
-    return (
-        off_reason(config) if config.strategy is Strategy.OFF else "the reboot is left to the owner"
-    )
+    if config.strategy is Strategy.OFF:
+        return off_reason(config)
+    # The machine has given up rebooting for this version; see `report`.
+    return "the reboot is left to the owner"
 
 
 def schedule(delay: datetime.timedelta = GRACE) -> None:

@@ -3,10 +3,11 @@
 A setting that is not understood is not ignored. It becomes a `RebootRestriction`, which turns
 automatic reboots off, and in some cases the periodic update check too.
 
-`BRANCHES` are the built-in channels, from the least to the most stable. A new machine whose image
-names alpha or beta, and whose owner has chosen neither a channel nor a group, chooses its channel
-at its first check: the most stable one that has carried its release. For example, a machine that is
-installed from the alpha image of 400.0.0 follows stable if 400.0.0 has been promoted there.
+`BRANCHES` are the built-in channels: alpha, beta and stable. Suppose that a machine is installed
+from the alpha image of 400.0.0, and that 400.0.0 has since been promoted to stable. At its first
+update check, the machine chooses the most stable channel that has carried its release, and so
+follows stable. It does that only if its image names alpha or beta, and its owner has set neither a
+channel nor a group of the update server.
 
 The methods read these fields of the agent's stored `State`:
 
@@ -39,6 +40,7 @@ UPDATE_CONF = "/etc/coreos/update.conf"
 
 DEFAULT_KEEP_RELEASES = 3
 
+_BEFORE_STABLE = BRANCHES[:-1]
 _CHANNEL = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
 _FOREIGN_HOSTS = ("public.update.core-os.net", "public.update.flatcar-linux.net")
 """The public update servers of CoreOS and Flatcar, which a migrated config may still name."""
@@ -80,8 +82,8 @@ class Strategy(StrEnum):
 class RebootRestriction:
     """A reason not to reboot automatically. With `stops_updates`, periodic checks stop as well.
 
-    `about_rebuilders` marks a faulty setting that may have been meant to allow only releases that
-    independent rebuilders have reproduced.
+    An owner can demand that independent rebuilders have reproduced each release that the machine
+    installs. `about_rebuilders` says that the faulty setting may have been meant as that demand.
     """
 
     cause: str
@@ -173,21 +175,21 @@ class Settings:
             return ChannelSource.RELEASE if state.chosen_for else ChannelSource.FIRST_CHECK
         is_in_service = bool(state.last_check or state.history)
         # Only a new machine without a group chooses, and only if its image names alpha or beta.
-        # `BRANCHES[:-1]` are those two: all built-in channels but stable.
-        if is_in_service or self.group or self.channel not in BRANCHES[:-1]:
+        if is_in_service or self.group or self.channel not in _BEFORE_STABLE:
             return ChannelSource.IMAGE
         return ChannelSource.UNDECIDED
 
     def is_channel_open(self, state: State) -> bool:
         """Return whether the next update check may still choose the machine's channel.
 
-        That is so before the first check, and also after a check has chosen alpha or beta: the
-        release may have been promoted to stable already, on a mirror that does not show it yet. The
-        choice becomes final when the machine installs an update, or is given a group.
+        That is so for a new machine before its first check. It stays so after a check has chosen
+        alpha or beta, because that check may have read an outdated mirror, which did not yet show
+        the promotion to stable. The choice becomes final when the machine installs an update, or is
+        given a group.
         """
         source = self.channel_source(state)
         if source is ChannelSource.RELEASE:
-            return state.followed in BRANCHES[:-1] and not (state.history or self.group)
+            return state.followed in _BEFORE_STABLE and not (state.history or self.group)
         return source is ChannelSource.UNDECIDED
 
     @property

@@ -47,9 +47,12 @@ class Client:
     """A client that holds a slot or waits for one.
 
     Attributes:
-        since: when it got the slot or began to wait, and `seen` when it last asked.
+        id: the *lock ID*, by which the client names itself in FleetLock requests.
+        since: when it got the slot or began to wait.
+        seen: when it last asked.
         machine_id: the machine with this lock ID, if one checks for updates on this server.
-            `app_id`, `group_id` and `alias` are that machine's.
+            `app_id`, `group_id` and `alias` are that machine's. Its `group_id` is an update group,
+            and not the lock group.
     """
 
     id: str
@@ -102,8 +105,9 @@ class Locks:
             held_since = [row.since for row in rows if row.holding]
             own = next((row for row in rows if row.id == client), None)
             holding = bool(own and own.holding) or len(held_since) < slots
-            # Only so many waiting clients are recorded.
-            if holding or own or len(rows) - len(held_since) < MAX_WAITING:
+            waiting_count = len(rows) - len(held_since)
+            # A new client that gets no slot is recorded only while the waiting list has space.
+            if holding or own or waiting_count < MAX_WAITING:
                 # `since` starts again when a waiting client becomes a holder.
                 since = own.since if own and own.holding == holding else now
                 values = {"address": address, "holding": holding, "since": since, "seen": now}

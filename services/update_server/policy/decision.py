@@ -105,8 +105,9 @@ class GroupState:
     def may_widen(self, rollout: Rollout) -> bool:
         """Return whether a rollout may go on through its stages.
 
-        The current rollout may while it is running or finished. A replaced rollout may if the group
-        still lists it in `earlier`, and neither it nor the current rollout is paused.
+        The current rollout may do so while it is running or finished. A rollout that a newer one
+        has replaced may do so if neither of the two is paused, and its version is still in
+        `group.earlier`. That field lists the replaced rollouts that go on, oldest first.
         """
         if self.rollout is None or rollout.version == self.rollout.version:
             return rollout.state in rollouts.SERVING
@@ -205,10 +206,16 @@ def _decide_pinned(
     """Decide for a machine whose owner has pinned it to a version.
 
     The pinned version is first decided like any other, unless an operator has ordered a different
-    one. For most clients, that is the answer. But Strake's agent installs its pinned version by
-    itself, without waiting for a window or a limit, and obeys only a halt. If such a machine would
-    have to wait, it is told of the halt, or of what makes the version impossible for it, or else
-    that it is pinned.
+    one. For most clients, that is the answer.
+
+    Strake's agent differs: it installs its pinned version from the repository by itself, and obeys
+    only a halt. For example, it does not wait for the group's window, so that reason would be
+    untrue. If the decision for such an agent is a wait, the wait is therefore chosen again:
+
+    - If the pinned version or its next barrier is halted, the machine is told of the halt.
+    - If the machine cannot install the version at all, the first reason stays. The version may lack
+      its architecture, need an unusable barrier (`FLOOR`), or have been rolled back on it.
+    - Otherwise the reason is `PINNED`.
     """
     pin, catalog = report.pin, state.catalog
     pinned = Wait(Reason.PINNED, f"the machine is pinned to {pin}")
@@ -293,9 +300,9 @@ def _turn_wait(
 ) -> Wait | None:
     """Return why it is not a machine's turn yet, or None if it is.
 
-    `rollout` is the group's current rollout if that has the version `wanted`, and otherwise None.
-    With None, a pinned machine has no turn to wait for. A machine that falls back to an earlier
-    release waits for its turn in that release's replaced rollout.
+    `rollout` is the group's current rollout if that has the version `wanted`. It is None in two
+    cases. If the machine is pinned to another version, it has no turn to wait for. If the machine
+    falls back to an earlier release, it waits for its turn in that release's replaced rollout.
     """
     if rollout is None and report.pin:
         return None
@@ -310,8 +317,9 @@ def yields_slot(group: Group, machine: MachineRecord, report: Report, now: float
     """Return whether a machine has put off its reboot for so long that others get its slot.
 
     With `max_concurrent=1`, one machine that never reboots would block the group. After twelve
-    hours, it therefore loses its slot and becomes `HELD`, and stays so while it puts off the
-    reboot. This is safe only with Strake's agent, which asks the server again before it reboots.
+    hours in the state `DEFERRED`, it therefore loses its slot. It becomes `HELD` with the reason
+    `MACHINE`, and stays so while it reports a `wait_reason` of its own. This is safe only with
+    Strake's agent, which asks the server again before it reboots.
     """
     policy = group.policy
     has_slots = policy.max_concurrent or policy.max_per_zone or policy.max_zones
@@ -358,8 +366,9 @@ def futile_order(state: GroupState, machine: MachineRecord, report: Report) -> s
     if not wait:
         own = architecture.named(machine.board, report.architecture)
         wait = architecture.wait(catalog, report.channel or source, version, own)
-    # A stop or a pause of the current rollout only delays the order. But if the ordered version's
-    # rollout has been replaced, a halt or a pause that came after the order ends the order.
+    # Suppose that a machine was ordered to 402.0.0, and the rollout of 402.0.0 is then paused or
+    # halted. While that rollout is the current one, it may resume, so the order only waits. Once
+    # the group has moved on to another rollout, the order is futile.
     if not wait and not (state.rollout and state.rollout.version == version):
         ordered_at, replaced = machine.ordered_at or 0.0, state.earlier.get(version)
         wait = halts.wait(group, version, version, ordered_at)
@@ -403,8 +412,11 @@ def _evidence_wait(
 ) -> Wait | None:
     """Return what a machine still waits for although its stage includes it, or None.
 
-    Its variant may be on hold because of failures. Another machine may have to test the barrier
-    `step` first. Or the machine is itself still testing the release that it runs.
+    There are three such waits:
+
+    - Too many updates of its variant have failed, and the rollout is on hold for that variant.
+    - `step` is a barrier, which another machine has to test first.
+    - The machine is itself still testing the release that it runs.
     """
     record = state.participants.get((rollout.version, machine.id))
     if wait := stages.hold_wait(rollout, machine, record):
@@ -446,7 +458,8 @@ def _max_version_wait(group: Group, version: str) -> Wait | None:
 
 
 def _is_staged(machine: MachineRecord, report: Report, version: str) -> bool:
-    # A client that names its channel also names what it has staged. Others only send events.
+    # Strake's agent reports what it has staged. For other clients, the server infers that from the
+    # state that their events have led to.
     if report.staged or report.channel:
         return report.staged == version
     return machine.state in _STAGED and machine.target == version
@@ -459,7 +472,10 @@ def _exclusion(group: Group, machine: MachineRecord, report: Report, version: st
     # A machine that was ordered back from 402.0.0 to 400.0.0 gets neither 401.0.0 nor 402.0.0 from
     # a rollout. It does get 403.0.0, a downgrade, or a version that its owner has pinned.
     left = machine.left_version
-    if report.pin or not left or above(version, left) or not above(version, machine.version):
+    if report.pin or not left:
+        return None
+    leads_back_up = not above(version, left) and above(version, machine.version)
+    if not leads_back_up:
         return None
     text = f"an operator ordered it back from {left}, so it waits for a newer release or an order"
     return Wait(Reason.PINNED, text)
@@ -507,7 +523,8 @@ def _earlier_rollback(
     """
     if record is None or record.succeeded or record.failure != State.ROLLED_BACK:
         return None
-    if machine.granted_for in ("", record.version) or retry_before > record.changed_at:
+    was_granted_another = machine.granted_for not in ("", record.version)
+    if not was_granted_another or retry_before > record.changed_at:
         return None
     return Wait(Reason.ROLLED_BACK, f"{record.version} was rolled back on this machine")
 
@@ -554,8 +571,9 @@ def _share_wait(
 ) -> Wait | None:
     """Return the wait for the smallest percentage that leaves a machine out, or None.
 
-    There are three: that of the rollout's stage, the group's own, and the one that is signed in the
-    repository.
+    Three percentages limit who gets a version: that of the rollout's stage, the group's own, and
+    the one that is signed in the repository. A hash of the machine's ID and of a `cohort`, which is
+    usually the version itself, decides whether a percentage includes the machine.
     """
     group_percent = state.group.policy.percent
     excluding = []
@@ -614,6 +632,7 @@ def _pace(
     policy, usage = state.group.policy, state.usage
     is_granted, staged = machine.target == version, _is_staged(machine, report, version)
     has_slot = is_granted and machine.state in BUSY
+    # `machine.cleared` says that the server has allowed its reboot, and has counted that reboot.
     is_reboot_counted = is_granted and machine.cleared and (has_slot or staged)
     window_wait = limits.window_wait(policy, now)
     hold = window_wait

@@ -22,12 +22,15 @@ A machine with a full disk fails with every release, so its errors count towards
 """
 _HARMLESS = ("", CARRIED_OVER)
 _SEVERITY = (*_HARMLESS, State.SILENT, State.FAILED, State.ROLLED_BACK)
+"""The values of `failure` and `strike`, from none ("") to the worst. `FAILED` is an error."""
 
 
 def in_this_round(participant: Participant, rollout: Rollout | None) -> Participant:
     """Return a record as it counts now: a strike from before the last reset is cleared.
 
-    Such a record is recognized by its `resets`, which differs from the rollout's number of resets.
+    A record stores how many `resets` the rollout had when the record was written. If the rollout
+    has another number now, the record is from an earlier round. Only `CARRIED_OVER` outlasts a
+    reset.
     """
     if rollout is None or participant.resets == rollout.resets:
         return participant
@@ -42,8 +45,8 @@ def failed(participant: Participant, event: Event, *, failed_before: bool) -> Pa
     """
     kind = strike = event.kind.value
     # Whether an error is carried over is decided at the machine's first error in this rollout.
-    is_first = participant.failure != State.FAILED
-    is_carried_over = failed_before if is_first else participant.strike == CARRIED_OVER
+    is_first_error = participant.failure != State.FAILED
+    is_carried_over = failed_before if is_first_error else participant.strike == CARRIED_OVER
     if kind == State.FAILED and is_carried_over:
         strike = CARRIED_OVER
     if _SEVERITY.index(kind) >= _SEVERITY.index(participant.failure):
@@ -67,8 +70,9 @@ def recount(rollout: Rollout, old: Participant | None, new: Participant) -> Roll
     """Return a rollout whose counts have one machine's new record in place of its old one."""
     before, after = _counts(old and in_this_round(old, rollout)), _counts(new)
     changes = {name: after[name] - before[name] for name in after}
-    # At a reset, `brake_granted` keeps only the updates that are under way. A machine that had
-    # succeeded or failed by then is added again when its record first changes in the new round.
+    # `brake_granted` is the number of machines that take part in this round. A reset takes out
+    # those whose update has ended. So if web-1 failed before the reset and tries again now, it must
+    # be added again, although it already has a record.
     if old and old.resets != new.resets and (old.succeeded or old.failure):
         changes["brake_granted"] = 1
     totals = {name: max(getattr(rollout, name) + by, 0) for name, by in changes.items() if by}
@@ -80,8 +84,10 @@ def recount(rollout: Rollout, old: Participant | None, new: Participant) -> Roll
         max(variant_tally.rolled_back + changes["brake_rolled_back"], 0),
     )
     variants = rollout.variants
+    # A variant is a flavor or an architecture. Machines can report any, so their number is limited.
     if new.variant in variants or len(variants) < MAX_VARIANTS:
         variants = variants | {new.variant: variant_tally}
+    # A `member` is a machine for which a stage may wait.
     had_members = rollout.had_members or new.member
     return replace(rollout, **totals, variants=variants, had_members=had_members)
 

@@ -33,9 +33,10 @@ _COLUMNS: tuple[tuple[str, Any, str | None, str], ...] = (
     ("lock_groups", sa.Double, None, "expire_after"),
 )
 """The new columns: table, type, default (None for a nullable column), and names."""
-# `updated_at` is when a machine changed to its present version, which its events show. If those
-# have been deleted, and the machine runs the target of its last update, the time of its last change
-# of state is used instead, because the update cannot have been later.
+# `updated_at` is when a machine changed to its present version, which its events show. The events
+# may have been deleted. If the machine runs the target of its last update, the earlier of
+# `changed_at` (its last change of state) and `last_seen` is then used, because the update cannot
+# have been later. For any other machine, the column stays NULL.
 _UPDATED_AT = """UPDATE machines SET updated_at = coalesce(
     (SELECT max(e.time) FROM events e WHERE e.app_id = machines.app_id
         AND e.machine_id = machines.id AND e.version = machines.version
@@ -106,8 +107,12 @@ def _count_rollbacks(rollout: sa.Row[Any]) -> None:
 def _end_stop(rollout: sa.Row[Any], halts: dict[str, Any]) -> dict[str, Any]:
     """End a stop for errors or silence, and return the halts that remain.
 
-    A halt remains if it is for a cancellation, a downgrade (`back_to`) or a rollback. If the
-    rollout's own version has such a halt, the rollout and all halts stay as they are.
+    `halts` is keyed by version. A stopped rollout may have halted its own version and its update
+    barriers, and each halt names that rollout. Those halts end, except the ones for a cancellation,
+    a downgrade (`back_to`) or a rollback.
+
+    If the rollout's own version is still halted after that, the stop is not ended: the rollout and
+    all halts stay as they are.
     """
     ended = [
         version
