@@ -103,9 +103,13 @@ def _outcomes(
 class Provisioner:
     """One provisioning run on the machine under `root`.
 
-    Problems are not raised. They are passed to `log` and collected in `report`. `publish` gets
-    an interim report before a wait that can be long, and `announce` a line that everybody may read.
-    `allow_growth` is called once it is known that no config will partition the system disk.
+    Problems are not raised. They are passed to `log` and collected in `report`.
+
+    Args:
+        publish: gets an interim report before a wait that can be long.
+        allow_growth: lets the STATE partition grow into the free space of the system disk. It is
+            called once it is known that no config wants that space for partitions of its own.
+        announce: gets a line about the progress, which every user of the machine may read.
     """
 
     def __init__(
@@ -140,7 +144,11 @@ class Provisioner:
         self._rescue_keys: Callable[[], object] = lambda: None
         """Installs the SSH keys early. It is called once, if a download has to wait."""
         self._keeps_environment = True
-        """Whether the addresses must not be written to /etc/environment."""
+        """Whether `apply_metadata` must not write the machine's addresses to /etc/environment.
+
+        It may write them only after a recurring config has been read that does not replace that
+        file. A machine without user data counts as having an empty recurring config.
+        """
         self.report = Report()
         self.reboot_reasons: list[str] = []
         """Why the machine must reboot before the user data can be applied: "encrypt STATE"."""
@@ -201,9 +209,13 @@ class Provisioner:
         if self.reboot_reasons:
             self.report = replace(self.report, outcome=Outcome.IN_PROGRESS)
             return
-        is_whole = metadata.complete and all(i.parsed.desired and i.parsed.complete for i in inputs)
-        # A key that no config lists is removed only if all configs could be read.
-        may_prune = is_whole and None not in first_boot_states.values()
+        is_whole = metadata.complete and all(
+            item.parsed.desired and item.parsed.complete for item in inputs
+        )
+        # An SSH key that no config lists is removed only if all datasources and configs could be
+        # read, and no first-boot config has failed. Otherwise the missing config may list the key.
+        has_first_boot_failure = None in first_boot_states.values()
+        may_prune = is_whole and not has_first_boot_failure
         store = replace(keys, prune=keys.prune and may_prune)
         recurring = self._apply_recurring(inputs, metadata, context, fetch, store)
         results = {item.data: self._finish(item, recurring, first_boot_states) for item in inputs}
@@ -269,8 +281,10 @@ class Provisioner:
         inputs = [_Input(data, read(data, context, fetch)) for data in configs]
         findings = [finding for item in inputs for finding in item.parsed.findings]
         self.report = replace(self.report, findings=tuple(map(str, findings)))
-        disks = (disk for i in inputs if i.parsed.desired for disk in i.parsed.desired.disks)
-        if not any(map(system_disk.may_be_meant, disks)):
+        states = (item.parsed.desired for item in inputs if item.parsed.desired)
+        disks = (disk for state in states for disk in state.disks)
+        may_partition_system_disk = any(map(system_disk.may_be_meant, disks))
+        if not may_partition_system_disk:
             self._allow_growth()
         return [
             item
@@ -317,8 +331,9 @@ class Provisioner:
             steps.append(Remove(str(record.ADOPTED)))
         self._commands, self._recurring, self._ends_adoption = [], DesiredState(), False
         for step in steps:
-            # Provisioning is "in progress" while scripts are due. With only unit commands, the
-            # report is published as final, since starting a unit may block indefinitely.
+            # If the config has a script or `runcmd`, the status shows "in progress" during every
+            # step. If it only starts units, the status shows the final outcome at once, because
+            # starting a unit may block forever.
             if script_plan.steps:
                 self._announce(Stage.RUNNING, "running the commands of the config")
                 self._publish(replace(self.report, outcome=Outcome.IN_PROGRESS))
@@ -510,7 +525,8 @@ class Provisioner:
             return recurring.degraded() if errors else recurring
         if (state := first_boot_states[item]) is None:
             return Outcome.FAILED
-        return self._apply_first_boot(state, item.data, is_last=item is [*first_boot_states][-1])
+        *_, last_config = first_boot_states
+        return self._apply_first_boot(state, item.data, is_last=item is last_config)
 
     def _apply_first_boot(self, desired: DesiredState, data: bytes, *, is_last: bool) -> Outcome:
         """Apply a first-boot config, all or nothing.
@@ -577,7 +593,10 @@ class Provisioner:
         keys: KeyStore,
         adapt: Callable[[Sequence[Step]], Sequence[Step]] = lambda steps: steps,
     ) -> Outcome:
-        """Plan and perform a desired state, and queue its commands."""
+        """Plan and perform a desired state, and queue its commands for `run_commands`.
+
+        `adapt` may add to the planned steps before they are performed.
+        """
         try:
             machine, desired = self._beneath_cluster(desired)
             change_plan = plan(desired, machine, keys)

@@ -19,12 +19,16 @@ _BOOT_TARGETS = frozenset(
     for name in """swap local-fs sysinit sockets timers paths basic remote-fs multi-user graphical
     default""".split()
 )
-"""The units that these targets want are meant to run, even if the target was not reached."""
+"""The targets of a normal boot. A unit that one of them wants is meant to run.
+
+That holds even if the target is not active, as when a hanging unit holds up multi-user.target.
+"""
 _CHECKED_ELSEWHERE = ("systemd-cryptsetup@", "systemd-remount-fs.", "nftables.")
 _OFTEN_INACTIVE = r"(?m)^(?:Type=oneshot|Condition(?!FileIsExecutable)|ExecCondition)"
 """Matches the file of a service that may rightly be inactive: a one-off or a conditional one.
 
-`ConditionFileIsExecutable=` does not count as such a condition.
+A service with only `ConditionFileIsExecutable=/usr/sbin/nginx` is still expected to run, because
+that line merely says that its program is installed.
 """
 _CYCLES = "run/strake/ordering-cycles"
 """The messages about ordering cycles, which strake-units.service copies from the journal."""
@@ -36,8 +40,10 @@ def wanted(root: Path, manager: ServiceManager) -> frozenset[str]:
     """Return the enabled units that are inactive, although the boot or an active unit wants them.
 
     Mounts are left out, because they have a check of their own. The image enables many units that
-    are rightly inactive, such as one-off services. So a unit that the image has enabled, and not
-    the owner, is returned only if it is a daemon, or if the owner has given it a drop-in.
+    are rightly inactive, such as one-off services. So a unit is returned only if the machine's
+    owner has enabled it or given it a drop-in, or if it is a daemon of the image.
+
+    The units that systemd has dropped to break an ordering cycle are always returned.
     """
     has_booted = manager.state("basic.target") == "active"
     found = set(left_out_of_cycles(root))

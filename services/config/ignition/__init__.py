@@ -74,7 +74,9 @@ _INDEPENDENT_LISTS = (
 
 Disks, arrays and file systems are not among them, because their entries depend on each other.
 """
-_VERSION = re.compile(r"(\d{1,9})\.(\d{1,9})\.(\d{1,9})(-[\w.-]+)?", re.ASCII)
+_VERSION = re.compile(
+    r"(?P<major>\d{1,9})\.(?P<minor>\d{1,9})\.(?P<patch>\d{1,9})(?P<suffix>-[\w.-]+)?", re.ASCII
+)
 
 
 def no_fetch(remote: Remote) -> bytes:
@@ -119,7 +121,7 @@ class _Parser:
 
     def read(self, text: str) -> ParseResult:
         """Parse and process a JSON config."""
-        # A report needs a function from a path in the config to its line. There is none yet.
+        # A report maps each path in the config to its line. Until the text is parsed, that is 1.
         report = Report(lambda _: 1)
         try:
             document = jsontext.parse(text, self._budget)
@@ -140,6 +142,7 @@ class _Parser:
 
     def finish(self, config: _Config, report: Report) -> ParseResult:
         """Validate a config, resolve its references and convert it to a desired state."""
+        # For a rejected config, the caller may call this to find further problems.
         remainder = partial(self._remainder, config, report)
         if not report.failed:
             self._check(config, report, standalone=True)
@@ -196,7 +199,7 @@ class _Parser:
         if not isinstance(document.tree, dict):
             report.error((), "config is not valid: want an object, { … }")
             return None
-        if "ignitionVersion" in document.tree:
+        if "ignitionVersion" in document.tree:  # Only spec 1 has this key.
             number = document.tree["ignitionVersion"]
             report.error(
                 ("ignitionVersion",), f"unsupported config version ({number}): want 2.0.0 to 3.6.0"
@@ -215,9 +218,10 @@ class _Parser:
     def _check(self, config: _Config, report: Report, *, standalone: bool) -> None:
         """Validate one config. If it has `replace`, validate only the `ignition` section.
 
-        In spec 2, a file names its filesystem, and a parent or an appended config may define that
-        filesystem. `standalone` means that the config has no parent, so an undefined name is an
-        error unless the config appends others.
+        `standalone` says that no other config refers to this one. That matters only in spec 2,
+        where a file may have `"filesystem": "data"` although another config defines `data`. An
+        undefined filesystem is therefore an error only in a standalone config that appends no
+        others.
         """
         tree = config.tree
         references = tree.get("ignition", {}).get("config", {})
@@ -360,9 +364,9 @@ def _version(tree: Object, report: Report) -> Version | None:
     if not match:
         report.error(path, f"invalid config version (couldn't parse): {text}")
         return None
-    version = int(match[1]), int(match[2])
-    patch, suffix = match[3], match[4]  # A suffix is, for example, "-experimental".
-    is_known = version[1] <= NEWEST.get(version[0], -1)
+    version = int(match["major"]), int(match["minor"])
+    patch, suffix = match["patch"], match["suffix"]  # A suffix is, for example, "-experimental".
+    is_known = version[0] in NEWEST and version[1] <= NEWEST[version[0]]
     if not is_known or patch != "0" or suffix:
         known = " and ".join(f"{major}.0.0 to {major}.{minor}.0" for major, minor in NEWEST.items())
         report.error(path, f"unsupported config version ({text}): want {known}")

@@ -4,7 +4,9 @@ Some warnings hold for as long as the file stays the same. Each of those is give
 deployment's stored record remembers it by its `key_of`. Others concern only this run.
 
 In this module, `order` is the user's request, and `one_host` marks a Compose project. A machine's
-`level` is the version of its gear's API, so a level below 3 means an older gear.
+`level` is the version of its gear's API, so a level below 3 means an older gear. An `origin` is
+the path or URL of the deployed file. A *release step* is a one-off command, such as a database
+migration, that runs before a new version starts.
 """
 
 from __future__ import annotations
@@ -55,6 +57,7 @@ def about_changes(
                 yield f"{instance.id} has left the file, so gear deletes it; its volumes stay"
     if order.pull and any(component.build for component in wanted.components.values()):
         yield "--pull leaves out the base images of builds; pull those on the host with podman"
+    # An older gear left the containers' IP addresses to podman. One update gives them fixed ones.
     if any("stable address" in step.reasons for step in steps):
         yield (
             "the containers' addresses change for the last time; afterwards, restart any"
@@ -62,24 +65,31 @@ def about_changes(
         )
     yield from plan.lost_variables(steps, record)
     for step in steps:
-        # The machine that has the container now.
-        holder = step.source or step.machine
-        # From level 2 on, a host itself warns of dropped volumes when it updates a container. It
-        # does that better, because it can see which volumes the new image declares. So the command
-        # warns only in a dry run, in a move, and for an older host.
-        host_does_not_warn = order.dry_run or step.source or holder.level < 2
-        if host_does_not_warn and step.action in (Action.UPDATE, Action.MOVE):
-            old = holder.containers[step.name].container
-            new = replace(step.container, image_volumes=old.image_volumes)
-            paths = {mount.path for mount in new.mounts}
-            unmounted = (mount.source for mount in old.mounts if mount.path not in paths)
-            directories = (source for source in unmounted if source.startswith("/"))
-            yield from guards.dropped_volumes(old, new, {*holder.volumes, *directories})
+        yield from _dropped_volumes(step, dry_run=order.dry_run)
     if order.rollback and any(
         component.is_job or component.template.settings.release
         for component in record.deployed.components.values()
     ):
         yield "a rollback does not undo what release steps have done to the data"
+
+
+def _dropped_volumes(step: Step, *, dry_run: bool) -> Iterator[str]:
+    """Warn of the data that a container no longer mounts at the same path after a step.
+
+    From level 2 on, a host gives this warning itself when it updates a container. It does that
+    better, because it sees which volumes the new image declares. So the command warns only in a dry
+    run, for an older host, and when the container moves away from the machine `step.source`.
+    """
+    holder = step.source or step.machine  # The machine that has the container now.
+    host_does_not_warn = dry_run or step.source or holder.level < 2
+    if host_does_not_warn and step.action in (Action.UPDATE, Action.MOVE):
+        old = holder.containers[step.name].container
+        # Assume that the new image declares the same volumes as the old one.
+        new = replace(step.container, image_volumes=old.image_volumes)
+        paths = {mount.path for mount in new.mounts}
+        unmounted = (mount.source for mount in old.mounts if mount.path not in paths)
+        directories = (source for source in unmounted if source.startswith("/"))
+        yield from guards.dropped_volumes(old, new, {*holder.volumes, *directories})
 
 
 def former_project(order: DeployRequest, scope: Scope) -> Record | None:
@@ -104,6 +114,7 @@ def former_project(order: DeployRequest, scope: Scope) -> Record | None:
             services = set(other.deployed.components) or removed
             is_gone = other.origin.startswith("/") and not os.path.exists(other.origin)
             has_moved = is_gone and services == scope.wanted.components.keys()
+            # `current_hosts` has a machine with each volume's name or directory's path.
             has_volumes = any(not place.startswith("/") for _, place in other.current_hosts)
             is_related = other.origin == order.origin or (has_moved and order.has_derived_name)
             if other.name != scope.stored.name and is_related and (other.current or has_volumes):

@@ -8,9 +8,15 @@ and data that stay there.
 
 In this module, `order` is the user's request, and a `key` is a machine ID.
 
-An instance's `on` is its host. A result file *lists* instances with their hosts, and the deployment
-then takes those containers over. The record's `current_hosts` are the (machine ID, volume or
-directory) with its data, and its `contacts` say how each machine is reached.
+An *instance* is one container of the deployment, such as web-2, and its `on` is its host. A *result
+file* is the output of an earlier `gear deploy`, which *lists* each instance with its host. If the
+user deploys such a file, the deployment takes the listed containers over.
+
+These fields of the record are used here:
+
+    current_hosts  where the data is, as pairs of a machine ID and a volume or directory
+    contacts       how each machine is reached
+    claims         further containers that belong to the deployment, as (machine ID, name)
 """
 
 from __future__ import annotations
@@ -68,8 +74,8 @@ def find_scope(client: Client, order: DeployRequest) -> Scope:
     found, alive = _all_records(survey)
     name = records.find_name(order.description, order.file_name, found, alive, order.origin)
     stored, lost = _follow_record(survey, name, order)
-    # A Compose project that is only named after its directory may meet an unrelated one from
-    # another directory of the same name. It must not replace that one.
+    # By default, a Compose project is named after its directory. So /srv/a/app and /srv/b/app are
+    # both called app. `check_same` raises Conflict if one would replace the other, unrelated one.
     if order.has_derived_name and name in alive:
         records.check_same(order.description, stored, order.origin)
     sites = _sites(order, stored, named, lost, has_hosts=bool(order.hosts or listed))
@@ -164,32 +170,15 @@ def readable_records(machine: SurveyedHost) -> Iterator[Record]:
 def _follow_record(survey: Survey, name: str, order: DeployRequest) -> tuple[Record, set[str]]:
     """Reach the machines that the record names. Return it, and the abandoned machines.
 
-    Each machine may have a newer copy of the record, which names further machines. So this repeats
-    until all that have containers, or volumes that the request needs, are reached or abandoned.
+    Each machine may have a newer copy of the record, which names further machines. So this contacts
+    one machine at a time, until each of `_needed_machines` has been reached or is abandoned.
     """
     while True:
         copies = {
             key: copy for key, machine in survey.machines.items() if (copy := machine.record(name))
         }
         record = records.newest(copies) if copies else Record(name)
-        needed = {machine for machine, _ in record.containers}
-        for revision in (record.current, record.previous if order.rollback else None):
-            needed.update(revision.machines if revision else ())
-        wanted = (
-            record.previous.description if order.rollback and record.previous else order.description
-        )
-        # A machine that has only data, and no container, is contacted if the request may mount or
-        # remove one of its volumes. A directory is never a reason, because gear does not copy or
-        # remove directories.
-        for machine, volume in record.current_hosts:
-            is_needed = (
-                order.remove_volumes
-                if order.remove
-                else data.may_use(wanted, record.deployed, volume)
-            )
-            if is_needed and not volume.startswith("/"):
-                needed.add(machine)
-        needed -= survey.machines.keys()
+        needed = _needed_machines(record, order) - survey.machines.keys()
         unreached = needed | {key for key, _ in record.current_hosts if key not in survey.machines}
         lost = {key for key in unreached if _is_among(record.contacts[key], order.abandoned)}
         if needed <= lost:
@@ -199,6 +188,30 @@ def _follow_record(survey: Survey, name: str, order: DeployRequest) -> tuple[Rec
         if _reach_other(survey, host) != key:
             message = f"{host} is no longer the machine on which {name} was deployed"
             raise Conflict(message, f"if that machine is gone for good, pass --abandon {host}")
+
+
+def _needed_machines(record: Record, order: DeployRequest) -> set[str]:
+    """Return the machines that a request must contact.
+
+    These are the deployment's hosts, and in a rollback also those of its previous version.
+
+    A machine that the deployment has left may still have its data. Such a machine is needed only if
+    the request may mount or remove one of the volumes there. A directory, which starts with a
+    slash, is never a reason, because gear does not copy or remove directories.
+    """
+    needed = {machine for machine, _ in record.containers}
+    for revision in (record.current, record.previous if order.rollback else None):
+        needed.update(revision.machines if revision else ())
+    wanted = (
+        record.previous.description if order.rollback and record.previous else order.description
+    )
+    for machine, volume in record.current_hosts:
+        is_needed = (
+            order.remove_volumes if order.remove else data.may_use(wanted, record.deployed, volume)
+        )
+        if is_needed and not volume.startswith("/"):
+            needed.add(machine)
+    return needed
 
 
 def _is_among(contact: records.Contact, hosts: Iterable[Host]) -> bool:
@@ -227,7 +240,10 @@ def _listed_machines(
     known = {parse_host(contact.locator): key for key, contact in record.contacts.items()}
     found = {}
     for name, host in listed.items():
-        key = known.get(host) if order.hosts and host not in order.hosts else None
+        is_left_out_by_user = bool(order.hosts) and host not in order.hosts
+        key = known.get(host) if is_left_out_by_user else None
+        # A host that the user has left out, and that the record knows, is used only if it has been
+        # contacted already. Any other host is contacted now.
         if key is None or key in survey.machines:
             found[name] = key or _reach_other(survey, host)
     return found
@@ -236,26 +252,34 @@ def _listed_machines(
 def _taken_over(survey: Survey, name: str, listed: Mapping[str, str]) -> set[tuple[str, str]]:
     """Return the existing containers that the deployment takes over, as (machine ID, name).
 
-    There are two kinds. Some are in any host's copy of the record, which may be older than the
-    newest copy. The others are `listed` in the file, and exist on the host that it names. If one of
-    the second kind belongs to another deployment, this raises Conflict.
+    There are two kinds:
+
+    - `recorded`: some host's copy of the record has the container, even if that copy is outdated.
+    - `adopted`: the file lists the container, and it exists on the listed host. If it belongs to
+      another deployment, this raises Conflict.
     """
     copies = (machine.record(name) for machine in survey.machines.values())
     recorded = {
-        place for copy in copies if copy for place in copy.containers if place[0] in survey.machines
+        (on, container)
+        for copy in copies
+        if copy
+        for on, container in copy.containers
+        if on in survey.machines
     }
     # An old copy may list a web-1 that has long been deleted, while another deployment now has a
     # web-1 on that host. That container is not taken over.
     recorded -= {
-        place
+        (on, container)
         for key, machine in survey.machines.items()
         for other in readable_records(machine)
         if other.name != name
-        for place in other.containers
-        if place[0] == key
+        for on, container in other.containers
+        if on == key
     }
     adopted = {
-        (on, name) for name, on in listed.items() if name in survey.machines[on].names
+        (on, container)
+        for container, on in listed.items()
+        if container in survey.machines[on].names
     } - recorded
     for other in _all_records(survey)[0]:
         if shared := adopted & other.containers:

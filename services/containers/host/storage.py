@@ -3,6 +3,9 @@
 A mount's `source` is a volume's name or a path of the host. Its *place* is the path to which that
 leads through symbolic links. For example, if /srv/db links to /var/mnt/disk/db, the source /srv/db
 has the place /var/mnt/disk/db. Paths of the system, such as /run and /dev, never count as data.
+
+A container of a deployment records each source's place in `data_places`. Its `placed_mounts` have
+those places as their sources. `paths.real` only puts the host's root directory before a path.
 """
 
 from __future__ import annotations
@@ -142,15 +145,20 @@ def replaced(container: Container) -> list[str]:
     for mount in directories(container):
         with suppress(OSError):
             ours = paths.real(PurePosixPath(mount.source))
-            # If the path in the container is not a mount point itself, it goes through a symbolic
-            # link. From the host, that link would lead elsewhere, so it is skipped.
+            # Compare the host's file with the one that the container sees. That is impossible for a
+            # mount at /var/run/app if /var/run is a symbolic link in the container: followed from
+            # the host, the link leads out of the container. Such a path is not among `points`.
             if mount.path in points and not ours.samefile(f"{process}/root{mount.path}"):
                 found.append(mount.source)
     return found
 
 
 def relinked(container: Container) -> dict[str, str]:
-    """Return the sources whose symbolic links have changed, each with the place that is mounted."""
+    """Return the sources that now lead to another place, each with the place that is mounted.
+
+    If /srv/db led to /mnt/a when gear last checked, and leads to /mnt/b now, the result is
+    {"/srv/db": "/mnt/a"}.
+    """
     return {source: place for source, place in container.data_places if resolved(source) != place}
 
 

@@ -30,14 +30,14 @@ def maintained(progress: Progress, *, creates_volumes: bool = False) -> Iterator
 
     `creates_volumes` says that podman may create a volume in the block, which then needs its hold.
     """
-    images, before = needed_images(), _wanted()
+    images_before, holds_before = needed_images(), _wanted()
     try:
         yield
     finally:
         with uninterrupted():
-            if _wanted() != before or (before and creates_volumes):
+            if _wanted() != holds_before or (holds_before and creates_volumes):
                 update(progress)
-            local_images.unpin(images - needed_images())
+            local_images.unpin(images_before - needed_images())
 
 
 def needed_images() -> set[str]:
@@ -46,7 +46,7 @@ def needed_images() -> set[str]:
 
 
 def update(progress: Progress, *, without: Collection[str] = ()) -> None:
-    """Create the missing holds, and remove the others. The caller holds the lock.
+    """Create the missing holds, and remove those no longer needed. The caller has gear's lock.
 
     Args:
         without: volumes that are about to be removed.
@@ -92,14 +92,18 @@ def _wanted() -> dict[str, set[str]]:
     """Return the images to hold, each with the volumes that are held with it.
 
     The current and the previous version of each container are held, and so are the images of
-    deployments. The exception is a version without volumes whose image a started container runs,
-    because podman does not prune an image that is in use. A socket-activated container does not
-    count as running, because it may stop while it is idle.
+    deployments.
+
+    podman does not prune the image of a running container. So if web runs and has no named volumes,
+    its image needs no hold. A socket-activated container does not count as running, because it may
+    stop while it is idle.
     """
     wanted: dict[str, set[str]] = {}
     records = store.records()
     running = {
-        record.image_id for record, *_ in records if record.started and not record.socket_activated
+        record.container.image_id
+        for record in records
+        if record.container.started and not record.container.socket_activated
     }
     for record in records:
         for version in filter(None, (record.container, record.previous)):

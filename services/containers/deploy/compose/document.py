@@ -46,6 +46,10 @@ Examples are `True`, `2024-01-31`, `+1`, `007`, `0x1f`, `1_000`, `1.10`, `.5` an
 """
 RESET = "!reset"
 OVERRIDE = "!override"
+"""Compose's YAML tags for a file that is merged over an earlier one.
+
+`ports: !reset []` removes the earlier file's ports, and `ports: !override [80]` replaces them.
+"""
 _FLAGS = dict.fromkeys(("true", "yes", "y", "on"), True) | dict.fromkeys(
     ("false", "no", "n", "off"), False
 )
@@ -135,7 +139,7 @@ class Document:
         except (yaml.YAMLError, RecursionError):
             message = "not valid YAML: it has a control character, or is nested too deeply"
             raise Invalid(f"{where}: {message}") from None
-        mark = yaml.Mark(stream.name, 0, 0, 0, None, 0)
+        mark = yaml.Mark(stream.name, 0, 0, 0, None, 0)  # The start of the file.
         values = [Value(self, root, "", mark) for root in roots]
         empty = Value(self, yaml.ScalarNode("", "", mark), "", mark)
         return [value for value in values if not value.is_null] or [empty]
@@ -237,7 +241,10 @@ class Value:
             self.document.refuse(error)
 
     def variables_used(self) -> list[str]:
-        """Return the variables that a value or its elements refer to, unless they are empty."""
+        """Return the names of the variables in this value or its elements, as TAG in `web:$TAG`.
+
+        A variable that is unset or empty is left out.
+        """
         parts = self.entries().values() if self.is_mapping else self.items()
         texts = (part.node.value for part in parts if isinstance(part.node, yaml.ScalarNode))
         return [name for text in texts for name in names_in(text) if self.file.variables.get(name)]
@@ -303,7 +310,10 @@ class Value:
         }
 
     def entries_and_resets(self, depth: int = 0) -> dict[str, Value]:
-        """Like `entries`, but include the keys whose value has the tag `!reset`."""
+        """Like `entries`, but include the keys whose value has the tag `!reset`.
+
+        `depth` counts the nested `<<` merges, so that a mapping which merges itself is an error.
+        """
         if self.is_null:
             return {}
         if not self.is_mapping or depth > _MAX_MERGES:
@@ -336,7 +346,7 @@ class Value:
             elif key in harmless:
                 value.warn("gear ignores this key")
             elif not key.startswith("x-"):
-                close = get_close_matches(key, sorted(known), 1, 0.8)
+                close = get_close_matches(key, sorted(known), n=1, cutoff=0.8)
                 hint = f"did you mean {close[0]}?" if close else "remove it, or use Docker Compose"
                 value.refuse("gear does not support this key", hint)
         return found
