@@ -180,6 +180,8 @@ def first_build_notice(targets: Iterable[str], store: Path) -> str:
 
 
 def _needs_kernel(target: str) -> bool:
+    # `os/brands/acme:image` gives `acme`. Other targets give no brand's name, and for those
+    # `main_flavor` returns the default flavor.
     brand = target.partition(":")[0].removeprefix("os/brands/")
     return bool(_NEEDS_KERNEL.fullmatch(target)) and main_flavor(brand) == flavors.DEFAULT
 

@@ -9,8 +9,9 @@ lists its files. A channel's *gate* is the checks that it requires of a release.
 from __future__ import annotations
 
 import datetime
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
+from typing import NamedTuple
 
 from tuf.api.metadata import TargetFile
 
@@ -64,6 +65,15 @@ Examine = Callable[[State], ReleaseFacts]
 
 Describe = Callable[[State, ApprovedChange], ChannelNotes]
 """Writes a channel's notes about a release, given the state before it enters."""
+
+
+class _Delta(NamedTuple):
+    """A published delta. It applies to the release `old`, whose root slot has `root_hash`."""
+
+    old: Version
+    variant: str
+    root_hash: str
+    file: TargetFile
 
 
 @retried
@@ -163,7 +173,7 @@ def check_promotion(
         edit = repository.edit(transaction, now)
         offer = _promotable(edit, version, source, destination)
         for role in (destination, "snapshot", "timestamp"):
-            repository.keys.signers(role)
+            repository.keys.signers(role)  # This raises if keys for the role are missing.
         transaction.undo()
     return edit.state, offer
 
@@ -198,9 +208,10 @@ def promote(
     percentage) and `barrier` default to what the rules choose. The release's advisories, and the
     other signed files about it, are copied to the destination.
 
-    The destination's machines run other releases than the source's, and so need other deltas. A
-    delta of the source is reused if the destination needs it, and is otherwise left behind. The
-    missing ones are generated.
+    The destination's machines run other releases than the source's, and so need other deltas. For
+    example, beta has deltas to 403.0.0 from 401.0.0 and 402.0.0, and stable needs them from 400.0.0
+    and 401.0.0. The delta from 401.0.0 is reused, the one from 402.0.0 is left behind, and one from
+    400.0.0 is generated.
 
     Raises:
         RepositoryError: the source channel does not contain the version. See also `add`.
@@ -213,26 +224,20 @@ def promote(
         approved, notes = _admit(repository, edit, request, now, examine, describe)
         promoted = approved.state.channel(destination).require(version)
         listed = edit.state.roles[release_role(source, version)].signed.targets
-        # Map (old version, variant) to (old root hash, target) for each delta of the source.
-        # `parse_delta` returns the old version and root hash, or None for any other file.
-        source_deltas = {
-            (origin[0], delta_flavor(path) or DEFAULT): (origin[1], file)
-            for path, file in listed.items()
-            if (origin := parse_delta(path, file.custom))
-        }
+        source_deltas = _deltas_among(listed)
         needed_from = delta_sources(edit.state.channel(destination), version, promoted.barrier)
         unneeded_deltas = {
-            file.path for (old, _), (_, file) in source_deltas.items() if old not in needed_from
+            delta.file.path for delta in source_deltas.values() if delta.old not in needed_from
         }
         files = [file for path, file in listed.items() if path not in unneeded_deltas]
         blobs = [Blob(file.path.rpartition("/")[2], *content_of(file)) for file in files]
         for blob in (*blobs, offer.manifest):
             verified_file(repository.store, source, version, blob, progress)
-            old = location(file_target(source, version, blob))
-            transaction.link(old, location(file_target(destination, version, blob)))
+            in_source = location(file_target(source, version, blob))
+            transaction.link(in_source, location(file_target(destination, version, blob)))
         reused = [
-            delta_target(destination, version, old, root_hash, content_of(file), flavor)
-            for (old, flavor), (root_hash, file) in source_deltas.items()
+            delta_target(destination, version, old, root_hash, content_of(file), variant)
+            for old, variant, root_hash, file in source_deltas.values()
             if old in needed_from
         ]
         payloads = {
@@ -257,6 +262,17 @@ def promote(
         carry_over(repository.store, edit, transaction, version, (source, destination))
         repository.publish(edit, repository.prune(edit, [destination], now))
     return approved
+
+
+def _deltas_among(files: Mapping[str, TargetFile]) -> dict[tuple[Version, str], _Delta]:
+    """Return the deltas among a release's files, by their old version and their variant."""
+    deltas: dict[tuple[Version, str], _Delta] = {}
+    for path, file in files.items():
+        if origin := parse_delta(path, file.custom):
+            old, root_hash = origin
+            variant = delta_flavor(path) or DEFAULT
+            deltas[old, variant] = _Delta(old, variant, root_hash, file)
+    return deltas
 
 
 def _admit(

@@ -17,7 +17,7 @@ machines on 400.0.0, so it is refused. Pausing 401.0.0 is allowed, and pauses 40
 A channel's *gate* is what it requires of a release. An *exemption* is the published record of an
 override, with its reason. A *loss* is something that machines have and the new release lacks.
 *Upstream* are the channels that a release passes first, and a hotfix's *base* is the release that
-it fixes.
+it fixes. A channel's `listing` is the part that machines read: its offers and withdrawals.
 """
 
 from __future__ import annotations
@@ -158,7 +158,11 @@ class _Draft:
         self.changed[channel.name] = None
 
     def tighten(self) -> None:
-        """Take over what the checkout requires beyond the published rules."""
+        """Take over what the checkout requires beyond the published rules.
+
+        If the checkout must not publish rules (its `obstacle`, such as "is on a hotfix branch"), or
+        lacks a channel's key, the user only gets a note.
+        """
         for name, gate in tightened_gates(self.state, self.proposal.gates).items():
             channel = self.state.channels[name]
             unpublished = f"note: this checkout's rules for {name} are not published, because"
@@ -215,10 +219,11 @@ class _Draft:
         return barriers.with_all_barriers(channel, upstream, version, request.policy.barrier)
 
     def set_rollout(self, request: SetRollout) -> ChannelState:
-        """Change a release's percentage or barrier. It is judged again unless its share shrinks.
+        """Change a release's percentage or barrier.
 
-        A percentage that stays the same is judged like one that grows. A pause always counts as a
-        decrease.
+        A decrease, such as from 50 % to 10 %, does not have to pass the gate. Neither does a pause,
+        which sets 0 %. For any other request, even one that leaves 50 % at 50 %, the release's
+        losses and its gate are judged again.
         """
         channel, version = self.state.channel(request.channel), request.version
         offer = channel.require(version)
@@ -237,9 +242,11 @@ class _Draft:
             channel = barriers.with_all_barriers(channel, upstream, version, request.policy.barrier)
         elif request.policy.barrier:
             channel = barriers.with_barrier(channel, version, request.policy.barrier)
-        # The later releases on offer that have this one as a barrier, if it is below 100 %.
+        # Suppose that this release is 401.0.0, and is the barrier of 402.0.0. If it is paused,
+        # 402.0.0 is paused too. Any other percentage below 100 is left to
+        # `_require_rollouts_obeyed`.
         behind = barriers.offered_behind(channel, version)
-        if behind and not percent:
+        if behind and percent == 0:
             self.notes.append(
                 f"note: this also pauses {named_versions(behind)}, because machines would install "
                 f"the barrier {version} on the way there"
@@ -248,6 +255,12 @@ class _Draft:
         return channel
 
     def withdraw(self, request: WithdrawRelease) -> list[ChannelState]:
+        """Withdraw a release from the named channels, or from all. Return those that change.
+
+        A channel that does not offer the release is normally skipped. But the repository may have
+        been restored from a backup that is older than the release (`is_lost`). No channel offers
+        the release then, and each records the withdrawal anyway.
+        """
         version = request.version
         withdrawal = Withdrawal(version, _reason(request.why, "a withdrawal"), self.now)
         changed = []
@@ -260,8 +273,8 @@ class _Draft:
                 listing = replace(channel.listing, offers=offers, withdrawn=withdrawn)
                 changed.append(replace(channel, listing=listing))
         if request.is_lost:
-            # A restore has lost the release, and with it its percentage. A hotfix inherits that
-            # percentage, so assume the safest: that the release was paused.
+            # The release's percentage was lost too. A later hotfix of the release would inherit
+            # that percentage, so record the safest one, 0 %.
             paused = OfferHistory(rollout=0)
             changed = [channel.with_history(version, paused) for channel in changed]
         if not changed:
@@ -314,9 +327,12 @@ class _Draft:
     def record_decisions(self, request: RecordDecisions) -> Iterator[ChannelState]:
         """Publish which of the vendor's decisions about vulnerabilities are in force.
 
-        The decisions come from the checkout's audit.toml. An outdated checkout would undo a
-        colleague's work: it lacks a published decision that was never in its git history, or still
-        has one that was retracted since. Either is refused, unless the request gives a reason.
+        The decisions come from the checkout's audit.toml. An outdated checkout could undo a
+        colleague's work in two ways. Both are refused, unless the request gives a reason:
+
+        - The colleague has published a decision that the checkout lacks. (If the decision is in the
+          checkout's git history, it was removed on purpose, and that is accepted.)
+        - The colleague has retracted a decision that the checkout still has.
         """
         published = self.state.decisions
         decisions = published.followed_by(request.decisions)
@@ -377,9 +393,12 @@ class _Draft:
     ) -> ChannelState:
         """Keep a change from sending machines to another release that has a blocker.
 
-        A release that machines would fall back to is paused. If they would newly pass through a
-        barrier with a blocker, the change is refused. A decrease or a withdrawal may be urgent, and
-        so is never refused here, unless it also changes the barriers.
+        For example, withdrawing 402.0.0 sends machines to 401.0.0. If 401.0.0 has a blocker, it is
+        paused. The release that the request names, the `subject`, is not examined here.
+
+        A change may also make machines newly install a barrier that has a blocker. Such a change is
+        refused. The exception is a decrease or a withdrawal that leaves the barriers as they are,
+        because those requests may be urgent.
         """
         subject = request.offer.version if isinstance(request, AddRelease) else None
         is_decrease = False
@@ -482,9 +501,10 @@ def tightened_gates(state: PublishedState, gates: Mapping[str, GateRules]) -> di
 def _require_rollouts_obeyed(old: ChannelState, new: ChannelState) -> None:
     """Refuse a change that gives a barrier to more machines than its own percentage allows.
 
-    If the barrier 401.0.0 is at 10 %, and 402.0.0 is offered, any machine that gets 402.0.0
-    installs 401.0.0 first. If the channel was already in that state, the change is refused only if
-    it raises the percentage of 402.0.0.
+    Suppose that the barrier 401.0.0 is at 10 %. Every machine that gets 402.0.0 installs 401.0.0
+    first, whether or not it is among those 10 %. So a change that offers 402.0.0 is refused. If
+    402.0.0 was on offer behind that limited barrier before the change too, the change is refused
+    only if it raises the percentage of 402.0.0.
     """
     known = barriers.overruled_rollouts(old)
     for version, barrier in sorted(barriers.overruled_rollouts(new)):

@@ -66,8 +66,9 @@ def build(step: guest.Step) -> None:
     kernel_source = _source(step)
     package_components = list(collect.packages(package_info, locked, files))
     linux = kernel(step, _booted(kernel_source, package_components), brand.vendor, distribution)
-    # Debian's kernel packages say that they contain code of the source package `linux`. The
-    # component `linux` already describes that code, so it must not get a second, static one.
+    # A component's `links` are the source packages whose code it contains, and each of them
+    # normally becomes a component for statically linked code. Debian's kernel packages link to the
+    # source package `linux`, which has a component already, so that link is removed here.
     with_linked_code = [
         replace(component, links=tuple(link for link in component.links if link != linux.source))
         if component.name.startswith(_DEBIAN_KERNEL)

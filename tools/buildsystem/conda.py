@@ -38,7 +38,7 @@ print(next((mirror for mirror in urls if mirror.startswith("http")), url))
 """
 _MAX_BYTES = 100 << 20
 ACTIONLINT = "actionlint-1.7.12-h8bc977c_0"
-"""The package that the tests of every change need (the change tier). It also probes the channel."""
+"""A package that the tests of every change need, and so the one that `check_channel` downloads."""
 
 
 def download(package: str, sha256: str) -> bytes:

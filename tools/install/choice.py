@@ -1,6 +1,7 @@
 """Which packages of the base the scratch root needs, and the order in which dpkg unpacks the rest.
 
-The arguments are control fields by package name.
+dpkg installs a brand's packages in the *scratch root*, a temporary copy of the base system. In both
+functions, `controls` maps each package's name to the fields of its control file.
 """
 
 from __future__ import annotations

@@ -26,7 +26,7 @@ from release.branding.pipelines.plan import (
 
 FILE = ".gitlab-ci.yml"
 PUSH_TOKEN = "PUSH_TOKEN"
-"""The secret with which jobs push. Without it, a job has the rights of the user who started it."""
+"""The secret with which jobs push. If it is unset, a job pushes as the user who started the job."""
 _USE_PUSH_TOKEN = """\
 if [ -n "${PUSH_TOKEN:-}" ]; then
   url="$CI_SERVER_PROTOCOL://release:$PUSH_TOKEN@${CI_PROJECT_URL#*://}.git"
@@ -145,6 +145,10 @@ def _input_checks(pipeline: Pipeline, pipelines: Sequence[Pipeline]) -> Iterator
 
 
 def _report_and_cache(job: Job, settings: Settings) -> dict[str, object]:
+    """Return the fields that keep a build's report and, on a hosted runner, its compiled kernels.
+
+    The tests run unreviewed code, so they do not share a cache with the jobs that release.
+    """
     fields: dict[str, object] = {
         "after_script": [scripts.COLLECT_REPORT],
         "artifacts": {"when": "always", "paths": [scripts.REPORT], "access": "developer"},
@@ -160,8 +164,9 @@ def _report_and_cache(job: Job, settings: Settings) -> dict[str, object]:
 def _conditions(job: Job, pipeline: Pipeline) -> list[str]:
     """Return the conditions under which a job runs. One of them must be true.
 
-    A schedule leaves the input `channel` at its default, `all`. That runs each job that has
-    `is_scheduled`.
+    A job for one channel, such as alpha, runs if the user has chosen that channel. A schedule
+    chooses none, and leaves the input `channel` at its default, `all`. So a job that is meant to
+    run on the schedule (`is_scheduled`) accepts `all` too.
     """
     chosen = f'$INPUT_PIPELINE == "{pipeline.name}"'
     if pipeline.name == TEST:

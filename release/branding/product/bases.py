@@ -54,7 +54,7 @@ class BaseCache:
         # Each commit that changes the version file is a release. The log has the newest first.
         for commit in self.git.log(self._fetch(sources, "HEAD"), versions.FILE):
             base = self._base(commit.id, sources)
-            if revision in ("", base.version):
+            if not revision or revision == base.version:
                 return base
         if revision:  # The version may be a hotfix, which has a tag but is not on the main branch.
             with suppress(GitError):

@@ -71,7 +71,11 @@ def program(seed: int, size: int) -> bytes:
 def release(
     directory: Path, files: Mapping[str, bytes], kernel: bytes, clusters: ClusterOptions
 ) -> ReleaseFiles:
-    """Build a release with the given files and kernel in a new directory."""
+    """Build a release with the given files and kernel in a new directory.
+
+    The image has all inodes first, and then the files' data in whole blocks. An inode has the
+    file's first block, its size, its path and its *tail*: the end of the file, stored inline.
+    """
     root = directory / "root"
     library, data, inodes = lz4(), bytearray(), bytearray()
     for path, content in sorted(files.items()):

@@ -159,6 +159,7 @@ def _relock(request: Request, effects: SideEffects, clone: WorkTree, head: str) 
     hold_check.require_current()
     hold_check.require_met()
     locked = (package for name in names for package in archive.locked_at(clone, head, name))
+    # The report compares with the old packages, which Debian may have deleted by now.
     archive.restore(locked, request.repository, request.store)
     catalogue = effects.catalogue(clone.root)
     plan = relock.plan(
@@ -206,6 +207,7 @@ def _update_reviews(root: Path, found: Report, catalogue: Catalogue) -> None:
     path, names = root / reviews.FILE, commands.architectures_of(commands.package_list_path(root))
     locked = [lock.load(commands.lock_path(root, name)) for name in names]
     before = textfile.read(path)
+    # A change's name may have an architecture, as in `openssl:arm64`.
     changed = {change.name.partition(":")[0] for change in found.changes}
     if (after := reviews.updated(before, locked, changed, has_scripts)) != before:
         settings.rewrite(path, after)
@@ -232,6 +234,7 @@ def _commit(
         )
     body = found.text()
     if len(body.encode()) > _MESSAGE_BYTES:
+        # List at most 100 security fixes for each package, and then cut off what is still too long.
         short = tuple(replace(change, fixes=change.fixes[:100]) for change in found.changes)
         body = replace(found, changes=short).text()[:_MESSAGE_BYTES] + "\n\nThis list is shortened."
     try:

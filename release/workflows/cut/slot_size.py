@@ -5,9 +5,10 @@ installed. So `oldest_slot_size_mib` in brand.toml states the smallest slot that
 and the build fails if the system is larger.
 
 This module refuses a cut that raises that setting. For example, if stable's newest release was
-built with 1024, a cut with 2048 is refused, because machines with 1024 MiB may still exist. Only
-each channel's newest release is read. Since the setting can never grow, that also protects machines
-that were installed from releases which the repository no longer has.
+built with 1024, a cut with 2048 is refused, because machines with 1024 MiB may still exist.
+
+Only each channel's newest release is read. Older releases need not be, because every earlier cut
+has passed this check too, and so the newest release has the smallest setting.
 """
 
 from __future__ import annotations

@@ -88,14 +88,11 @@ def collect(root: Path, brand: Brand, pool: Path, network: Network) -> Collectio
 
     # Debian's point releases move packages from the security archive to the main archive, so the
     # location in a lock can be out of date. Look the incomplete packages up in the mirror's current
-    # index. A new location is accepted if its files have the locked hashes, or if the lock lists no
-    # files for the package.
+    # index, and download them from there.
     incomplete = {source for source, files in wanted.items() if is_incomplete(files)}
     listed = source_lock.find(incomplete, catalogue()) if incomplete else {}
     moved = {
-        source: files
-        for source, files in listed.items()
-        if files != wanted[source] and _hashes(wanted[source]) in (set(), _hashes(files))
+        source: files for source, files in listed.items() if _is_new_location(files, wanted[source])
     }
     retried = {sha256 for files in moved.values() for sha256 in _hashes(files)}
     absent = {sha256: why for sha256, why in absent.items() if sha256 not in retried}
@@ -112,6 +109,14 @@ def collect(root: Path, brand: Brand, pool: Path, network: Network) -> Collectio
     return Collection(present, tuple(sorted({*gaps, *_built_elsewhere(brand)})))
 
 
+def _is_new_location(listed: tuple[SourceFile, ...], locked: tuple[SourceFile, ...]) -> bool:
+    """Return whether the files that the mirror lists for a source package replace the locked ones.
+
+    They do if they have the same hashes under other paths, or if the lock lists no files.
+    """
+    return listed != locked and (not locked or _hashes(listed) == _hashes(locked))
+
+
 def _locked(
     root: Path, brand: Brand, architecture: str, catalogue: Callable[[], Catalogue]
 ) -> tuple[dict[Source, tuple[SourceFile, ...]], list[Gap]]:
@@ -120,6 +125,7 @@ def _locked(
     A source lock has a fingerprint of the binary packages that it was made for. If the source lock
     is missing, or its fingerprint differs, the sources are looked up in the mirror's index.
     """
+    # The package set `metal` is shipped only in the metal flavor and on other architectures.
     has_metal = flavors.METAL in brand.flavors or architecture != lock.NATIVE
     sets = sources.SHIPPED_SETS - (set() if has_metal else {"metal"})
     wanted: dict[Source, tuple[SourceFile, ...]] = {}

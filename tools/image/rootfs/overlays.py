@@ -19,6 +19,7 @@ from tools.image.rootfs.state_files import on_state
 from tools.image.tree.nodes import Kind, Node, from_directory, real_path
 
 _X86_64_ELF = re.compile(rb"\x7fELF.{14}\x3e\0", re.DOTALL)
+"""Matches an ELF header whose field `e_machine`, at byte 18, is that of x86-64."""
 
 
 def read(
@@ -86,6 +87,8 @@ def state(nodes: Iterable[Node], packaged: Mapping[str, Node]) -> dict[str, Node
     for node in nodes:
         place = on_state(node.path)
         if place and not (node.kind is Kind.DIRECTORY and place in found):
+            # A node has its owner either as names in `owner`, or as IDs with `owner` left empty.
+            # Empty names with the IDs 0:0 become root:root.
             has_owner = all(node.owner) or node.uid or node.gid
             found[place] = node if has_owner else replace(node, owner=("root", "root"))
     return found
