@@ -209,14 +209,17 @@ class _Transaction:
             parsed = layers.parse(data, context, self._fetch)
             if parsed.errors or parsed.desired is None:
                 # The reason goes to the cluster, and a parser's message may quote a secret from the
-                # config. So only the fixed message about disks is passed on. An error with that
-                # message is preferred, and for any other error only the line is given.
+                # config. So the reason normally gives only the line of the first error. But if a
+                # setting is refused because it can erase disks, that error is reported with its
+                # text, which is fixed and has no secret.
                 first = min(parsed.errors, key=lambda finding: rules.DISKS not in finding.text)
                 how = (
                     first.text if rules.DISKS in first.text else "`strakectl config check` says why"
                 )
                 raise ConfigError(f"{layer['group']} is refused at line {first.line}: {how}")
             decoded = userdata.decode(data)
+            # Note the variables such as $private_ipv4 that the config uses. An Ignition config,
+            # which is `first_boot_only`, has no such variables.
             if not parsed.desired.first_boot_only:
                 for name in addresses.NAMES:
                     if any(f"${name}" in part.text for part in (decoded, *decoded.parts)):
@@ -294,7 +297,10 @@ class _Transaction:
         return fetched.desired
 
     def _change_accounts(self, parsed: Sequence[_Layer], desired: DesiredState) -> list[str]:
-        """Change the accounts. Return the users that exist only because of the configs."""
+        """Change the accounts, unless the configs say the same about them as last time.
+
+        Return the users that exist only because of the configs.
+        """
 
         def run(step: Run) -> None:
             for argv, stdin in step.processes():
@@ -334,8 +340,9 @@ class _Transaction:
             is_unchanged = path in self._old.held and file_copies.same(previous.slot(path), slot)
             live = store.live.slot(path)
             if is_unchanged and file_copies.may_differ(slot, live, self._new.keeps_edits):
-                # The config wants the same as last time, so the machine's own changes stay: a
-                # service may have taken over its directory, or `runcmd` may have edited the file.
+                # The configs want the same for this path as last time, so two kinds of changes on
+                # the machine stay. A directory stays as it is, because a service may have taken it
+                # over. A file stays if a config has `runcmd`, which may have edited that file.
                 del sources[path]
         return {
             path: source
@@ -347,8 +354,9 @@ class _Transaction:
         """Return whether a script, or a file of a new or old config, may set fleet metadata.
 
         Metadata decides which groups a machine is in, and a config must not put its machine into a
-        group. So if this is True, fleet disregards metadata that changes during the transaction. If
-        it is False, such a change must be the owner's.
+        group. Suppose that `role=db` appears in the machine's own metadata during the transaction.
+        If the result is True, the config may have set it, so it does not put the machine into a
+        group. If the result is False, the machine's owner must have set it, so it does.
         """
         commands = (command.text for script in desired.scripts for command in script.commands)
         if any(map(_NAMES_METADATA.search, commands)):
@@ -384,12 +392,14 @@ class _Transaction:
         self._add_to_baseline(
             (*named, *wanted_units.commands, *changed, *old.original_units), before
         )
+        # Add the units that those units start, such as the service of a timer or a socket.
         triggered = (state.get("Triggers", "").split() for state in list(before.units.values()))
         self._add_to_baseline([name for names in triggered for name in names], before)
         gone = [name for name in changed if not files.exists(name) or files.is_masked(name)]
         units_of_new_layers = (
             unit for layer in parsed if layer.is_new for unit in layer.desired.units
         )
+        # A unit's `command:` runs only if its own layer is new, and not whenever any layer changes.
         commanded = {files.real_name(unit.name) for unit in units_of_new_layers if unit.command}
         actions = units.actions(old, wanted_units, changed, gone, commanded, before.units)
         new.running, new.stopped = wanted_units.running, wanted_units.stopped
@@ -399,7 +409,8 @@ class _Transaction:
             for name in named
         }
         new.notes += (*wanted_units.notes, *actions.notes)
-        self._undo.added = [n for n in new.running if n not in (*old.running, *self._undo.running)]
+        wanted_or_running_before = (*old.running, *self._undo.running)
+        self._undo.added = [name for name in new.running if name not in wanted_or_running_before]
         watched = (*health.ESSENTIAL_UNITS, *wanted_units.running, *actions.started)
         return actions, [name for name in watched if name not in actions.stop]
 
@@ -413,6 +424,7 @@ class _Transaction:
         """
         names = list(kernel.parameters(self._new.held, self._wanted))
         self._undo.kernel = kernel.read((*names, *self._old.original_kernel), self._store.live)
+        # A parameter's original value is its present one, unless an earlier config has set it.
         known = self._undo.kernel | self._old.original_kernel
         self._new.original_kernel = {name: known[name] for name in names if name in known}
         others = self._new.held if includes_all else [template.dest for template in templates]

@@ -20,7 +20,7 @@ from services.lib.errors import StrakeError
 
 
 class ImageSource(NamedTuple):
-    """How a machine gets an image. `name` is an ID in a rollback."""
+    """How a machine gets an image. In a rollback, `name` is the image's ID."""
 
     machine: SurveyedHost
     name: str
@@ -29,7 +29,7 @@ class ImageSource(NamedTuple):
     source: Host | None = None
     """The host to copy the image from, or None if it is in place or has to be pulled."""
     built: bool = False
-    """Whether the image was built on a host. It then cannot be pulled in place of the copy."""
+    """Whether the image was built on a host, so that no registry has it."""
     fresh: bool = False
     """Whether the registry is asked even if the machine has the image."""
 
@@ -91,18 +91,21 @@ def deliver(
     def bring(item: ImageSource) -> ImageSource:
         if item.fresh:
             return pull(item)
-        source = item.source or (None if item.id or exact else _own_build(client, item))
+        source = item.source
+        if not (source or item.id or exact):  # No host has the image, but this machine may.
+            source = _own_build(client, item)
         if source:
             say(f"copy the image {item.name} from {source} to {item.host}")
             try:
                 copy_image(client, source, item.host, item.name)
             except Forbidden:
                 # The target's signature policy has refused the copy, because it accepts a signed
-                # image only from its registry. The pull below is then tried instead. That cannot
-                # help in a rollback, for an image that no registry has, or if the target has
-                # another image of this name, which it would keep.
-                is_built = item.built or not item.source
-                if exact or is_built or item.name in item.machine.images:
+                # image only from its registry. The pull below is tried instead, except where it
+                # cannot help. A rollback pulls nothing, and no registry has a built image. And a
+                # target with another image of this name would keep that image, and not pull.
+                is_built = item.built or not item.source  # Without a source, it was built here.
+                has_other_image = item.name in item.machine.images
+                if exact or is_built or has_other_image:
                     raise
             queries.forget("image")
         if exact and not item.id:

@@ -64,8 +64,9 @@ _Place = tuple[SurveyedHost, str]
 class Rollout:
     """One run of a plan. Containers that go away are deleted last, when the others are healthy.
 
-    A container is stopped before another one gets its data. A volume is copied only while nothing
-    uses it, and the store names its new host before anything writes there.
+    A container is stopped before another one gets its data. A volume that the deployment writes to
+    is copied only while nothing uses it. The deployment's record names the volume's new host before
+    anything writes there.
     """
 
     client: Client
@@ -167,7 +168,9 @@ class Rollout:
         except Slow:
             raise
         except StrakeError:
-            pass  # The host is older, or the undo will report what is wrong with it.
+            # Either the host's gear is too old for this check, or the undo will meet the same
+            # problem and report it.
+            pass
 
     def _apply(self) -> list[str]:
         """Change one component after another, and then check the containers that stay."""
@@ -186,7 +189,9 @@ class Rollout:
             steps = pending.pop(name)
             warnings += self._check_unattended(needs[name])
             self._await_unchanged(steps[0].links_to)
-            # Without `depends_on`, a service may still need one that starts beside or after it.
+            # A Compose service may need another without saying so in `depends_on`. That other one
+            # may not be up yet if it is still unattended, or if it is pending. A pending service
+            # that itself depends on this one does not count.
             may_need_others = bool(self._unattended) or any(
                 name not in needs[other_name] for other_name in pending
             )
@@ -196,16 +201,19 @@ class Rollout:
                 if self._is_checked_later(step, may_need_others=may_need_others)
             )
             self._change_component(steps)
-        warnings += self._check_unattended(needs)
+        warnings += self._check_unattended(needs.keys())  # All that are left.
         return warnings + self._verify_rest(changes)
 
     def _verify_rest(self, changes: Sequence[Step]) -> list[str]:
         """Check the containers once more after the last change, and return warnings.
 
         If db-1 was replaced, the unchanged web-1 that links to it is *affected*, and must become
-        healthy again. So must a container whose links have changed. The others are checked once,
-        and a problem is only a warning. One that is known to be healthy and has no links is
-        skipped.
+        healthy again. So must a container whose links have changed. The other containers are
+        checked once, and a problem is only a warning.
+
+        In a Compose project, that single check is skipped for a container without links that has
+        already passed a check in this run. Jobs are never checked, and neither are `inactive`
+        services, which belong to other Compose profiles.
         """
         changed = {step.component for step in changes if step.action is not Action.RELINK}
         affected, others = list[Step](), list[Step]()
@@ -227,6 +235,7 @@ class Rollout:
         moved = {(step.source, step.name) for step in self.steps}
 
         def delete(step: Step) -> None:
+            # Deleting the old copy of a moved container is part of the move, and is not announced.
             if (step.machine, step.name) not in moved:
                 self.say(plan.describe(step.summary()))
             self._call(step.machine, "DELETE", step.name)
@@ -389,12 +398,12 @@ class Rollout:
         old_host = step.source or step.machine
         old = old_host.containers.get(step.name)
         old_mounts = old.container.placed_mounts if old else ()
-        had = {mount.path: old_host.resolved_path(mount.source) for mount in old_mounts}
+        old_sources = {mount.path: old_host.resolved_path(mount.source) for mount in old_mounts}
         for mount in step.upcoming.placed_mounts:
-            has_moved = step.source and mount.is_host_path
-            if not mount.read_only and (
-                has_moved or had.get(mount.path, mount.source) != mount.source
-            ):
+            # `step.source` is the host that a moving container has left.
+            is_directory_on_other_host = step.source and mount.is_host_path
+            has_other_source = old_sources.get(mount.path, mount.source) != mount.source
+            if not mount.read_only and (is_directory_on_other_host or has_other_source):
                 self.say(
                     f"warning: what {step.name} has written meanwhile stays in"
                     f" {mount.source} on {step.host}"
@@ -415,11 +424,13 @@ class Rollout:
 
         This concerns the deployment's other containers:
 
-        - One that has a port, an address or a name that the step needs is deleted now, if the plan
-          deletes it anyway or has yet to update it.
-        - One that writes to the step's data is stopped if the plan deletes it, or if its new
-          version no longer shares that data. It is also stopped if the step is a job, and the
-          container has yet to be updated.
+        - A container may have a port, an address or a name that the step needs, as when port 80
+          goes from web-1 to proxy-1. web-1 is deleted now, if the plan deletes it anyway or has yet
+          to update it.
+        - A container may write to the step's data, as when /srv/db goes from old-1 to db-1. old-1
+          is stopped if the plan deletes it, or if its new version no longer writes to /srv/db.
+        - The step may be a job, such as a migration of /srv/db. A container that writes there and
+          has yet to be updated is stopped, even if its new version writes there too.
         """
         # Each change is noted for the undo before its request is sent. The host may carry out the
         # request even if the response gets lost.
@@ -434,7 +445,7 @@ class Rollout:
                 self._out_of_use.add((other.machine, other.name))
                 self._call(other.machine, "DELETE", other.name)
             elif _shares_data(step, other.machine, old):
-                # An old version must not write while a release step changes its data.
+                # An old version must not write while a job changes its data.
                 is_migrated = is_outdated and step.action is Action.RUN
                 keeps_sharing = _shares_data(step, other.machine, other.upcoming)
                 if is_leaving or is_migrated or not keeps_sharing:
@@ -445,7 +456,12 @@ class Rollout:
                 self._bring(transfer, step.machine)
 
     def _check_copies(self, step: Step) -> None:
-        """Compare the user's copies again, because a service may write until it has stopped."""
+        """Compare the copies that the user has made for a step with their originals.
+
+        For example, the user has copied /srv/a to /srv/b, and the step moves db-1 to /srv/b. The
+        old db-1 can write to /srv/a until it stops. So it is stopped first, and an earlier
+        comparison is not enough.
+        """
         for mount, original in self.relocations.copies_for(step):
             if (mount.source, original) in self._compared:
                 continue
@@ -512,7 +528,11 @@ class Rollout:
             self._install(step, body)
 
     def _install(self, step: Step, body: dict[str, Any]) -> None:
-        """Have the host install a container. One instance of a component runs its release step."""
+        """Have the host install a container.
+
+        If web has a release step, only the first instance that gets the new version runs it, say
+        web-1. It is skipped for web-2, and for every instance in a rollback.
+        """
         if step in self._unattended:
             body["NoWait"] = True
         if step.container.settings.release:
@@ -614,8 +634,11 @@ class Rollout:
     def _has_taken_data(self, step: Step) -> bool:
         """Return whether a changed container uses data that must go back to another one.
 
-        That is a volume which this run has copied to the container's host. It is also a mount that
-        the container has not written to before, and that another changed container has had.
+        There are two cases:
+
+        - The container mounts a volume that this run has copied to its host.
+        - The container has gained a writable mount that another container had before this run
+          stopped or changed that other container. For example, /srv/db has gone from old-1 to db-1.
         """
         if any(
             (step.machine, volume) in self._copied_volumes for volume in step.upcoming.named_volumes
@@ -660,6 +683,7 @@ class Rollout:
 
     def _restore(self, machine: SurveyedHost, name: str) -> None:
         """Install a container again as it was before this run."""
+        # `running` says whether the container ran, and `container.started` whether it was meant to.
         container, variables, running, history, _ = machine.containers[name]
         was_replaced = any((step.machine, step.name) == (machine, name) for step in self._changed)
         self.say(f"undo: restore {name} on {machine.host}")
@@ -676,8 +700,9 @@ class Rollout:
         body["Started"] = running and container.started
         if unmounted:
             body["AllowEmpty"] = True
-        # `History` gives the container back its earlier previous version. Without that, the failed
-        # version would become the one to which `gear rollback` returns.
+        # Suppose that version 2 had replaced version 1, and this run's version 3 has failed.
+        # Installing version 2 again would make `gear rollback` return to 3. `History` makes it
+        # return to 1, as before this run. An older gear reports no history.
         if history:
             body |= {"History": history, "SkipRelease": True}
         elif was_replaced:
@@ -710,6 +735,7 @@ def _is_first_start(step: Step) -> bool:
 
 
 def _has_check(step: Step) -> bool:
+    """Return whether the step's installed container runs, and has a health check."""
     return bool(step.before and step.before.running and step.before.container.has_health_check)
 
 
