@@ -100,6 +100,7 @@ def health(flags: Arguments) -> int:
     with ExitStack() as cleanup:
         found = _examine(flags.options, _ask_all(flags.options, cleanup))
     found.problems = _with_credentials(found.problems, flags.options)
+    # Keep only one problem of each kind about each subject.
     found.problems = list(
         {(problem.kind, problem.subject): problem for problem in found.problems}.values()
     )
@@ -191,8 +192,9 @@ def _examine_without_report(options: Options, server: _Server, found: _Health) -
 def _completeness(members: Sequence[EtcdMember]) -> tuple[bool, ...]:
     """Rank a view of etcd, so that the more informative of two views is chosen.
 
-    Best is a view with a healthy member, then one with a member that runs, and then one with a
-    member that is down.
+    One view comes from asking etcd directly, and the other from an older fleetd's summary. Best is
+    a view with a healthy member, then one with a member that runs without a quorum, and then one
+    with a member that is down.
     """
     states = {member.state for member in members}
     return State.HEALTHY in states, State.NO_QUORUM in states, State.DOWN in states
@@ -207,7 +209,10 @@ def _etcd_config(options: Options, known: Sequence[str]) -> GatewayConfig | None
             configured, own = settings.load(os.environ), identity.load()
             if own and not os.access(own.paths.key, os.R_OK):
                 return None
-            return (settings.in_cluster(configured, own, "0") if own else configured).etcd
+            # `own` is this machine's identity in a secure cluster, if it has one. The machine ID
+            # only decides which member is asked first, so any will do.
+            effective = settings.in_cluster(configured, own, machine_id="0") if own else configured
+            return effective.etcd
         return None
     urls = map(urlsplit, map(str.strip, options.endpoint.split(",")))
     hosts = [url.hostname or "" for url in urls if url.port == API_PORT and url.scheme == "https"]
@@ -220,7 +225,12 @@ def _etcd_config(options: Options, known: Sequence[str]) -> GatewayConfig | None
 
 
 def _from_summary(row: Json) -> EtcdMember:
-    """Convert a row of the route `etcd`, which has only the result of etcd's `/health`."""
+    """Convert a row of the route `etcd`, which has only the result of etcd's `/health`.
+
+    The state is guessed from the text of the error. An alarm, as in "ALARM NOSPACE", comes from a
+    member that works. "RAFT NO LEADER" and a failed read (RANGE) come from a member that runs
+    without a quorum. Any other error means that the member is down.
+    """
     error, host = row.get("error", ""), urlsplit(row["url"]).hostname or ""
     alarms = tuple(name for name in ("CORRUPT", "NOSPACE") if name in error)
     state = State.NO_QUORUM if "LEADER" in error.upper() or "RANGE" in error else State.DOWN
@@ -239,7 +249,9 @@ def _examine_registry(client: Client, found: _Health, is_older: bool) -> None:
         try:
             return call()
         except ApiError as error:
-            # What cannot be checked is not healthy, but a known cause says more.
+            # A route that cannot be read is a critical problem, with two exceptions. A 404 only
+            # means that this server lacks the route. And if a critical problem is known already,
+            # that is the likely cause, and says more.
             if error.code != _NOT_FOUND and found.is_good:
                 message, hint = f"cannot read {what}: {error.message}", "see `journalctl -u fleet`"
                 found.problems.append(Problem("unreadable", message, hint, "critical"))
@@ -265,13 +277,12 @@ def _examine_registry(client: Client, found: _Health, is_older: bool) -> None:
         rows = [row for row in enrolled["machines"] if row["address"] not in unhealthy]
         found.problems += diagnosis.of_enrolled(rows if is_writable else ())
         listed = (get("cluster/grants") or {}).get("grants", ())
-        granted = {grant["prefix"]: grant["readOnly"] for grant in listed}
-        wider = {p: grants.covering(p, granted, writable=True) for p in granted if granted[p]}
-        found.problems += diagnosis.of_grants({p: other for p, other in wider.items() if other})
-        # A fleetd whose report has the field "backup" has also checked whether workers can choose
-        # their own config groups. Without that field, ask for the route `group-claims`: a fleetd
-        # that lacks it is too old to stop them.
-        if "backup" not in found.facts and not get("cluster/group-claims"):
+        found.problems += diagnosis.of_grants(_ineffective_grants(listed))
+        # A worker that can choose its own config groups is a problem. A recent fleetd reports that
+        # problem itself, and is recognized by the field "backup" in its report. Any other fleetd is
+        # asked for the route `group-claims`. If it lacks the route, it cannot stop such workers.
+        is_recent = "backup" in found.facts
+        if not is_recent and not get("cluster/group-claims"):
             found.problems.append(diagnosis.open_claims("a member's fleetd is too old"))
         found.open_claims = any(problem.kind == "group-claims" for problem in found.problems)
     elif is_older and found.machines is not None and found.is_good:
@@ -279,6 +290,20 @@ def _examine_registry(client: Client, found: _Health, is_older: bool) -> None:
     if found.secure is False:
         message = "this cluster has no CA, so any writer to its etcd is root on all machines"
         found.problems.append(Problem("open-cluster", message, "see `fleetctl help secure`"))
+
+
+def _ineffective_grants(listed: Sequence[Json]) -> dict[str, str]:
+    """Return the read-only grants that have no effect, each with the wider, writable grant.
+
+    A *grant* gives workers access to a prefix in etcd. If `/app/db/` is granted read-only, but
+    `/app/` is writable, the result is `{"/app/db/": "/app/"}`.
+    """
+    is_read_only = {grant["prefix"]: grant["readOnly"] for grant in listed}
+    return {
+        prefix: wider
+        for prefix in is_read_only
+        if is_read_only[prefix] and (wider := grants.covering(prefix, is_read_only, writable=True))
+    }
 
 
 def _of_configs(configs: Json, judge_scheduler: bool) -> Iterator[Problem]:
@@ -302,8 +327,8 @@ def _with_credentials(found: list[Problem], options: Options) -> list[Problem]:
     """
     own = list(_of_credentials(options))
     if any(problem.severity == "critical" for problem in own):
-        following = ("api", "etcd-access", "etcd-quorum")
-        return own + [problem for problem in found if problem.kind not in following]
+        consequences = ("api", "etcd-access", "etcd-quorum")
+        return own + [problem for problem in found if problem.kind not in consequences]
     return found + own
 
 

@@ -86,9 +86,10 @@ def _plan_submissions(
         FleetError: a unit cannot be found, or its file is invalid.
     """
     template_of = {name: _template(name) for name in map(units.from_argument, arguments)}
-    known = dict(
-        client.cache.units([name for name in template_of if template_of[name] is not None])
-    )
+    valid_names = [name for name in template_of if template_of[name] is not None]
+    known = dict(client.cache.units(valid_names))
+    # A unit that the registry lacks, such as `web@1.service`, may be made from its template there.
+    # So read those templates too. A unit without a template is in `known` already.
     templates = {template_of[name] or name for name, unit in known.items() if unit is None}
     known.update(client.cache.units(templates - known.keys()))
     found = [
@@ -220,7 +221,8 @@ def _expand(
 ) -> tuple[list[str], list[str]]:
     """Expand arguments to the paths of units, and to the paths of the templates to replace too.
 
-    A glob matches submitted units, and needs `--replace`.
+    A glob such as `web@*` matches the units in the registry, and is ignored without `--replace`. A
+    template that it matches is replaced only if there is a local file for that template.
     """
     paths, templates = list[str](), list[str]()
     for argument in arguments:
@@ -247,17 +249,19 @@ def _templates_of(client: Client, paths: Sequence[str]) -> list[str]:
     instance has a local file of its own. A template that is itself among `paths` is not returned
     again.
     """
-    files, named = dict[str, Path](), set[str]()
+    files = dict[str, Path]()  # The local file of each template.
+    from_template = set[str]()  # The named instances that get their contents from such a file.
     for path in map(Path, paths):
         name = units.from_argument(str(path))
         template = _template(name)
         if template and path.with_name(template).exists() and not path.with_name(name).exists():
             files[template] = path.with_name(template)
-            named.add(name)
+            from_template.add(name)
     if not files:
         return []
-    other_units = {unit["name"] for unit in client.units()} - named
+    other_units = {unit["name"] for unit in client.units()} - from_template
     with_other_instances = {_template(name) for name in other_units - files.keys()}
-    submitted = files.keys() & other_units
-    wanted = submitted - with_other_instances - set(map(units.from_argument, paths))
+    in_registry = files.keys() & other_units
+    among_paths = set(map(units.from_argument, paths))
+    wanted = in_registry - with_other_instances - among_paths
     return [str(files[template]) for template in sorted(wanted)]

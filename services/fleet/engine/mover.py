@@ -22,9 +22,10 @@ def pursue(cluster: ClusterState) -> tuple[Decision | GoalDecision, ...]:
     scheduler, decisions = Scheduler(cluster), list[GoalDecision]()
 
     def decide(subject: str, revision: int, decision: GoalDecision | None) -> None:
-        """Keep a decision, unless it is the one that was last made about this subject.
+        """Add a decision to the result, unless an earlier call of `pursue` has just made it.
 
-        The subject is a goal's ID with the goal's revision, or a drained machine's ID with 0.
+        `subject` is the ID of a goal or of a drained machine. `revision` is the goal's revision, so
+        the same decision is made again after the goal has changed. For a drain, it is always 0.
         """
         if decision is not None and cluster.decided.get(subject) != (revision, decision):
             cluster.decided[subject] = revision, decision
@@ -33,7 +34,7 @@ def pursue(cluster: ClusterState) -> tuple[Decision | GoalDecision, ...]:
     cluster.index_updates()
     for _, goal in sorted(cluster.goals.items()):
         decide(goal.id, goal.revision, _advance(scheduler, goal))
-        scheduler.settle()
+        scheduler.settle()  # Schedule the units that this step affects, before the next goal.
     for machine_id, host in cluster.drained.items():
         if drain := host.machine.drain:
             decide(machine_id, 0, drains.advance(scheduler, host, drain))

@@ -188,7 +188,10 @@ async def has_network(member: Member) -> bool:
 
 
 def user_lifetime(enrollment: Enrollment, now: float) -> float:
-    """Return the lifetime of a person's next certificate."""
+    """Return the lifetime of a person's next certificate.
+
+    It ends no later than the person's access does, at `until`. An `until` of 0 means never.
+    """
     return min(
         records.USER_LIFETIME_S, enrollment.until - now if enrollment.until else float("inf")
     )
@@ -199,16 +202,18 @@ def check_join(
 ) -> JoinToken:
     """Return the token if it admits the machine. Raises RequestError.
 
-    The token must be valid. While the CA is being rotated none is, because a rotation revokes them
-    all. If the cluster knows the machine's ID already, more rules apply:
+    The token must be valid. No token is valid while the CA is being rotated, because a rotation
+    revokes all tokens. If the cluster knows the machine's ID already, more rules apply:
 
     - An evicted machine needs a token that was created after the eviction, and the eviction must
-      have finished. For a member, that includes replacing the CA, whose key the member had.
+      have finished: the machine's data in etcd is removed (`cleared`). An evicted member also had
+      the CA's private key, so the cluster must have stopped trusting that CA.
     - Nobody may join with the ID of a member.
     - A machine with a new key, as after a factory reset, may take over a worker's ID once that
       worker is no longer registered.
-    - After a restore, a worker's registration may be only a placeholder. A machine with a new key
-      may then take over the ID, but only from the worker's earlier `address`.
+    - After the cluster was restored from a backup, a worker that has not come back yet may be
+      registered by a placeholder. A machine with a new key may then take over the ID, but only from
+      the worker's earlier `address`.
     """
     join_token, previous = _token(state, token_id, secret), state.machines.get(machine_id)
     if not state.trust.bundle:
@@ -255,8 +260,9 @@ def _plan_join(
 
     Metadata that an administrator has set normally stays. But anybody with a token can join under
     the ID of a worker that is down, with a new key. With `cluster/bound-groups`, that machine would
-    inherit the worker's groups and their secrets. So in that case, all overridden metadata and the
-    worker's group config are dropped.
+    inherit the worker's groups and their secrets. So if the key is new and `cluster/bound-groups`
+    exists, all overridden metadata and the worker's group config are dropped. For example, the
+    worker loses the `role=db` that an administrator has set, and `role` is among the returned keys.
     """
     overrides_key = f"changed/{machine_id}"
     values = {

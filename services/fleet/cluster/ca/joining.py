@@ -126,8 +126,9 @@ def renew(
     Args:
         bundle: the CAs that the client trusts.
         successor: is called if a member's CA is not in `bundle`, as when the client has missed a
-            rotation. It gets `bundle` and the member's list of later CAs, each signed by the one
-            before it, and returns those to which signatures lead from `bundle`.
+            rotation. It gets `bundle` and the member's list of later CAs, and returns the later CAs
+            that the client can trust. For example, `bundle` has A, and the list has B signed by A,
+            and C signed by B. The signatures lead from A to C, so the client can trust C.
         issue: if false, only ask whether the client still belongs to the cluster.
     """
     request = {"name": name, "proof": proof.secret(key_pem), "issue": issue}

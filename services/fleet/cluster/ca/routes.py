@@ -54,6 +54,7 @@ def create(member: Member) -> list[Route]:
         ("PUT", "grants/*", Role.ADMIN, _add_grant),
         ("DELETE", "grants/*", Role.ADMIN, _revoke_grant),
     )
+    # `machines=True` admits every machine of the cluster too, besides the callers with the role.
     accept_role, leave = partial(roles.accept, member), partial(roles.leave, member)
     return [
         Route("POST", "cluster/hello", Role.NONE, admissions.hello),
@@ -98,7 +99,9 @@ def _describe(state: State, machine_id: str, live: FleetMachine | None, member: 
     status = state.statuses.get(machine_id) or Status(enrollment.expires, enrollment.issuer)
     left, problem = status.expires - time.time(), ""
     if enrollment.revoked:
-        condition, status = "evicted" if enrollment.cleared else "evicting", Status()
+        # `cleared` means that all of the machine's data in etcd has been removed.
+        condition = "evicted" if enrollment.cleared else "evicting"
+        status = Status()
     else:
         condition = "up" if live else "down"
         if status.error:

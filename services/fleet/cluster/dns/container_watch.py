@@ -149,7 +149,13 @@ class ContainerWatch:
         return found
 
     async def _inspect_due(self, present: Mapping[str, Engine]) -> bool:
-        """Ask about the containers that are new or due. Return whether there were any."""
+        """Ask about the containers that are new or due. Return whether there were any.
+
+        If the engine fails, it is asked again and again, with a growing delay. It is also asked
+        again if it says that a container is not running, because the container may be starting.
+        But those attempts end when the delay reaches its maximum: the container's directory is then
+        taken for a leftover.
+        """
         loop = asyncio.get_running_loop()
         due = [
             key
@@ -161,15 +167,14 @@ class ContainerWatch:
         for engine in {present[key] for key in due}:
             keys = {key.partition(" ")[0]: key for key in due if present[key] == engine}
             found = await self._inspect(engine, list(keys))
+            has_engine_failed = found is None
             for container_id, key in keys.items():
-                failures = self._retries.pop(key, (0, 0))[1] + 1
+                _, earlier_failures = self._retries.pop(key, (0, 0))
+                failures = earlier_failures + 1
                 delay = _RETRY.delay(failures)
                 if found and container_id in found:
                     self._add(key, found[container_id])
-                elif found is None or delay < _RETRY.longest:
-                    # Try again later. If the engine has failed (`found` is None), there is no
-                    # limit. If the container is not running, it may still be starting. Once the
-                    # delay has grown to its maximum, the directory is taken for a leftover.
+                elif has_engine_failed or delay < _RETRY.longest:
                     self._inspected.discard(key)
                     self._retries[key] = loop.time() + delay, failures
         return bool(due)
@@ -177,7 +182,7 @@ class ContainerWatch:
     async def _inspect(self, engine: Engine, ids: list[str]) -> dict[str, Container] | None:
         """Return those of the containers that are running, or None if the engine has failed."""
         if engine.program == "docker" and not docker_events.is_running(self._run):
-            return None
+            return None  # A request to Docker's socket would start Docker Engine.
         try:
             # `inspect` fails if one container has gone, but it still prints the others.
             arguments = "container", "inspect", *ids

@@ -1,9 +1,13 @@
 """Making the host and its containers ask fleetd for the cluster's names, and for nothing else.
 
-systemd-resolved routes a domain to a server only through a network interface, so there is one for
-that purpose alone. Containers on a bridge cannot reach resolved, and their engines give them its
-upstream servers instead. Their queries to those servers are therefore redirected to resolved. All
-of this outlasts fleetd and ends with a reboot.
+systemd-resolved routes a domain to a server only through a network interface. So this module adds
+the interface `fleet-dns`, which has no other purpose.
+
+Containers on a bridge cannot reach resolved, so podman and Docker give them the host's upstream DNS
+servers instead. Those servers do not know the cluster's names. So nftables redirects the
+containers' queries for those servers to resolved.
+
+All of this stays in place when fleetd stops, and ends with a reboot.
 """
 
 from __future__ import annotations

@@ -19,9 +19,9 @@ def nat_rules(state: State, host_networks: Sequence[IPv4Network]) -> str:
 
     Traffic between containers must keep its source address, but podman and Docker masquerade
     whatever leaves their bridge. Only the first translation of a connection counts. So this chain
-    runs before theirs, and "translates" the source of such traffic to itself. `host_networks` are
-    the parts of flannel's network that the host uses for something else, and they are excluded from
-    that rule.
+    runs before theirs, and "translates" the source address of such traffic to that same address,
+    such as 10.1.5.2 to 10.1.5.2. `host_networks` are the parts of flannel's network that the host
+    uses for something else. Traffic to those parts does not get this translation.
 
     Connections to a published port (`ct status dnat`) are left to the engines, which must
     masquerade those that return to the same bridge.
@@ -64,6 +64,7 @@ def forward_rules(network: IPv4Network | None, present: Sequence[str]) -> list[s
     wanted = [f"-A {_CHAIN} {side} {network} -j ACCEPT" for side in ("-s", "-d") if network]
     lines = []
     if [line for line in present if line.startswith(f"-A {_CHAIN} ")] != wanted:
+        # The first line creates the chain, or empties it if it exists.
         lines += [f":{_CHAIN} - [0:0]", *wanted]
     if wanted and not any(line.endswith(f" -j {_CHAIN}") for line in present):
         lines.append(_JUMP)

@@ -80,7 +80,7 @@ class _Survey:
 
     nodes: list[Node]
     expected: list[Node] = field(default_factory=list)
-    """Those without which a rollout does not end."""
+    """The machines that a rollout waits for, if they lack its revision; see `_is_expected`."""
     ready: list[Node] = field(default_factory=list)
     """Those that can take a target now, in the order in which they get the turn."""
     behind: list[_Order] = field(default_factory=list)
@@ -118,6 +118,8 @@ class Rollout:
                 survey.ready.append(node)
         survey.ready.sort(key=self._position)
         for node in survey.ready:
+            # `wanted` returns the layers that a machine should run, apart from trials. A machine
+            # that has already failed with exactly those layers has given up, and gets no order.
             if not snapshot.has_given_up(node):
                 order = _Order(node, snapshot.wanted(node))
                 if self._needs_no_turn(node, order.layers):
@@ -130,6 +132,7 @@ class Rollout:
         elif finished := list(self._finish(survey)):
             changes += finished
         elif queue := [*survey.behind, *self._trials(survey)]:
+            # Take the first order in the queue, but prefer a machine that was not passed over.
             order = min(queue, key=lambda queued: queued.node.passed_over)
             changes.append(self._give(order, turn=True))
             survey.immediate.pop(order.node.id, None)
@@ -175,7 +178,8 @@ class Rollout:
 
         Machines that were passed over come after all others. Apart from that, the machines with a
         failed revision come first, and then those with a revision that was superseded during its
-        rollout. The members come late and the leader last, because the cluster depends on them.
+        rollout. The members of etcd come late and the leader last, because the cluster depends on
+        them.
         """
         outcomes = set(map(self._snapshot.outcome, node.status.layers))
         return (
@@ -190,15 +194,17 @@ class Rollout:
         """Return whether a machine is new, or has joined or left a group."""
         if node.status.state is State.IDLE:
             return True  # It waits for a target, even an empty one, before it starts units.
-        own, new = ({layer.group for layer in layers} for layers in (node.status.layers, wanted))
-        for group in new - own:
+        present_groups = {layer.group for layer in node.status.layers}
+        wanted_groups = {layer.group for layer in wanted}
+        for group in wanted_groups - present_groups:
             last = self._snapshot.history(group).revisions[-1]
-            # A machine also gains a layer when the removal of a group's config has failed, and it
-            # gets the config back. It has not joined the group then, and waits for its turn.
+            # A revision without a digest removes the group's config. Suppose that A has applied
+            # such a removal, which then fails on B. A gets the config back, and so gains a layer.
+            # But A has not joined the group, and waits for its turn.
             is_failed_removal = not last.digest and last.outcome is Outcome.FAILED
             if not is_failed_removal:
                 return True
-        return any(not node.belongs_to(group) for group in own - new)
+        return any(not node.belongs_to(group) for group in present_groups - wanted_groups)
 
     def _give(self, order: _Order, *, turn: bool) -> Change:
         """Build the transaction that gives a machine a target, and possibly the turn."""
@@ -229,7 +235,7 @@ class Rollout:
         if not node.live:
             yield Change(self._snapshot.unchanged(target, status), (), (target,))
         elif self.timers.expired(ANSWER_S, "ordered", self._snapshot.unchanged(target)):
-            withdrawn = keys.encode_target(Target(0))
+            withdrawn = keys.encode_target(Target(serial=0))  # Serial 0 marks a withdrawn target.
             yield Change(self._snapshot.unchanged(target, status), ((target, withdrawn),))
 
     def _forget(self, machine: str) -> Change:
@@ -285,7 +291,11 @@ class Rollout:
         return ""
 
     def _finish(self, survey: _Survey) -> Iterator[Change]:
-        """Mark the pending revisions as applied that have no machine left to wait for."""
+        """Mark a pending revision as applied once no expected machine `awaits` it any more.
+
+        At least one machine must have applied the revision. So a revision that is set while all
+        machines of its group are down stays pending.
+        """
         for revision, stored in self._pending():
             if _has_worked_once(stored, survey) and not any(
                 awaits(node, stored) for node in survey.expected
@@ -296,22 +306,9 @@ class Rollout:
                 yield Change(guards, ((key, history.encode(done)),))
 
     def _trials(self, survey: _Survey) -> Iterator[_Order]:
-        """Yield the next trial of each pending revision.
-
-        The trial goes to the first ready machine that lacks the revision, that the rollout waits
-        for, and that gets no other target in this step. If there is none, and no machine has
-        applied the revision yet, the rollout could never end. A machine that is just joining is
-        then used too. If the rollout waits for no machine at all, so is one that is stuck or was
-        passed over.
-        """
+        """Yield the next trial of each pending revision."""
         for revision, stored in self._pending():
-            expected = {node.id for node in survey.expected if awaits(node, stored)}
-            ready = [node for node in survey.ready if awaits(node, stored)]
-            regular = [node for node in ready if node.id in expected]
-            candidates = [node for node in regular if node.id not in survey.immediate]
-            if not candidates and not _has_worked_once(stored, survey):
-                candidates = regular if expected else ready
-            for node in candidates[:1]:
+            for node in _trial_candidates(stored, survey)[:1]:
                 # A stuck machine keeps its present layers of the other groups. It has failed with
                 # the wanted ones, and that failure must not be blamed on this revision.
                 base = node.status.layers if node.stuck else self._snapshot.wanted(node)
@@ -328,7 +325,32 @@ class Rollout:
         return sorted(found, key=lambda pair: (pair[0].time, pair[1].group))
 
 
+def _trial_candidates(stored: History, survey: _Survey) -> list[Node]:
+    """Return the ready machines that may get a group's pending revision next, the best first.
+
+    Normally, those are the machines that the rollout waits for, except the ones that get another
+    target in this step because they are joining or leaving a group.
+
+    But a rollout cannot end before some machine has applied its revision. If no machine has, and
+    there is no normal candidate, the choice is wider:
+
+    - A machine that is joining a group may be used after all.
+    - The rollout may wait for no machine, as when the group's only machine is stuck. Any ready
+      machine that lacks the revision may then be used.
+    """
+    expected_ids = {node.id for node in survey.expected if awaits(node, stored)}
+    ready = [node for node in survey.ready if awaits(node, stored)]
+    ready_and_expected = [node for node in ready if node.id in expected_ids]
+    normal = [node for node in ready_and_expected if node.id not in survey.immediate]
+    if normal or _has_worked_once(stored, survey):
+        return normal
+    return ready_and_expected if expected_ids else ready
+
+
 def _has_worked_once(stored: History, survey: _Survey) -> bool:
-    """Return whether a machine has applied a pending revision. A removal counts as applied."""
+    """Return whether any machine runs a group's pending revision.
+
+    A revision that removes the group's config has no layer to run, and always gives True.
+    """
     layer = stored.layer(stored.pending)
     return layer is None or any(layer in node.status.layers for node in survey.nodes)

@@ -13,7 +13,7 @@ The parts, from top to bottom:
     discovery, survey              find the other members
     bootstrap_probe                tells the other founders that this one has no data yet
     system, etcd_api, calls        the access to systemd, to etcd and to the members' API
-    etcd_settings, etcd_overrides  a member's etcd settings; those in a cluster that was open before
+    etcd_settings, etcd_overrides  a member's etcd settings; the same after `fleetctl secure`
     creation                       makes the files of `cluster init`
     configs, env_file              the configs, which carry a seed; the administrator's shell file
     markers, lifetimes             record the progress of the two services; parse durations

@@ -1,7 +1,8 @@
 """The machine's side of configuration from etcd.
 
-The work is done by the config service, in processes that exist only while it lasts. This package
-only talks to etcd.
+The leader writes a *target* for each machine: the configs that the machine is to run. The config
+service applies them in *jobs*, which are processes that exit when their work is done. This package
+starts the jobs, and talks to etcd for them.
 
 The parts, from top to bottom:
 
