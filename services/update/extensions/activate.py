@@ -54,12 +54,14 @@ def activate(host: ExtensionHost, *, replaced: bool = False) -> None:
     downloaded = {name for name in inventory.managed if store.has(inventory.running, name)}
     to_load = {name for name in downloaded if not host.is_loaded(name)}
     to_unload = host.merged() - inventory.managed - {image.name for image in own}
+    # Docker Engine stays if its extension is enabled, or if one of the owner's images is a copy.
     keeps_engine = DOCKER in inventory.managed or any(
         image.release and image.release.name == DOCKER for image in own
     )
     had_console = host.is_loaded(COCKPIT)
     with ExitStack() as stack:
-        # The callback and the second halves of the switches run after the merge, in reverse order.
+        # A switch stops Docker's units now, and starts their replacements when this block ends,
+        # after the merge. `_CHECK` runs last, even if the block fails.
         stack.callback(host.run, _CHECK, check=False)
         # If dockerd exists already, another image provides Docker Engine, and no switch is needed.
         if DOCKER in to_load and not host.path("/usr/sbin/dockerd").exists():
@@ -204,7 +206,11 @@ def _has_failed(host: ExtensionHost, unit: str) -> bool:
 
 
 def _is_flagged(host: ExtensionHost) -> bool:
-    """Return whether the Docker extension is marked as enabled for this boot."""
+    """Return whether the Docker extension is marked as enabled for this boot.
+
+    While that mark exists, podman does not serve Docker's socket, even if the extension was never
+    loaded. So disabling the extension needs the switch to podman in that case too.
+    """
     return host.path(f"{RUN}/enabled/{DOCKER}").exists()
 
 

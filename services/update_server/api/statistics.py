@@ -143,6 +143,7 @@ async def get_history(access: Authenticated, query: Annotated[Series, Query()]) 
         chosen = sa.select(schema.groups.c.app_id, schema.groups.c.id, oldest).where(mine)
         found = [row for row in await conn.execute(chosen) if row.oldest is not None]
         length = min(end, access.now) - min((row.oldest for row in found), default=end)
+        # `step` is the number of seconds between two samples of the result.
         step = max(query.resolution or length / _POINTS, length / _MAX_POINTS)
         for group in found:
             for sample in await samples.history(conn, group.app_id, group.id, start, end, step):
@@ -234,9 +235,10 @@ async def count_rollout_failures(
         )
         if end:
             return await _by_cause(conn, rollout.app_id, failed)
-        # The table `participants` describes only the latest rollout of a version, which this one
-        # is. It adds two kinds of failures that the events above miss: those in a release that a
-        # machine had to install first (a barrier), and those of machines that have left the group.
+        # There is no `end`, so this is the group's latest rollout of the version. The table
+        # `participants` describes only that rollout. It adds two kinds of failures that the events
+        # above miss: those in a release that a machine had to install first (a barrier), and those
+        # of machines that have left the group.
         participant = schema.participants.c
         recorded = sa.select(
             participant.failure, participant.error_code, participant.machine_id, participant.detail

@@ -143,8 +143,9 @@ def _steer(action: str, call: Call) -> None:
 def _set_active(call: Call, *, active: bool) -> None:
     rollout = _find(call)
     action, state = ("resume", "running") if active else ("pause", "paused")
-    # A running rollout is not resumed again, but a paused one is paused again. An operator's order
-    # to update one machine overrides an earlier pause, and the new pause holds that machine too.
+    # `activate` sends nothing if the rollout is running already. `deactivate` always sends a pause,
+    # even to a paused rollout. Suppose that an operator has paused it, and has then ordered web-1
+    # to update. The order overrides that earlier pause, and only a new pause holds web-1 too.
     if rollout["state"] != state or not active:
         rollout = call.client.send("POST", path("rollouts", rollout["id"], action))
     call.report(rollout, "rollout activated" if active else "rollout deactivated")

@@ -6,21 +6,24 @@ variant, and at least one. The next stage needs *proofs*: updated machines that 
 after the stage's soak time.
 
 1. The machines of the share, and the named canaries, take the places first.
-2. The place of one that does not update goes to a *substitute*, which is any machine that checks.
-3. A machine keeps its place while it updates. After an error, it needs a free one to try again.
+2. If one of them does not update, its place goes to a *substitute*: any other machine that asks.
+3. A machine keeps its place while it updates. After an error, it needs a free place to try again.
 4. An update barrier is a release that cannot be skipped. If no stage has tested it, it goes to one
    machine first, which the records call its `pilot`.
 
 For example, a 25 % stage has web-2 and web-5. The disk of web-2 is full, so web-7 updates in its
 place. When web-2 asks again, both places are taken, and it waits for the next stage.
 
-`widening` counts the free places, and each grant takes one under the group's lock.
+The module `widening` counts the free places. Each *grant*, the permission for one machine to
+update, takes a place under the group's lock. The functions use these names:
 
-Throughout, `stage_state` is how far one variant has come, with its free `places`, `substitutes` and
-`retries`. `places` is None while the whole share may update. `record` is a machine's outcome in the
-rollout so far, or None if it has not been granted the version. `Rollout.cleared` lists the variants
-that have left their first stage. It is None until one has, or after an operator has ended all
-waits.
+- `stage_state` is how far one variant has come. It says how many more machines may update: `places`
+  for those of the share, `substitutes` for others, and `retries` for those that have tried before.
+  `places` is None while the whole share may update.
+- `record` is a machine's outcome in the rollout so far, or None if it has had no grant.
+- `rollout.cleared` lists the variants that have left their first stage. It is None until a variant
+  has. It becomes None again if an operator *ends all waits*, by running `rollout advance` in the
+  last stage.
 """
 
 from __future__ import annotations
@@ -44,7 +47,7 @@ from services.update_server.policy import architecture, shares
 from services.update_server.policy.waits import Wait
 
 MAX_VARIANTS = 32
-"""Machines can send any text as an architecture."""
+"""The most variants that a rollout tracks. Machines can send any text as their architecture."""
 _EVERYONE = Stage(100, success_percent=0, soak=0)
 
 
@@ -71,8 +74,10 @@ def of_variant(rollout: Rollout, variant: str) -> VariantStage:
 
     Suppose that the first arm64 machine appears when the other variants are at 50 %. arm64 then
     starts in the first stage, with a place for one substitute, so that a machine can try the
-    version at once. But while `cleared` is None, or if it lists the variant, the variant is as far
-    as the rollout.
+    version at once. Beyond `MAX_VARIANTS`, a new variant gets no such place.
+
+    A variant without a state does not start afresh if `cleared` is None or lists that variant. It
+    is then in the rollout's own stage, which is that of the variant that has come furthest.
     """
     if variant in rollout.by_variant:
         return rollout.by_variant[variant]
@@ -89,7 +94,7 @@ def of_machine(rollout: Rollout, machine: MachineRecord) -> VariantStage:
 
 
 def needs_proofs(plan: Plan, stage_state: VariantStage) -> bool:
-    """Return whether the plan goes on to more machines of a variant."""
+    """Return whether a variant has a further stage ahead, or its ramp is below 100 %."""
     return stage_state.percent < 100 if plan.ramp else stage_state.stage + 1 < len(plan.stages)
 
 
@@ -131,15 +136,19 @@ def admits(rollout: Rollout, machine: MachineRecord, record: Participant | None)
     if shares.is_canary(rollout, machine):
         return True
     in_share = shares.includes(stage_state.percent, machine.id, rollout.cohort or rollout.version)
-    if in_share and (stage_state.places is None or not needs_proofs(rollout.plan, stage_state)):
+    is_last_stage = not needs_proofs(rollout.plan, stage_state)
+    whole_share_may_update = stage_state.places is None or is_last_stage
+    if in_share and whole_share_may_update:
         return True
     if record:  # The machine has tried before (rule 3).
         return stage_state.retries > 0
     if in_share and stage_state.places:
         return True
-    # In the first stage, a machine cannot be a substitute at its very first request. While a new
-    # fleet registers, the share only looks empty, and its own machines may yet arrive.
-    may_substitute = machine.first_seen < machine.last_seen or rollout.cleared is not None
+    # While the machines of a new group register, the share looks empty, although its own machines
+    # may yet arrive. So in the first stage, no machine is a substitute at its very first request.
+    has_asked_before = machine.first_seen < machine.last_seen
+    is_past_first_stage = rollout.cleared is not None
+    may_substitute = has_asked_before or is_past_first_stage
     return may_substitute and stage_state.substitutes > 0
 
 
@@ -153,6 +162,7 @@ def _has_place(rollout: Rollout, machine: MachineRecord, record: Participant | N
     is_granted = (machine.granted_by, machine.granted_for) == (rollout.group_id, rollout.version)
     if record is None or not is_granted:
         return False
+    # A machine that has completed a barrier keeps its place for the update that follows.
     has_passed_barrier = machine.state is State.COMPLETE and machine.target != rollout.version
     return machine.state in UNDER_WAY or has_passed_barrier
 
@@ -165,7 +175,8 @@ def take_place(rollout: Rollout, machine: MachineRecord, record: Participant | N
     if record:
         stage_state = replace(stage_state, retries=max(stage_state.retries - 1, 0))
     else:
-        # None (no limit) and 0 stay as they are.
+        # A first grant lowers both `places` and `substitutes`, whether or not the machine is in the
+        # share. A `places` of None (no limit) or 0 stays as it is.
         places = stage_state.places and stage_state.places - 1
         stage_state = replace(
             stage_state, places=places, substitutes=max(stage_state.substitutes - 1, 0)
@@ -174,7 +185,11 @@ def take_place(rollout: Rollout, machine: MachineRecord, record: Participant | N
 
 
 def end_retry(rollout: Rollout, machine: MachineRecord) -> Rollout:
-    """Free the place of a machine that has failed again, so that it keeps no other one out."""
+    """Free the place of a machine whose retry has failed too.
+
+    For example, web-2 has used the last of `retries`, and fails again. `retries` goes back to 1, so
+    that another failed machine need not wait for the next count.
+    """
     stage_state = of_machine(rollout, machine)
     return _with_stage(rollout, machine, replace(stage_state, retries=max(stage_state.retries, 1)))
 
@@ -194,7 +209,9 @@ def hold_wait(rollout: Rollout, machine: MachineRecord, record: Participant | No
     because its success on another attempt is what ends the hold.
     """
     stage_state = of_machine(rollout, machine)
-    if not stage_state.hold or (record and (record.failure or not stage_state.holds_reboots)):
+    has_failed = record and record.failure
+    may_finish_update = record and not stage_state.holds_reboots
+    if not stage_state.hold or has_failed or may_finish_update:
         return None
     return Wait(Reason.UNPROVEN, f"the rollout of {rollout.version} is on hold: {stage_state.hold}")
 
@@ -209,7 +226,7 @@ def barrier_wait(rollout: Rollout, machine: MachineRecord, barrier: str) -> Wait
     trials = _trials(rollout, machine, barrier)
     if rollout.cleared is None or any(t.passed or t.pilot == machine.id for t in trials):
         return None
-    # If the first tester has gone missing, one more machine may try.
+    # This machine becomes the tester if there is none yet, or if the only one has gone missing.
     if len(trials) < 2 and all(trial.missing for trial in trials):
         return None
     variant = architecture.counted_as(machine.variant)

@@ -118,7 +118,10 @@ async def find(
 
 
 async def lock_ahead(conn: AsyncConnection, after: float, most: int) -> list[MachineRecord]:
-    """Lock up to `most` machines whose records have a time that is later than `after`."""
+    """Lock up to `most` machines whose records have a time that is later than `after`.
+
+    This finds the times that are in the future after the server's clock was set back.
+    """
     names = ("last_seen", "changed_at", "failed_at", "ordered_at", "updated_at")
     times = (machines.c[name] for name in names)
     query = _SELECT.where(sa.or_(*(time > after for time in times)))
