@@ -68,7 +68,8 @@ async def carry_out(member: Member, request: Request, keep_token: bool) -> HttpR
                 revoked_tokens = sorted(state.tokens)
         if enrollment.token in state.tokens and not keep_token:
             deletions[records.TOKENS + enrollment.token] = None
-            revoked_tokens = [enrollment.token]
+            # A member has a token if it joined as a worker. Then the list has that token already.
+            revoked_tokens = revoked_tokens or [enrollment.token]
         change = state.change({key: enrollment, **deletions}, records.TRUST)
         if await records.commit(member.store, change):
             break

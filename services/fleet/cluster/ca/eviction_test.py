@@ -70,11 +70,15 @@ def test_the_only_member_stays(cluster):
 
 def test_evicting_a_member_rotates_the_ca(cluster):
     machine_id, before = secrets.token_hex(16), cluster.state().trust
-    gone = records.Enrollment("member", address="127.0.0.9", etcd_id="7")
+    for _ in range(2):
+        cluster.fleetctl("token", "create")
+    tokens = sorted(cluster.state().tokens)
+    gone = records.Enrollment("member", address="127.0.0.9", etcd_id="7", token=tokens[0])
     cluster.edit(records.MACHINES + machine_id, gone)
     rows = json.loads(cluster.fleetctl("list-certificates", "--json"))
     assert find(rows, "127.0.0.9")["state"] == "removed"
-    assert "has a new CA" in cluster.fleetctl("evict", "127.0.0.9")
+    said = cluster.fleetctl("evict", "127.0.0.9")
+    assert "has a new CA" in said and all(token in said for token in tokens)
     state = cluster.state()
     assert before.issuer not in state.trust.cas and not state.tokens and not state.rotation
 
