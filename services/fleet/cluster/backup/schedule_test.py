@@ -32,6 +32,18 @@ def test_problems():
     assert not status.problem(Report(), "a", 0).failing
 
 
+@pytest.mark.parametrize(
+    ("warning", "hint"),
+    [
+        ("cannot delete an old backup: permission denied", "let the members delete"),
+        ("/mnt/backups has backups that are not deleted", "move those backups"),
+    ],
+)
+def test_the_hint_for_old_backups_fits_the_cause(warning, hint):
+    good = replace(GOOD, warning=warning)
+    assert hint in status.problem(Report(SCHEDULE, good, good, good), "a", 5001).hint
+
+
 def test_retention_never_deletes_the_new_backup():
     assert job.surplus(["1", "2", "3"], "3", 2) == ["1"]
     assert job.surplus(["1", "2", "3"], "1", 1) == ["2", "3"]

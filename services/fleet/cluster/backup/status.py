@@ -218,10 +218,15 @@ def problem(report: Report, issuer: str, now: float, is_full: bool = False) -> P
         message = f"the last backup is dated {_when(good.time)}, which is in the future"
         return Problem(message, "check the members' clocks: see `fleetctl health`", failing=False)
     if good.warning:
-        return Problem(
-            good.warning, "let the members delete files at the destination", failing=False
-        )
+        return Problem(good.warning, _remedy_for_leftovers(good.warning), failing=False)
     return None
+
+
+def _remedy_for_leftovers(warning: str) -> str:
+    """Return the hint for old backups that the members could not delete, or spared on purpose."""
+    if warning.startswith("cannot delete"):
+        return "let the members delete files at the destination"
+    return "move those backups to another directory, or delete them"
 
 
 def _remedy(failed: Attempt) -> str:
