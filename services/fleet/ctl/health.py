@@ -228,12 +228,13 @@ def _from_summary(row: Json) -> EtcdMember:
     """Convert a row of the route `etcd`, which has only the result of etcd's `/health`.
 
     The state is guessed from the text of the error. An alarm, as in "ALARM NOSPACE", comes from a
-    member that works. "RAFT NO LEADER" and a failed read (RANGE) come from a member that runs
-    without a quorum. Any other error means that the member is down.
+    member that works. "RAFT NO LEADER" and a failed read (RANGE or QGET) come from a member that
+    runs without a quorum. Any other error means that the member is down.
     """
     error, host = row.get("error", ""), urlsplit(row["url"]).hostname or ""
     alarms = tuple(name for name in ("CORRUPT", "NOSPACE") if name in error)
-    state = State.NO_QUORUM if "LEADER" in error.upper() or "RANGE" in error else State.DOWN
+    lacks_quorum = "LEADER" in error.upper() or "RANGE" in error or "QGET" in error
+    state = State.NO_QUORUM if lacks_quorum else State.DOWN
     if alarms or not error:
         state, error = State.HEALTHY, ""
     return EtcdMember(row["url"], state, error, name=row["name"], host=host, alarms=alarms)

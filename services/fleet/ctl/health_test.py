@@ -98,6 +98,7 @@ def test_a_machine_outside_its_cluster_says_so(run, tmp_path, monkeypatch, file,
         (("", ""), 0, "yes: 2 of 2"),
         (("ALARM NOSPACE",) * 2, 1, "etcdctl alarm disarm"),
         (("RAFT NO LEADER", "request timed out"), 1, "etcd has no quorum"),
+        (("QGET ERROR:request timed out", "request timed out"), 1, "has no quorum"),
     ],
 )
 def test_an_older_server_gives_a_summary(run, errors, status, text):
