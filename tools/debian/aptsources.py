@@ -198,6 +198,7 @@ def _disabled(fields: deb822.Stanza) -> bool:
         "0",
         "off",
         "without",
+        "disable",
     )
 
 

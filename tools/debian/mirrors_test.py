@@ -118,6 +118,7 @@ def test_urls_of_packages() -> None:
         ("sources.list.d/a.list", "deb https://m/debian old main", "https://m/debian"),
         ("sources.list.d/a.sources", HOST, "http://host/debian"),
         ("sources.list.d/a.sources", f"{HOST}Enabled: no\n", None),
+        ("sources.list.d/a.sources", f"{HOST}Enabled: disable\n", None),
         ("sources.list.d/a.sources", HOST.replace("deb\n", "deb-src\n"), None),
         ("sources.list.d/a.sources", "not deb822", None),
         ("sources.list.d/a.txt", "deb http://m/debian old main", None),
