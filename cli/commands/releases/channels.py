@@ -202,7 +202,9 @@ def _print_releases(
 @waiver_options
 @regressions_option
 @click.option(
-    "--move-line", is_flag=True, help="Waive the move of a long-term line to a new BUILD."
+    "--move-line",
+    is_flag=True,
+    help="Let a long-term line move to another BUILD, such as from 400.2.3 to 450.0.0.",
 )
 @effect_options
 @repository_option
@@ -436,7 +438,8 @@ def withdraw(
 @click.option(
     "--channel",
     type=CHANNEL,
-    help="Fail if this channel's key is not available, and not if another channel has expired.",
+    help="Renew this channel, and fail if its key is not available. Other channels may stay"
+    " expired.",
 )
 @click.option("--json", "as_json", is_flag=True, help="Print JSON, and the rest on standard error.")
 @repository_option

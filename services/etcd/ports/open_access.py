@@ -23,7 +23,7 @@ log = logging.getLogger("strake.etcd.server")
 _NOTICE = """\
 This cluster is open: etcd asks for no credentials at {urls}.
 Anybody who can reach it can change all keys and, with fleet, run programs as root on all machines.
-To close it, see `fleetctl help secure`.
+To secure it, see `fleetctl help secure`.
 """
 
 

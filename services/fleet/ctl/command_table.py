@@ -347,7 +347,7 @@ COMMANDS = (
     Command(
         "secure",
         "DIRECTORY",
-        "Close an open cluster while it runs, with the directory from `cluster init`",
+        "Secure an open cluster while it runs, with the directory from `cluster init`",
         "secure:secure",
         (
             Flag(

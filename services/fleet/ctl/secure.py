@@ -61,7 +61,7 @@ def secure(flags: Arguments) -> int:
         for line in notes(survey.cluster, seed):
             _say(line)
         if flags.dry_run:
-            _say("The cluster can be closed. Nothing was changed.")
+            _say("The cluster can be secured. Nothing was changed.")
             return 0
         resume_hint = "remove the cause, and run the same command again to continue"
         procedure.prepare(survey)
@@ -75,7 +75,8 @@ def secure(flags: Arguments) -> int:
         _report(procedure.audit(survey), directory, seed)
     except StrakeError as error:
         message = "\n".join(map(printable, error.message.split("\n")))
-        raise FleetError(f"Unable to close: {message}", error.hint or resume_hint) from error
+        hint = error.hint or resume_hint
+        raise FleetError(f"Unable to secure the cluster: {message}", hint) from error
     return 0
 
 
@@ -106,7 +107,7 @@ def notes(cluster: ClusterFacts, seed: MemberSeed) -> Iterator[str]:
 
 def _report(found: Mapping[str, list[str]], directory: Path, seed: MemberSeed) -> None:
     """Print the outcome. `found` has what the audit found in the cluster, by kind."""
-    _say(f"The cluster is closed. To use it from here, run: . {directory / 'env'}")
+    _say(f"The cluster is secure. To use it from here, run: . {directory / 'env'}")
     if any(found.values()):
         _say("Anybody could have added the following while it was open. Check that it is yours:")
     for kind, names in found.items():

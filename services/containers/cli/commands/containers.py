@@ -102,8 +102,9 @@ def update_arguments(parser: ArgumentParser) -> None:
 def update(args: Namespace, client: Client) -> int:
     """Pull the tags of containers' images again, and switch to the new images.
 
-    All settings stay. If a new version is unhealthy, the old one comes back, unless the new one is
-    only slow and can write data. A Compose project is updated as by `gear deploy --pull`.
+    All settings stay. If a new version is unhealthy, the old one comes back. But a new version that
+    is still starting keeps running if it can write to a volume or a database, because it may be
+    migrating data. A Compose project is updated as by `gear deploy --pull`.
     """
     _default_to_project(args, client)
     # A scheduled update skips the project-wide deployment. None stands for all names in `args`.

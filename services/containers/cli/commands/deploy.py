@@ -90,9 +90,10 @@ def deploy_arguments(parser: ArgumentParser) -> None:
 def deploy(args: Namespace, client: Client) -> int:
     """Run the containers that a JSON file or a Compose file describes.
 
-    A later run changes only what differs. If a container exits, every change is undone. One that
-    is only slow and can write data keeps running. Without a HOST, a deployment stays on the hosts
-    that it has, and a new one runs here.
+    A later run changes only what differs. If a container exits, every change is undone. A
+    container that is still starting at the timeout keeps running if it can write to a volume or a
+    database, because it may be migrating data. Without a HOST, a deployment stays on the hosts that
+    it has, and a new one runs here.
 
     The result of a JSON file is written to FILE.DATE-TIME in the working directory. You can deploy
     that file again, or pass it to other commands with --with.

@@ -20,7 +20,7 @@ ETCD_NOTICE = Path("/run/etcd/notice")
 """Both files are linked into /run/motd.d. etcd writes its own if other hosts can reach it."""
 _TEXT = b"""\
 This cluster is open: its etcd asks for no credentials. Every local user, and anybody else who
-can reach etcd, can run programs as root on all machines. To close it, see `fleetctl help secure`.
+can reach etcd, can run programs as root on all machines. To secure it, see `fleetctl help secure`.
 """
 _RETRY_S = 2.0
 _RECHECK_S = 60.0
