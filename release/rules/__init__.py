@@ -1,7 +1,8 @@
 """The rules of a release repository. Nothing in this package does I/O.
 
-Every change of a channel is one call of `decide.decide`. docs/reference/channel-rules.md says what
-always holds, and `testkit_history` checks it on random histories.
+Every change of a channel is one call of `decide.decide`. docs/reference/channel-rules.md and
+docs/reference/channel-routes.md say what always holds, and `testkit_history` checks it on random
+histories.
 
 From top to bottom:
 

@@ -112,10 +112,10 @@ def single_writer(vm: bool) -> None:
 def secure(backend: str, vm: bool, is_open: bool) -> None:
     """Check a cluster of three members and two workers from `./strake cluster init`.
 
-    Strangers, local users, revoked tokens and evicted machines must be refused. Certificates that last
-    two minutes must renew under load, and a bad config must stop at one machine. Two containers
-    must reach each other by name while etcd is down, and after a machine has died. Otherwise, the
-    exit status is 1.
+    Strangers, local users, revoked tokens and evicted machines must be refused. Certificates that
+    last two minutes must renew under load, and a bad config must stop at one machine. Two
+    containers must reach each other by name while etcd is down, and after a machine has died.
+    Otherwise, the exit status is 1.
 
     With --securing, a cluster of four starts open: without TLS or access control. `fleetctl secure`
     is run on it, interrupted, and run again. No unit may restart, no write may fail, and the
