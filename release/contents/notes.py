@@ -31,10 +31,11 @@ CARRY_SUBJECT = "Take the current keys and channels"
 """The subject of the commit with which a hotfix branch starts."""
 
 _BRAND_LOCKS = {"packages.lock": "brand", "modules/packages.lock": "modules"}
-"""The locks in a brand's directory, and the set of each that a release ships."""
+"""The locks in a brand's directory. Each maps to the name of its package set that is shipped."""
 _TOOL_SUBJECT = re.compile(
     rf"(Cut|Sign the UKI of) \d+\.\d\.\d+|Cut the first release of \S+|{CARRY_SUBJECT}"
 )
+"""The subjects of the commits that the release tools make, such as "Cut 402.0.0"."""
 _BUMPED = re.compile(
     r".+/(packages\.lock|sources\.lock|notices\.json|maintainer-scripts\.toml|inventory\.json)"
     r"|os/inventory/.+"
@@ -146,7 +147,12 @@ def _concerns_users(commit: Change, brand: Brand) -> bool:
 
 
 def _new_text(tree: WorkTree, brand: Brand, start: str, end: str, commits: Sequence[Change]) -> str:
-    """Return what `release-notes.md` has gained in any of the releases after `start`."""
+    """Return what `release-notes.md` has gained in any of the releases after `start`.
+
+    A channel may skip releases, and go from 400.0.0 to 402.0.0. Its notes then also need the text
+    that only 401.0.0 had. So the file is read at every cut among `commits`, and at `end`. The edits
+    in between show which of that text was later reworded or taken back.
+    """
     file = (BRANDS / brand.directory.name / written_notes.FILE).as_posix()
     edits = [
         written_notes.NotesEdit(
@@ -236,10 +242,12 @@ def previous_cut(tree: WorkTree, brand: Brand, version: Version) -> tuple[str, V
 def cuts(tree: WorkTree, brand: Brand) -> Iterator[tuple[str, Version]]:
     """Yield the commit ID and version of each release of a brand, newest first.
 
-    A cut is a commit that changes the version file. The commit that adds the brand and all earlier
-    commits are not cuts of that brand. But a brand's first release may keep the version that the
-    tree already has. An empty commit with the subject from `first_cut_subject` then marks the cut.
-    Raises GitError.
+    A cut is normally a commit that changes the version file. But a brand's first release may keep
+    the version that the tree already has. That cut is an empty commit with a subject such as "Cut
+    the first release of acme".
+
+    Commits up to the one that adds the brand are skipped, and so are those whose version file is
+    invalid. Raises GitError.
     """
     changed = set(tree.log("HEAD", FILE))
     for commit in tree.log("HEAD"):

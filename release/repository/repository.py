@@ -4,9 +4,11 @@ An operation opens a transaction, starts an `edit`, asks the rules to `change` i
 `publish`.
 
 The rules are those of `release.rules`. They include each channel's *gate*: the checks, days and
-rebuilders that it requires of a release. The checkout's gates are passed along as a `Proposal`, and
-are published if they are stricter. A pause or a withdrawal proposes nothing, so that it works in an
-emergency.
+rebuilders that it requires of a release. The repository has the published gates, and the git
+checkout in which the command runs has its own copy. The checkout's gates go to the rules as a
+`Proposal`, and are published if they are stricter. For example, if the checkout requires two days
+for beta and the repository only one, the next change that can sign beta also publishes the two
+days. A pause or a withdrawal proposes nothing, so that it works in an emergency.
 """
 
 from __future__ import annotations
@@ -85,7 +87,7 @@ class Repository:
     Args:
         on_publish: is called with the new state after each change, to write the web pages. In a
             directory, the transaction still has the lock at that time.
-        publisher: the checkout. Without one, the published rules apply alone.
+        publisher: the git checkout. Without one, only the published rules apply.
         dry_run: the caller only previews changes, so no private key is opened.
 
     Attributes:
@@ -118,10 +120,13 @@ class Repository:
     ) -> Edit:
         """Start a change.
 
-        Raises RefusedError if the repository is a copy or out of date, and the errors of `Edit`.
+        Raises RefusedError if the repository is a mirror, a backup or out of date. Also raises the
+        errors of `Edit`.
         """
-        # Read the evidence before the metadata. In the other order, a change that someone publishes
-        # in between would make the metadata look out of date.
+        # `seen_states` are the timestamp versions that git tags and this host have recorded. The
+        # repository is out of date if it has an older one. They are read before `Edit` reads the
+        # metadata. Otherwise we could read timestamp 56, and then find the tag of a colleague who
+        # has just published 57, and would refuse a repository that is current.
         seen_states = list(self.publisher.seen_states())
         edit = Edit(self.store, self.keys, transaction, now, trust_clock=trust_clock)
         self.keys = edit.keys
@@ -129,7 +134,11 @@ class Repository:
         return edit
 
     def published(self, state: State | None, now: datetime.datetime) -> PublishedState:
-        """Return the channels with their rules. One that is only in the keyring so far is empty."""
+        """Return the channels with their rules.
+
+        A channel that the keyring names, but that is not published yet, is included with no
+        releases.
+        """
         empty = {name: ChannelState(Channel(name, now)) for name in self.keys.keyring.channels}
         found = state.for_rules(now) if state else PublishedState({})
         return replace(found, channels={**empty, **found.channels})
@@ -173,10 +182,11 @@ class Repository:
         try:
             proposal = self._proposal(published, request)
         except StrakeError as error:
+            # The checkout's rules are invalid, so no release, rollout or rule may be published.
             if isinstance(request, AddRelease | SetRollout | ChangeRules):
                 raise
-            # The checkout's rules are invalid. Other requests, such as the daily refresh, go on
-            # without them, so that the timestamp does not expire because of a typing slip.
+            # Any other request, such as the daily refresh, goes on with the published rules alone,
+            # so that the timestamp does not expire because of a typing slip.
             approved = decide(published, Proposal(), request, now, self.publisher.facts)
             warning = f"warning: this checkout's rules are invalid: {error}"
             return replace(approved, notes=(warning, *approved.notes))

@@ -4,8 +4,15 @@ Machines ignore these fields, and older tools keep them. docs/reference/channel-
 format.
 
 A channel's *gate* is the checks, days and rebuilders that it requires of a release. A *span* is a
-period in Unix seconds, such as one in which a release was offered. `lifted` are the update barriers
-that were removed, and `abandoned` the versions whose machines were knowingly left without a path.
+period in Unix seconds, such as one in which a release was offered. The field `HISTORY` has:
+
+    releases     for each release, its percentage, its spans, and the rules that were waived for it
+                 or that older tools have bypassed
+    lifted       the update barriers that were removed on purpose
+    abandoned    the versions whose machines a withdrawal has knowingly left without an update
+    exemptions   when and why a rule was loosened or overridden
+    decisions    the vendor's current decisions about vulnerabilities; `decisions_revision` counts
+                 their changes, and `retracted` has the digests of those that were taken back
 """
 
 from __future__ import annotations
@@ -49,9 +56,12 @@ def read_channel(listing: Channel, role: Callable[[str], Targets | None]) -> Cha
     `listing` has the channel's releases, as machines read them. A channel that only older tools
     have changed has no field `RULES`, and so gets no gate and no history.
     """
+    # `HISTORY` may be in the archive role. If both roles have a field, the channel's role wins.
     found: dict[str, Any] = {}
     for part in filter(None, map(role, (archive_role(listing.name), listing.name))):
         found |= part.unrecognized_fields
+    # Each release has a role of its own. That role says whether retention has removed the release's
+    # files, and has the *record* of the checks that the release passed to enter the channel.
     pruned, records = set(), {}
     for offer in listing.offers:
         release = role(release_role(listing.name, offer.version))

@@ -3,9 +3,9 @@
 No file of this project names a mirror. The locked `debootstrap` package does: its program has the
 default mirror, and its script for a discontinued release has the archive of old releases.
 
-The package itself is downloaded from a configured mirror. A host that has none gets it from
-Debian's snapshot archive. It then stays in the store. build-support/debian_downloads.py reads the
-URLs from it in the same way.
+The package itself is downloaded from a mirror that the host has configured, or else from Debian's
+snapshot archive. After that, the package stays in the local cache of Debian packages.
+build-support/debian_downloads.py reads the URLs from the package in the same way as this module.
 """
 
 from __future__ import annotations

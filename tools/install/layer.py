@@ -51,6 +51,11 @@ def difference(
 ) -> Installed:
     """Return the layer. Documentation is left out, except that of the brand's `own_packages`.
 
+    `rules.restore` matches files that the base image drops from its packages, such as
+    usr/bin/iconv. They go into the layer even if they are unchanged. `rules.leave_out` matches
+    files that never go into it, such as etc/group. A node's `origin` is its package, or "" if a
+    script has made it.
+
     Raises:
         ImageError: the primary group of a new user does not exist.
     """
@@ -67,7 +72,8 @@ def difference(
             continue
         node = replace(node, origin=node.origin or SCRIPTS, path=_unit_path(node, after))
         user, group = user_names.get(node.uid), group_names.get(node.gid)
-        if user and group:  # If either ID has no name, the node keeps both IDs.
+        # The names replace the IDs, which become 0. If either ID has no name, both IDs are kept.
+        if user and group:
             node = replace(node, uid=0, gid=0, owner=(user, group))
         nodes[node.path] = _without_contents_of_logs(node)
     known_users, known_groups = _rows(before, "etc/passwd"), _rows(before, "etc/group")
@@ -108,8 +114,8 @@ def _matches(path: str, patterns: Iterable[str]) -> bool:
 
 def _enables(node: Node) -> bool:
     """Return whether a node is one that `systemctl enable` makes: a dependency or an alias."""
-    # A link to /dev/null masks a unit. A node without an origin is in no package, so a script made
-    # it.
+    # An alias is a link in /etc/systemd that a script has made, so it has no `origin`. A link to
+    # /dev/null is no alias: it masks a unit.
     is_alias = node.kind is Kind.SYMLINK and node.target != "/dev/null" and node.origin == ""
     return bool(
         _ENABLING_LINK.fullmatch(node.path) or (is_alias and _UNIT_IN_ETC.fullmatch(node.path))

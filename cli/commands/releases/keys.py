@@ -146,10 +146,11 @@ def init(
 
 
 def _default_policy() -> QualificationPolicy:
-    """Return the policy of a new keyring: the long list for the default brand, else the short.
+    """Return the policy of a new keyring, which depends on the keyring's brand.
 
-    These are lists of checks. The brand is the one that contains the key directory, as in
-    os/brands/acme/trust. For a key directory elsewhere, it is that of --brand.
+    The default brand gets the long list of checks, and any other brand gets the short list. The key
+    directory os/brands/acme/trust belongs to the brand acme. A key directory that is in no brand's
+    directory belongs to the brand that --brand names.
     """
     params = click.get_current_context().params
     brand_directory = (
@@ -160,7 +161,10 @@ def _default_policy() -> QualificationPolicy:
 
 
 def _own_channels(directory: Path) -> tuple[str, ...]:
-    """Return the further channels of the brand that contains `directory`, or else of --brand."""
+    """Return the channels that a brand has besides alpha, beta and stable, such as lts2027.
+
+    The brand is the one whose directory contains the key `directory`, or else that of --brand.
+    """
     brand_directory = directory.resolve().parent
     if not (brand_directory / "brand.toml").is_file():
         brand_directory = brand_dir(click.get_current_context().params["brand"])
@@ -357,11 +361,10 @@ def rotate(
     ./strake keys rotate --replace artifacts-1 --revoke artifacts-1     after a theft
     """
     key_directory = KeyDirectory(directory, prompt_secret)
-    # --revoke is for a key that the metadata lists and that is leaving: it was removed from the
-    # keyring or is being replaced, and is not also named by --retire.
-    still_trusted = {entry.name for entry in key_directory.keyring.keys}.difference(replaced).union(
-        retired
-    )
+    # Only a key that is leaving can be revoked. So --revoke is refused for a key that stays in the
+    # keyring, for a key that --retire names too, and for a name that the metadata has never listed.
+    staying = {entry.name for entry in key_directory.keyring.keys}.difference(replaced)
+    still_trusted = staying.union(retired)
     for name in revoked:
         if name in still_trusted or name not in key_directory.known_keys():
             message = f"{name} is not a removed key"
@@ -432,7 +435,8 @@ def show(directory: Path, as_json: bool) -> None:
 
 
 def _print_drafts(drafts: Iterable[MetadataDraft]) -> None:
-    missing: dict[str, None] = {}
+    """Print who has signed each draft, and suggest the command for the next signature."""
+    may_still_sign: list[str] = []
     for draft in drafts:
         state = "complete" if draft.complete else "INCOMPLETE"
         verb = "EXPIRED" if draft.expires < now() else "expires"
@@ -443,8 +447,8 @@ def _print_drafts(drafts: Iterable[MetadataDraft]) -> None:
             click.echo(f"  {signatures.key_set}: {count} ({signed})")
             if not signatures.complete:
                 click.echo(f"  may still sign: {', '.join(signatures.unsigned)}")
-                missing |= dict.fromkeys(signatures.unsigned)
-    if first := next(iter(missing), None):
+                may_still_sign += signatures.unsigned
+    if first := next(iter(may_still_sign), None):
         suggest(
             "next, each holder signs with their key", command=f"./strake keys sign --key {first}"
         )

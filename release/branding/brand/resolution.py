@@ -56,6 +56,9 @@ def resolve_packages(
 ) -> Resolved:
     """Return the lock for the catalogue's architecture. The `held` packages keep their versions.
 
+    `root` is the source tree, and `base` is the lock of the base image. The `catalogue` has
+    Debian's package indices for one architecture.
+
     Raises:
         BrandPackagesError: the packages cannot be installed.
         DebianError: a download failed, or a .deb file or an archive's index is invalid.
@@ -65,8 +68,9 @@ def resolve_packages(
     kept = {package.name: package for package in held if _can_be_kept(package, brand)} | own
     solver = _Solver(root, brand, base, catalogue)
     resolved = solver.solve(own, kept)
-    # The metal flavor adds packages of its own, and the brand may need some of the same. An image
-    # cannot have two versions of one package, so if they differ, resolve again with metal's.
+    # The metal flavor adds packages to the base, and the brand may need one of those too. An image
+    # cannot have two versions of one package. So if the brand got another version than the metal
+    # flavor has, resolve again, with every shared package held at the metal flavor's version.
     metal = {package.name: package for package in base.packages if "metal" in package.sets}
     shared = [package for package in resolved.lock.packages if package.name in metal]
     if any(package.sha256 != metal[package.name].sha256 for package in shared):
@@ -92,7 +96,8 @@ def digests(root: Path, brand: Brand) -> dict[str, str]:
     listed = package_list.load(commands.package_list_path(root))
     (image,) = (package_set for package_set in listed.sets if package_set.name == IMAGE)
     names = tuple(sorted(name for name in brand.packages if not package_settings.is_file(name)))
-    omitted = {*image.omit} - {*names} | {*_script_omissions(root)}
+    # `image.omit` has the dependencies that the base leaves out. A brand may list one of them.
+    omitted = (set(image.omit) - set(names)) | set(_script_omissions(root))
     paths = [name for name in brand.packages if package_settings.is_file(name)]
     paths += [archive.key for archive in brand.archives]
     other_settings = [
@@ -173,7 +178,8 @@ class _Solver:
         controls = catalogue.controls(
             package for package in held.values() if package.name not in self._image
         )
-        # apt sees only the locked version of a held package, and cannot update the base's.
+        # Two changes to the indices keep apt from updating packages. A held package is listed only
+        # with its locked version, and a package of the base image is not listed at all.
         indices = hold.indices_without(hold.indices_holding(self._indices, controls), self._image)
         candidates = resolve.Candidates(indices)
         wanted = sorted(
@@ -186,13 +192,12 @@ class _Solver:
             sets[EMULATOR] = self._extend(self._rules.emulator, candidates).added
         # A package that is in several sets gets one entry, which names all of them.
         packages: dict[str, LockedPackage] = {}
-        for name, chosen in sets.items():
+        for set_name, chosen in sets.items():
             for candidate in chosen:
-                key = candidate.fields["package"]
-                package = packages.get(key) or replace(
-                    held.get(key) or self._entry(candidate), sets=()
-                )
-                packages[key] = replace(package, sets=(*package.sets, name))
+                name = candidate.fields["package"]
+                if name not in packages:
+                    packages[name] = replace(held.get(name) or self._entry(candidate), sets=())
+                packages[name] = replace(packages[name], sets=(*packages[name].sets, set_name))
         suites = tuple(index.locked for index in self._indices)
         ordered = tuple(packages[name] for name in sorted(packages))
         lock = Lock(self._base.epoch, suites, ordered, digests(self._root, self._brand))
@@ -250,8 +255,9 @@ class _Solver:
     def _check_replaced(self, removed: Iterable[str]) -> None:
         """Raise BrandPackagesError unless the brand can do without these packages of the base.
 
-        A package can be replaced if it is optional, and the brand has removed every part that needs
-        it.
+        `removed` are the packages that conflict with the brand's. Each must be in the table of
+        optional packages. If that table says that a part of the system needs the package, the brand
+        must also have removed that part in brand.toml.
         """
         for name in removed:
             entry = optional_parts.PACKAGES.get(name)

@@ -73,9 +73,10 @@ class BrandKeys:
     brand_directory: str
     secure_boot: str = ""
     _by_secret: dict[str, JobKey] = field(default_factory=dict)
-    """The file keys seen so far, by the name of their secret.
+    """The keys in files that `_key` has returned so far, by the name of their CI secret.
 
-    The keys `a-b` and `a_b` would get the same name, and `_key` refuses that.
+    For the brand acme, the keys `a-b` and `a_b` would both get the secret KEY_ACME_A_B. `_key`
+    refuses the second of them.
     """
 
     def identity(self, name: str, roles: Iterable[str], *, writes: bool = True) -> Identity:
@@ -88,6 +89,11 @@ class BrandKeys:
         return Identity(f"{prefix}-{name}", tuple(keys.values()), writes, is_keyless)
 
     def _keys(self, role: str) -> list[JobKey]:
+        """Return the keys with which a job signs for a role. Raises PipelineError.
+
+        A key without a URI is only a public key, and cannot sign. The other keys must reach the
+        role's threshold, and none of them may also be a root or targets key, which stay offline.
+        """
         if role == SECURE_BOOT:
             uris: Mapping[str, str] = {role: self.secure_boot} if self.secure_boot else {}
             return [self._key(name, uri, self.brand_directory) for name, uri in uris.items()]

@@ -52,6 +52,7 @@ about = "QEMU"
 use = "boot it"
 files = { "disk.qcow2" = "@id@_@version@.qcow2" }
 """
+"""The fake tree's table of disk image formats, which has only one."""
 DEB = deb({"Package": "bash", "Version": "5.2", "Architecture": "amd64"}, ())
 """The only locked package."""
 _PACKAGE = {
@@ -168,7 +169,9 @@ class FakeTree:
         payloads = {"the TPM policy": b"policy of ", "strake.efi": b"kernel of "}
         certificate = load_certificate(self.brand.keys.secure_boot_certificate)
         der, done = certificate.public_bytes(Encoding.DER), signatures.load(self.brand.directory)
-        for name, prefix in payloads.items() if self.brand.keys.key_uri else ():
+        if not self.brand.keys.key_uri:  # The key is committed.
+            return {}
+        for name, prefix in payloads.items():
             data = prefix + version.encode()
             if signatures.signature_id(data, der) not in done:
                 return {name: data.hex()}

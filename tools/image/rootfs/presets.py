@@ -87,6 +87,8 @@ def parse_install(texts: Iterable[str], name: str, *, is_strict: bool = True) ->
     lists: dict[str, list[str]] = {key: [] for key in _KEYS}
     for text in texts:
         for entry in unit_file.entries(text):
+            # A line without `=` has no key. It is the section's header, which is skipped, or else
+            # is treated as an unknown key. Keys that begin with `X-` are for other programs.
             key = entry.key or entry.line
             if entry.section != "Install" or key.startswith(("[", "X-")):
                 continue
