@@ -16,7 +16,11 @@ from services.fleet.model import FleetMachine, UnitState
 def reasons(
     name: str, states: Iterable[UnitState], machines: Iterable[FleetMachine]
 ) -> Iterator[str]:
-    """Yield what the machines say about a unit, as opposed to what the scheduler says."""
+    """Yield what the machines say about a unit, as opposed to what the scheduler says.
+
+    An example is "failed on 113f16a7: it ran out of memory". `machine.kept` has the units that a
+    machine keeps running although the registry disagrees, as after a restore from a backup.
+    """
     for state in sorted(states, key=lambda state: state.machine):
         if text := cause(state):
             yield f"{state.active} on {state.machine[:SHORT_ID_LENGTH]}: {text}"

@@ -61,7 +61,7 @@ def remaining(
         unit = by_name.get(name, {"name": name})
         if is_global(unit):
             continue
-        holder = unit.get("machineID", machine)
+        holder = unit.get("machineID", machine)  # The machine to which the unit is scheduled now.
         new_copy = by_copy.get((name, holder), {}) if holder != machine else {}
         if verdicts.judge(new_copy, verdicts.ExpectedState(), 0.0).is_failure:
             progress, reason = Progress.STAYING, f"its new copy on {holder[:8]} is not up"
@@ -127,11 +127,12 @@ def _replace(client: Client, wait: Wait, old: Json, new: Json, keep: bool) -> bo
     was_up = any(map(verdicts.is_up, old_states)) and old.get("desiredState") == "launched"
     was_waiting = waiting.runs_nowhere(client, old)
     _send(client, new)
-    if not wait.block:
+    if not wait.block:  # The user does not want to wait for the result.
         return False
     client.cache.subscribe()
     # The states of the old version do not count: `digest` is the hash of the new unit file, and
-    # `before` has the old start times. With `strict`, one automatic restart is a failure.
+    # `before` has the old start times. With `strict`, one automatic restart is a failure. With
+    # `must_stay_up`, so is a successful exit, unless the unit is a job that is meant to end.
     goal = verdicts.ExpectedState(
         launched=state == "launched",
         is_global=is_global(new),

@@ -32,11 +32,13 @@ def join(flags: Arguments) -> int:
             _check_state(given, flags.force)
             before = identity.load()
             joined, network = worker.join(given, read_machine_id())
-            # Tell later boots that the machine's config no longer describes its cluster.
+            # The markers are files that later boots read. The machine's config may have a *seed*, a
+            # file that names the cluster to join. After `fleetctl leave` or with --force, that may
+            # be another cluster than the one just joined, so later boots must ignore the seed.
             if markers.LEFT.get(PATHS) or flags.force:
                 markers.OVERRIDES_SEED.set(PATHS)
                 markers.LEFT.clear(PATHS)
-            system.show_problem(PATHS, "")
+            system.show_problem(PATHS, "")  # Remove any message about joining from the login.
             _start_units(network)
             worker.confirm(joined)
             markers.JOINING.clear(PATHS)
@@ -68,7 +70,12 @@ def read_token(source: str) -> Token:
 
 
 def _check_state(given: Token, force: bool) -> None:
-    """Allow only a machine outside any cluster, or a worker that joins its own again."""
+    """Raise StrakeError unless the machine is in no cluster, or is a worker of the token's cluster.
+
+    A machine whose config has a member's seed counts as a member even before it has joined, unless
+    it has left that cluster. A worker recognizes its own cluster by the token's CA. With `force`,
+    a worker accepts a token with any CA.
+    """
     own = identity.load()
     will_be_member = (
         not (own or markers.LEFT.get(PATHS)) and (seed.DIRECTORY / seed.MEMBER_FILE).exists()
@@ -87,6 +94,12 @@ def _check_state(given: Token, force: bool) -> None:
 
 
 def _start_units(network: bool) -> None:
+    """Start fleetd, and flanneld if the cluster has a container `network`.
+
+    The units that were skipped at boot, because the machine had not joined, are started too.
+    `JOIN_UNIT`, which joins automatically, is no longer needed: it is stopped, and any failure of
+    it is cleared.
+    """
     units = ("fleet.service", "flanneld.service") if network else ("fleet.service",)
     if not (seed.DIRECTORY / seed.WORKER_FILE).exists():  # Otherwise the config starts them.
         systemctl.run("enable", *units)

@@ -48,6 +48,9 @@ def add(client: Client, flags: Arguments) -> int:
 
     The private key is made here, and is written before the cluster is asked. So a directory that
     cannot be written leaves no user behind whose key is lost.
+
+    The name `root` is that of the cluster's first administrator. It needs no --role, and its files
+    are admin.key and admin.crt. Those of anybody else are user.key and user.crt.
     """
     from services.fleet.cluster.ca import proof
     from services.fleet.cluster.setup import creation, env_file
@@ -69,9 +72,10 @@ def add(client: Client, flags: Arguments) -> int:
         raise FleetError(error.message, error.hint) from error
     try:
         new = arguments.call(client, "PUT", f"users/{quote(name, safe='')}", request)
-        # When it is sourced, the file `env` looks for its own directory, and recognizes itself by a
-        # marker. That is usually the CA's fingerprint, which all people share. Pass the key's
-        # digest instead, so that the file cannot pick another person's directory.
+        # A sourced shell file cannot always learn its own path. So `env` tries some directories,
+        # and takes the first whose `env` contains a certain text. `render` normally gets the CA's
+        # fingerprint as that text, but Alice's `env` would then accept Bob's directory too. The
+        # digest of the key is different for each person.
         env = env_file.render(new["cluster"], directory, digest, new["members"], person=stem)
         contents = {
             f"{stem}.crt": new["certificate"],

@@ -93,8 +93,8 @@ def interruption(move: Move, job: Job) -> str:
 def awaited_sibling(cluster: ClusterState, job: Job, *, until_up: bool = False) -> Job | None:
     """Return a sibling that the unit has to wait for, or None.
 
-    That is one that is moving or being updated. With `until_up`, it may also be one that is still
-    starting.
+    `web@2` waits while `web@1` is moving or being updated. With `until_up`, it also waits while
+    `web@1` is starting, or has not passed its health check yet.
     """
     for sibling in cluster.siblings(job):
         if is_moving(cluster, sibling) or sibling.unit.name in cluster.updating:
@@ -124,7 +124,8 @@ def old_hosts(cluster: ClusterState, job: Job) -> list[MachineRecord]:
 def failure_of(job: Job, host: MachineRecord, *, strict: bool = False) -> Failure | None:
     """Return how the current version of a unit has failed on a machine, or None.
 
-    With `strict`, a single automatic restart counts as a failure.
+    A unit that is only meant to be loaded fails only if systemd cannot load it. With `strict`, a
+    single automatic restart counts as a failure.
     """
     state = job.states.get(host.machine.id)
     if state is None or state.hash != job.unit.hash:
@@ -156,12 +157,17 @@ def timer_jobs(group: Sequence[Job]) -> Iterator[tuple[Job, Job]]:
 
 
 def _is_stopping(job: Job, host: MachineRecord) -> bool:
+    """Return whether a live machine was told to release a unit, and is expected to do so.
+
+    A copy that the machine cannot stop does not count, so its siblings do not wait for it.
+    """
     state = job.states.get(host.machine.id)
     is_stuck = state is not None and state.cause.startswith(CANNOT_STOP)
     return host.alive and not job.is_wanted_on(host) and not is_stuck
 
 
 def _is_coming_up(job: Job) -> bool:
+    """Return whether a unit is starting on its holder. A unit with `RunOnce=` never counts."""
     if job.holder is None or not job.is_placed or job.unit.requirements.run_once:
         return False
     state = job.states.get(job.holder.machine.id)
@@ -213,7 +219,11 @@ def _find_target(
     `wanted` limits the choice to one machine. A *pin* is a machine on which a unit has to be,
     because of `MachineID=`, or of `MachineOf=` with a unit outside the group. A pin overrides
     `wanted`. The group cannot move if it is pinned to `source`, to an unknown machine, or to two
-    different machines. A machine on which an earlier move has failed is not tried again.
+    different machines.
+
+    A machine is not tried if it still has a copy of one of the units, or if an earlier move to it
+    has failed. After failures on `MAX_ATTEMPTS` machines, no further machine is tried. If a move
+    has failed and no machine is found, the reason is that of the last failure.
     """
     pins = dict(_pins(cluster, group))
     if source in pins or None in pins or len(pins) > 1:
@@ -221,8 +231,9 @@ def _find_target(
     failed = {machine_id: why for job in group for machine_id, why in job.failed_moves.items()}
     taken = {*failed, *(machine_id for job in group for machine_id in job.assignments)}
     if len(failed) < MAX_ATTEMPTS:
-        only = next(iter(pins), wanted)
-        for host in (only,) if only else _candidates(cluster, group, source, taken):
+        required = next(iter(pins), wanted)
+        hosts = (required,) if required else _candidates(cluster, group, source, taken)
+        for host in hosts:
             if host.machine.id not in taken and _fits(cluster, group, host):
                 return host
     if failed:

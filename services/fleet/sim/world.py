@@ -113,8 +113,9 @@ class World:
         new = self.keys.history[seen:]
         for item in new:
             kind, _, rest = item.key.partition("/")
-            # A unit is unassigned if its assignment is deleted or `inactive`. The other two desired
-            # states, `loaded` and `launched`, both begin with an "l".
+            # The key placed/MACHINE/UNIT assigns a unit to a machine. The unit is unassigned if the
+            # key is deleted, or its desired state is `inactive`. The other two states, `loaded` and
+            # `launched`, both begin with an "l".
             if kind == "placed" and b'"desired":"l' not in (item.value or b""):
                 machine, _, name = rest.partition("/")
                 others = self._exited_at[name].items()

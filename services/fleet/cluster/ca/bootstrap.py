@@ -55,11 +55,11 @@ async def update_workers(member: Member) -> None:
 
 
 async def _store_trust(member: Member) -> None:
-    """Make this member's CA the cluster's only one, unless etcd knows it as current or retired.
+    """Store this member's CA in `Trust`, if `Trust` lists it neither as current nor as retired.
 
-    The CA is unknown in a new etcd, and in one that was restored from a backup that is older than
-    the CA. In the second case, the CAs of the backup are retired, and any rotation that was under
-    way in the backup is dropped.
+    That happens in a new etcd. It also happens after a restore from a backup that is older than the
+    CA: the backup has CA 1, but the members have since rotated to CA 2. CA 2 then becomes the only
+    trusted CA, and CA 1 is retired. Any rotation that was under way in the backup is dropped.
     """
     paths = member.identity.paths
     authority = token.fingerprints(paths.authority.read_text())
@@ -98,12 +98,11 @@ async def _store_seed(member: Member, seed: Bootstrap) -> None:
         else:
             await grants.add(member.auth, prefix)
     values: dict[str, Record] = {records.BOOTSTRAPPED: Record()}
-    # A group config is a config for all machines with certain metadata. With BOUND_GROUPS, only
-    # metadata from a token or an administrator counts for that, and not what a worker reports about
-    # itself. A cluster that was open before, or has groups already, may rely on such reported
-    # metadata, so it does not get the key.
-    was_open = SECURING.exists() or (await member.store.read("config/groups/"))[0]
-    if seed.bound_groups and not was_open:
+    # A group config is for all machines with certain metadata, such as role=db. Once the key
+    # BOUND_GROUPS exists, a worker gets that config only if its token or an administrator gave it
+    # role=db. It is no longer enough that the worker reports role=db about itself.
+    may_rely_on_reports = await _may_rely_on_reported_metadata(member)
+    if seed.bound_groups and not may_rely_on_reports:
         values[records.BOUND_GROUPS] = Record()
     if seed.token_id:
         values[records.TOKENS + seed.token_id] = JoinToken(
@@ -115,6 +114,17 @@ async def _store_seed(member: Member, seed: Bootstrap) -> None:
         )
     if await records.commit(member.store, state.change(values)):
         log.info("initialized the cluster %s", member.identity.name)
+
+
+async def _may_rely_on_reported_metadata(member: Member) -> bool:
+    """Return whether workers may be in groups only by the metadata that they report themselves.
+
+    That is so in a cluster that is being secured, and in one that has group configs already.
+    """
+    if SECURING.exists():
+        return True
+    groups, _revision = await member.store.read("config/groups/")
+    return bool(groups)
 
 
 async def _register(member: Member) -> None:

@@ -2,8 +2,9 @@
 
 It publishes the members' addresses, finishes evictions and takes a rotation through its steps.
 
-Each step of a rotation waits until the machines have installed the CAs and certificates of the step
-before. A machine that has not is *lagging*.
+A *rotation* replaces the cluster's CA in three steps: all machines trust the new CA too, the new CA
+becomes the issuer of certificates, and the old CA is dropped. Each step waits until the machines
+have installed the CAs and certificates of the step before. A machine that has not is *lagging*.
 """
 
 from __future__ import annotations
@@ -46,7 +47,8 @@ class Leader:
         directory = self._member.directory
         while True:
             change = directory.next_change
-            busy = bool(directory.state.trust.bundle) and await self._step(directory.state.copy())
+            has_ca = bool(directory.state.trust.bundle)  # False until the first CA is read.
+            busy = has_ca and await self._step(directory.state.copy())
             with suppress(TimeoutError):
                 async with asyncio.timeout(_BUSY_POLL_S if busy else None):
                     await change.wait()
@@ -85,13 +87,13 @@ class Leader:
         )
         for machine_id, enrollment in state.machines.items():
             key = records.MACHINES + machine_id
+            # `revoked` is the time of the eviction, or 0 for a machine that was not evicted.
             if enrollment.revoked and not enrollment.cleared:
                 busy = True
                 if await eviction.clear(self._member, machine_id, enrollment.revoked):
                     await self._release(machine_id)
                     await self._commit(state.change({key: replace(enrollment, cleared=True)}))
             elif 0 < enrollment.revoked < min(now - _FORGET_S, oldest_token):
-                # `revoked` is the time of the eviction, or 0 for a machine that was not evicted.
                 if not enrollment.has_valid_certificate(state.trust, now):
                     await self._commit(state.change({key: None}))
         return busy
@@ -101,9 +103,12 @@ class Leader:
     ) -> None:
         """Revoke all join tokens, and take the rotation's next step if no machine holds it up.
 
+        The tokens go because they name the old CA. A call that finds any only revokes them, and
+        leaves the step to a later call.
+
         A lagging member holds the rotation up without a time limit. Lagging workers do so only
-        while they make progress: the step is taken once their number has not fallen for
-        `TIMEOUT_S`.
+        while their number falls. For example, three workers lag, and two of them catch up. The step
+        is taken `TIMEOUT_S` after the second has caught up, even if the third still lags.
         """
         for token_id in state.tokens:
             gone: dict[str, Record | None] = {records.TOKENS + token_id: None}
@@ -114,7 +119,9 @@ class Leader:
         if state.tokens or rotation.lagging_members(state, etcd_addresses):
             self._progress = ("", 0)
             return
-        step = state.trust.issuer + current.ca  # This differs for each step of each rotation.
+        # `current.ca` is the new CA, and `issuer` changes from the old CA to the new one. Together
+        # they identify the step that is being waited for.
+        step = state.trust.issuer + current.ca
         last_step, fewest_lagging = self._progress
         if step != last_step or len(lagging_workers) < fewest_lagging:
             self._progress = step, len(lagging_workers)

@@ -15,7 +15,10 @@ _RETRY_DELAY_S = 2.0
 
 
 def is_running(run: Path) -> bool:
-    """Return whether Docker Engine runs. If it does not, a request to its socket would start it."""
+    """Return whether Docker Engine runs. `run` is the directory /run.
+
+    This looks at the PID file, because a request to the socket would start Docker Engine.
+    """
     return (run / "docker.pid").exists()
 
 
@@ -28,7 +31,7 @@ async def follow(run: Path, changed: Callable[[], None]) -> None:
                 with closing(AsyncConnection(*streams)) as connection:
                     request = encode_request("GET", _TARGET, {"Host": "docker"})
                     await connection.send(request, max_body_bytes=None)
-                    changed()
+                    changed()  # Events may have been missed while there was no connection.
                     async for _ in connection.body():
                         changed()
         await asyncio.sleep(_RETRY_DELAY_S)

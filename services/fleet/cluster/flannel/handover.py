@@ -2,8 +2,8 @@
 
 flanneld connects to fleetd's socket, sends its options, and replaces itself with a shell that
 copies fleetd's messages to the log. fleetd runs the network for as long as the connection lasts.
-If flanneld is stopped, the connection ends, and fleetd stops. If fleetd ends, the shell becomes
-flanneld again. The unit's main process stays the same throughout.
+If flanneld is stopped, the connection ends, and fleetd stops running the network. If fleetd ends,
+the shell becomes flanneld again. The unit's main process stays the same throughout.
 
 If fleetd is not running, flanneld goes on running the network itself. When fleetd starts, it sends
 a datagram to flanneld's socket, and flanneld then tries again to connect.
@@ -31,6 +31,10 @@ printf flanneld >/proc/self/comm
 while IFS= read -r line; do printf '%s\\n' "$line"; done <&3
 sleep 1
 exec "$0" "$@" 3<&- 4<&-"""
+"""The shell's script. It prints what arrives on the socket, descriptor 3, until fleetd closes it.
+
+A second later, it closes the socket and the lock, descriptor 4, and executes flanneld again.
+"""
 _TIMEOUT_S = 5.0
 
 
@@ -71,7 +75,11 @@ def connect(path: Path = FLEETD_SOCKET) -> socket.socket | None:
 def wait(
     sock: socket.socket, request: Mapping[str, object], lock: int, argv: Sequence[str]
 ) -> NoReturn:
-    """Send the request, and become the shell. It keeps `lock`, and runs `argv` afterwards."""
+    """Send flanneld's options to fleetd as `request`, and replace this process with the shell.
+
+    The shell keeps the descriptor `lock` open, so that no second flanneld can start. It executes
+    `argv`, which is flanneld's command line, once fleetd has closed the connection.
+    """
     with suppress(OSError):  # If fleetd has just ended, the shell notices.
         sock.sendall(json.dumps(request).encode() + b"\n")
     # The script `_WAIT` expects the socket as descriptor 3, and the lock as 4. Both are first

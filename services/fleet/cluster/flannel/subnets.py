@@ -3,6 +3,9 @@
 `subnets/NAME` is a subnet's lease, and `owners/NAME` has the ID of the machine that leased it last.
 A `Claim` is a machine's request for a subnet. In a secure cluster, a worker may write only the key
 of its own lease, so each change of a lease also changes those permissions.
+
+"Lease" alone means a subnet's lease. An *etcd lease* is what gives the key `subnets/NAME` its TTL.
+A subnet's key without an etcd lease never expires, and is called a *reservation*.
 """
 
 from __future__ import annotations
@@ -113,7 +116,10 @@ class Subnets:
         return max(0, int(response["result"].get("TTL", 0)))
 
     async def release(self, machine: str) -> None:
-        """Delete the leases of a machine."""
+        """Delete the leases of a machine, and the keys that name it as a subnet's last owner.
+
+        If someone else has leased such a subnet since, that lease stays.
+        """
         snapshot = await self.read()
         for name, owner in snapshot.under(OWNERS).items():
             if snapshot.last_owner(name) == machine:
@@ -132,25 +138,22 @@ class Subnets:
         """Write the lease `name` and its owner, and delete the `dropped` subnets, atomically.
 
         Return a revision at which etcd has the lease, or 0 if a key has changed since `snapshot`.
-        The owner of a dropped subnet is always deleted. Its lease is deleted only if it belongs to
-        this machine or has this machine's address, because another machine may have leased the
-        subnet since.
+
+        The `dropped` subnets are those that the machine gives up. Their keys under `owners/` are
+        always deleted. Their leases are deleted only if they are still this machine's, because
+        another machine may have leased one of those subnets since.
         """
         entries, key, value = snapshot.entries, SUBNETS + name, claim.endpoint.encode()
         old = entries.get(key)
         if old and old.value == value and snapshot.owner(name) == claim.machine and not dropped:
             return old.modified
         deletes = [OWNERS + other for other in dropped] + [
-            SUBNETS + other
-            for other in dropped
-            if allocation.holds(snapshot, other, claim.machine, secure=self._secure)
-            or leases.address_of(entries.get(SUBNETS + other, Entry(b"")).value)
-            == claim.endpoint.address
+            SUBNETS + other for other in dropped if self._is_own_lease(snapshot, other, claim)
         ]
+        # None of these keys may have changed. The revision of a missing key is 0.
         guarded = (CONFIG, key, OWNERS + name, *deletes)
         revisions = {guard: entries.get(guard, Entry(b"")).modified for guard in guarded}
-        # An existing key keeps its etcd lease, so a reservation, which has none, stays a
-        # reservation.
+        # An existing key keeps its etcd lease. For a reservation that is 0, so it gets no TTL.
         lease = old.lease if old else await self._grant()
         puts = [
             {"key": self._key(key), "value": _base64(value), "lease": str(lease)},
@@ -163,6 +166,13 @@ class Subnets:
             with suppress(StoreError):
                 await self._etcd.call("lease/revoke", {"ID": str(lease)})
         return revision
+
+    def _is_own_lease(self, snapshot: Snapshot, name: str, claim: Claim) -> bool:
+        """Return whether a subnet's lease belongs to the claiming machine, or has its address."""
+        if allocation.holds(snapshot, name, claim.machine, secure=self._secure):
+            return True
+        lease = snapshot.entries.get(SUBNETS + name, Entry(b""))
+        return leases.address_of(lease.value) == claim.endpoint.address
 
     async def _grant(self) -> int:
         return int((await self._etcd.call("lease/grant", {"TTL": str(TTL_S)}))["ID"])

@@ -53,6 +53,8 @@ class ConfigApi:
         """Describe the groups. `stalled` in the response is why no rollout can go on, or ""."""
         only = set(map(groups.parse, request.query.get("group", ())))
         snapshot, machines = await store.read(self._store), await self._registry.machines()
+        # The key `engine` has "MACHINE_ID LEASE" of the leader, which carries out the rollouts.
+        # Only a fleetd that supports configs writes its machine's key under `keys.LIVE`.
         engine = (await self._store.get(["engine"])).get("engine")
         leader = (engine.value or b"").decode().partition(" ")[0] if engine else ""
         stalled = ""
@@ -101,6 +103,11 @@ class ConfigApi:
         }
 
     async def _get(self, request: Request) -> HttpResponse:
+        """Return a group's current config, or the revision that `?revision=` names.
+
+        The removal of a config is a revision too, which has no digest. If the current revision is a
+        removal, the status is 404. A removal that is asked for by its number has empty data.
+        """
         stored = await self._history(request)
         number = _read_revision(request.parameter("revision") or None)
         revision = stored.current if number is None else stored.find(number)

@@ -118,9 +118,7 @@ class Surveyor:
         replies |= await self._ask_all(url for url in advertised if url not in replies)
         if self._listed:
             found = [self._match(entry, replies) for entry in self._listed]
-            peer_ports = [
-                urlsplit([*entry.get("peerURLs", ()), ""][0]).port for entry in self._listed
-            ]
+            peer_ports = [urlsplit(_peer_url(entry)).port for entry in self._listed]
         else:
             # No member list has ever arrived, so each configured URL stands for one member. The
             # loopback address probably repeats one of the others, and is shown only if it is alone.
@@ -149,7 +147,8 @@ class Surveyor:
         1. The member responds at its advertised URL.
         2. It responds only at another URL, such as the loopback address. `detail` says so.
         3. It responds nowhere, and another member responds at its URL.
-        4. It responds nowhere. Its state is the failure at its URL, if it has a usable one.
+        4. It responds nowhere, and its state is the failure at its URL. Without a URL that this
+           client may use, it is `UNKNOWN`, or `UNSTARTED` if the list has no client URL for it.
         """
         member_id, urls = f"{int(entry['ID']):x}", self._urls(entry)
         at_url = replies[urls[0]].member if urls else None
@@ -166,7 +165,7 @@ class Surveyor:
         elif not found:
             state = State.UNKNOWN if entry.get("clientURLs") else State.UNSTARTED
             found = at_url or EtcdMember(state=state)
-        host = urlsplit([*entry.get("peerURLs", ()), found.url][0]).hostname or ""
+        host = urlsplit(_peer_url(entry, default=found.url)).hostname or ""
         name, learner = entry.get("name", ""), bool(entry.get("isLearner"))
         return replace(found, id=member_id, name=name, host=host, learner=learner)
 
@@ -189,6 +188,7 @@ class Surveyor:
             except _FAILURES as error:
                 return _Reply(_failed(member, error))
             listed, has_leader = list[Json](), bool(int(status.get("leader", 0)))
+            # A learner is asked nothing more. It is healthy if it follows a leader.
             if member.learner:
                 return _Reply(replace(member, state=State.HEALTHY) if has_leader else member)
             with suppress(*_FAILURES):
@@ -198,7 +198,8 @@ class Surveyor:
                 if has_leader:
                     await session.call("cluster/member/list", {"linearizable": True})
                     member = replace(member, state=State.HEALTHY)
-                # Only the metrics have the quota. They are read again once half of it is used.
+                # Only the metrics have the quota. They are read if the quota is not known yet, and
+                # on every survey once the database has reached half of the quota.
                 if member.size * 2 >= self._quotas.get(url, 0):
                     found = _QUOTA.search(await session.send("GET", "/metrics"))
                     self._quotas[url] = int(float(found[1])) if found else 0
@@ -249,6 +250,12 @@ class _Session:
         with suppress(ValueError, LookupError, TypeError):
             message = str(json.loads(data)["message"])
         raise ResponseError(response.status, message)
+
+
+def _peer_url(entry: Json, default: str = "") -> str:
+    """Return the first peer URL of an entry of the member list, or `default` if it has none."""
+    urls: Sequence[str] = entry.get("peerURLs", ())
+    return urls[0] if urls else default
 
 
 def _skew(date: str, sent: float, received: float) -> int | None:

@@ -1,7 +1,8 @@
 """Creates the part of the cluster's setup that runs in fleetd, on the machines of a secure cluster.
 
-That `Watch` notices an order to change the machine's role, and on a member a lost address or a
-removal from etcd. It then starts `fleet-join.service`, or shows the problem at login.
+That part, the `Watch`, notices when an administrator orders the machine to become a member or a
+worker. On a member, it also notices when the machine no longer has the member's address, or was
+removed from etcd. It then starts `fleet-join.service`, or shows the problem at login.
 """
 
 from __future__ import annotations
