@@ -28,7 +28,11 @@ Older servers did not write `_MARKER`. In their directories, only this shows tha
 _MARKER = "last-database"
 """Names the database that the directory was last used with. It is empty during a first start."""
 _LOADED_AT = "last-load"
-"""Holds the time of that database's last restore or move, which tells two copies of it apart."""
+"""Has the time at which that database was last filled by a restore or a move.
+
+The database stores the same time. A database with an earlier time is a copy from before that
+restore or move, and is out of date.
+"""
 
 
 @contextlib.contextmanager
@@ -99,19 +103,32 @@ async def require_own_database(directory: Path, db: Database, *, start_empty: bo
     if has_data:
         remember_load(directory, loaded_at)
         return
-    # The database is empty. Look for signs that the directory's data is somewhere else.
     if not start_empty:
-        # The server was given PostgreSQL, but the data may never have been moved out of SQLite.
-        if not on_sqlite and not moved_to(directory) and (directory / FILE_NAME).exists():
-            if await _has_data(directory / FILE_NAME):
-                raise _empty(db, f"{directory / FILE_NAME} has a server's data", directory)
-        # The marker names a database, or an older server without markers has run here.
-        elif last or (last is None and (directory / TRUST).exists()):
-            raise _empty(db, f"{directory} was used with {last or 'another database'}", None)
+        await _require_no_data_elsewhere(directory, db, last, on_sqlite=on_sqlite)
     # This first start may create `TRUST` and then fail. The empty marker keeps the next start from
     # taking that directory for the sign of an earlier database.
     remember(directory, "")
     remember_load(directory, loaded_at)
+
+
+async def _require_no_data_elsewhere(
+    directory: Path, db: Database, last: str | None, *, on_sqlite: bool
+) -> None:
+    """Raise ConflictError if `db` is empty only because the directory's data is somewhere else.
+
+    `last` is the database that the marker names, "" after a first start that did not finish, or
+    None if there is no marker.
+    """
+    sqlite_file = directory / FILE_NAME
+    # The server was given PostgreSQL, but the directory has a SQLite file from which no data was
+    # moved. Only that file's contents decide then.
+    if not on_sqlite and not moved_to(directory) and sqlite_file.exists():
+        if await _has_data(sqlite_file):
+            raise _empty(db, f"{sqlite_file} has a server's data", directory)
+        return
+    has_older_server_run = last is None and (directory / TRUST).exists()
+    if last or has_older_server_run:
+        raise _empty(db, f"{directory} was used with {last or 'another database'}", None)
 
 
 def _empty(db: Database, sign: str, source: Path | None) -> ConflictError:

@@ -81,7 +81,9 @@ class Fetcher:
             StrakeError: the download or its verification failed. The next call resumes it.
         """
         store, target = self._store, self.published(version)[name]
-        identical = self._identical(name, target, version)
+        # `identical` is this release's own file, the file of another release with the same bytes,
+        # or None. Only in the first case does the store stay as it is.
+        identical = self._identical(name, target, first=version)
         changed = identical != store.file(version, name)
         if changed and self._session.source.demand.applies:
             rebuilds.require(self._session, self._channel_with(version), version, [target])

@@ -185,7 +185,9 @@ def boot_order(entries: Iterable[Entry]) -> list[Entry]:
 def boot_result(entries: Iterable[Entry], version: Version) -> Result:
     """Return what became of a release that was staged in an earlier boot, and is not running.
 
-    Only a release that the boot loader has tried can have failed.
+    The name of its UKI tells: `os_401.0.0.efi` was marked good, and `os_401.0.0+0-3.efi` was tried
+    and has failed. `os_401.0.0+3.efi` was never tried, so the release was dropped. So was a release
+    whose UKI is gone.
     """
     entry = next((entry for entry in entries if entry.version == version), None)
     if entry is None:
@@ -204,7 +206,7 @@ def next_step(disk: Disk, release: SlotRelease) -> Step | None:
         NoSpaceError: the release does not fit into the slot, or its UKI does not fit on the ESP.
     """
     current = disk.entry(disk.running)
-    if release.partition == disk.running:
+    if release.partition == disk.running:  # The running release is to boot again.
         return _cancel_step(disk, current)
     if current is not None and current.boot_unconfirmed:
         raise NotMarkedGoodError(
@@ -213,12 +215,12 @@ def next_step(disk: Disk, release: SlotRelease) -> Step | None:
             command="systemctl status boot-complete.target",
         )
     inactive = disk.inactive
-    # From here on: write the slot, install the UKI, give it all its tries, and put it first.
     if inactive.partition != release.partition:
         return _write(disk, release)
     entry = disk.entry(release.partition)
     if entry is None:
         return InstallUki(f"{release.name}+{TRIES}.efi")
+    # The UKI may be from an earlier installation, as in a rollback. It gets all its tries again.
     if entry.tries_left != TRIES:
         return Rename(entry.file, f"{entry.stem}+{TRIES}.efi")
     first = boot_order(disk.entries)[0]

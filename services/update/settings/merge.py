@@ -2,8 +2,9 @@
 
 The *ranked* sources of keys are, in order of increasing precedence: the image's files in
 /usr/share/coreos, /oem/update.conf, /etc/coreos/update.conf, and the environment files and flags
-that drop-ins give to the units. `Environment=` lines and Zincati's fragments are *unranked*. If
-they contradict the owner's other settings, the machine does not guess: it does not reboot.
+that drop-ins give to the units. `Environment=` lines and Zincati's fragments are *unranked*: they
+have no place in that order. If one of them gives a key another value than the owner's ranked
+sources do, that is a *contradiction*, because the owner may have meant either value.
 
 Each contradiction or invalid value becomes a `RebootRestriction`. Any restriction turns automatic
 reboots off, and one with `stops_updates` also stops the periodic update check. For example, if
@@ -90,7 +91,8 @@ def load(host: SettingsHost = _THIS_HOST) -> Settings:
         *_release_overrides(owner_values),
         *_failed_provisioning(host),
     ]
-    # An error in this setting stops updates. It may come from a line that is a restriction already.
+    # If the demand for rebuilders is invalid, updates stop. A misspelled line such as
+    # UPDATE_REBUILDRS=2 has its restriction already, and must not get a second one.
     rebuilder_demand = demand.read(host, values, restrictions)
     is_error_listed = any(restriction.about_rebuilders for restriction in restrictions)
     if rebuilder_demand.error and not is_error_listed:
@@ -160,7 +162,7 @@ def group_is_not_a_channel(settings: Settings) -> bool:
 
 
 def _servers(values: Mapping[str, str]) -> dict[str, str]:
-    """Return the default server of each channel."""
+    """Return the default server of each channel, from keys such as SERVER_BETA."""
     return {
         key.removeprefix(CHANNEL_SERVER).lower(): value
         for key, value in values.items()
@@ -348,6 +350,7 @@ def _update_server_restrictions(settings: Settings) -> Iterator[RebootRestrictio
     values, problems = settings.values, []
     if settings.update_server and not model.is_http_url(settings.update_server):
         problems.append(("UPDATE_SERVER is not a valid URL", "use https://HOST/v1/update/"))
+    # A token may have only visible ASCII characters.
     if not re.fullmatch(r"[!-~]*", values.get(update_conf.TOKEN, "")):
         problems.append((f"{update_conf.TOKEN} has invalid characters", "copy the token again"))
     if settings.group and group_is_not_a_channel(settings):

@@ -1,7 +1,12 @@
 """The known vulnerabilities of the machines' releases, from the repository's advisories.
 
-A machine's *exposure* to a vulnerability is affected, possible, unknown or free. It follows from
-the machine's *build*: the version and the flavor or architecture that it last reported.
+A machine's *build* is the version and the flavor or architecture that it last reported. Its
+*exposure* to a vulnerability follows from that build:
+
+    affected   the build's image has the vulnerability
+    possible   only an extension has it, or only some of the flavors that the machine may run
+    unknown    the advisories cannot tell, for example because they are older than the vulnerability
+    free       the advisories show that the build does not have it
 
 An answer must not look better than the facts. So the counts include the machines that have stopped
 checking in, and the *strays* that name a group which does not exist. Whatever cannot be counted,
@@ -101,7 +106,7 @@ class VulnerabilityQuery(ExposureQuery):
 
 
 class _GroupOffer(NamedTuple):
-    """A group's channel, and the version of its rollout."""
+    """A group's channel, the version of its rollout if any, and whether that is a downgrade."""
 
     channel: str = ""
     version: str | None = None
@@ -154,7 +159,7 @@ async def get_exposure(
         known, builds = await catalog.load(conn, model.OS_APP_ID), _builds(rows)
         offers = await _offers(conn)
         question = await asyncio.to_thread(Question, advisories, known, name, builds)
-        if question.known_at is None:
+        if question.known_at is None:  # `known_at` is the date of the first advisory about it.
             raise NotFoundError(
                 f"the advisories do not mention {name}",
                 f"it became known after {moment(as_of)}, or concerns no package of the releases",
@@ -194,7 +199,9 @@ async def get_exposure(
 async def _fleet(
     access: Access, conn: AsyncConnection, query: ExposureQuery, machine_id: str | None = None
 ) -> sa.Subquery:
-    """Return a query with one row for each machine of the operating system, even a gone one.
+    """Return a query with one row for each machine of the operating system.
+
+    That includes the machines that are *gone*, which have not checked in for a long time.
 
     A request that names an unknown group is stored in the table `strays`, and not in `machines`.
     That leaves three cases:
@@ -207,9 +214,10 @@ async def _fleet(
     machine, stray = machines.c, schema.strays.c
     same = (stray.app_id == machine.app_id) & (stray.machine_id == machine.id)
     has_no_group = stray.problem == strays.Problem.UNKNOWN_GROUP.value
-    # The version becomes "" (uncertain) in two cases. A request for an unknown group needs no
-    # credential, so if it reports another version, neither can be trusted. And several machines
-    # that share one ID (`shared_at`) may each run a different version.
+    # The version becomes "", which means uncertain, in two cases:
+    # - `machines` has 401.0.0, and a later request for an unknown group has reported 402.0.0. Such
+    #   a request needs no credential, so the server cannot tell which version is true.
+    # - Several machines share one ID (`shared_at`), and each may run a different version.
     uncertain = (stray.version != machine.version) | machine.shared_at.is_not(None)
     registered = sa.select(
         *machine["id", "alias", "app_id", "group_id", "variant", "state", "target", "error_text"],
@@ -397,10 +405,13 @@ async def _forgotten(
 ) -> list[str]:
     """Return notes on the machines that the server no longer has, and so cannot count.
 
-    A machine is deleted with its group, or after `--forget-after`. Its last version is kept in the
-    table `strays`, for up to `MAX_KEPT` machines. With a `question`, those that were free of that
-    vulnerability are left out. For 30 days after a restore, a second note says that machines which
-    are newer than the backup are missing.
+    The first note counts the machines that were deleted with their group, or after
+    `--forget-after`, and have not registered again. With a `question`, a machine is left out if its
+    last version was free of that vulnerability. The table `strays` keeps those versions for only
+    `MAX_KEPT` machines, so once it is full, the note says "or more".
+
+    For 30 days after a restore, a second note says that the machines which are newer than the
+    backup are missing.
     """
     deleted = schema.strays.select().filter_by(app_id=model.OS_APP_ID, problem=strays.FORGOTTEN)
     total = await conn.scalar(sa.select(sa.func.count()).select_from(deleted.subquery())) or 0
@@ -435,6 +446,7 @@ def _uncounted(request: Request, access: Access) -> list[str]:
     The figure covers all groups, so only a viewer of the whole server gets it.
     """
     statistics = server_of(request).statistics
+    # 401 is for a missing credential, and 429 for the limit on new machines.
     refused = statistics.refused[401] + statistics.refused[429]
     refused += statistics.checks[model.Reason.NO_MACHINE_ID]
     if not refused or not access.caller.has(Role.VIEWER):

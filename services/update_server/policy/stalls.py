@@ -4,8 +4,8 @@ A rollout *moves* when a machine updates, a stage's soak time runs, or its share
 It is *on hold* while too many of its updates have failed or ended in silence. It has *stalled* in
 these cases, and stays so until it moves:
 
-- It is on hold. Under the default thresholds, a hold for errors alone ends by itself after an hour,
-  so it is a stall only once nothing has moved for that long.
+- It is on hold. There is one exception: with the default thresholds, a hold that only errors have
+  caused ends by itself after an hour. That hold is a stall only if nothing has moved for an hour.
 - It has machines left to update, and has not moved for a day. Waiting for the group's next window
   does not count.
 
@@ -13,8 +13,10 @@ Machines that keep checking in, and only wait for their own reboot window, get e
 one, which covers a weekly window. Other causes, such as a reboot lock or a failed hook, may never
 end, so they get one day.
 
-Throughout, `whole` counts the group's machines: its `members` have or need the version. A
-snapshot's `reboot_waits` are the reasons that machines give for putting off their reboot.
+Throughout, `whole` counts the whole group: its `members` have or need the version, and some of them
+have `updated` or `failed`. A rollout's own `members` and `updated` count only the share of the
+group that the rollout has reached. A snapshot's `reboot_waits` are the reasons that machines give
+for putting off their reboot.
 """
 
 from __future__ import annotations
@@ -44,25 +46,28 @@ _WINDOW_GRACE = 6 * HOUR
 def watch(
     state: GroupState, rollout: Rollout, whole: GroupCount, snapshot: Snapshot, now: float
 ) -> Rollout:
-    """Return a group's current rollout with `stalled_at` set or cleared."""
+    """Return a group's current rollout with `stalled_at` set or cleared.
+
+    Only a running or finished rollout can stall, and only while it has machines to update. Without
+    such machines, its `moved_at` is None. When one appears, the wait counts from that moment.
+    """
     if rollout.state not in rollouts.SERVING:
         return replace(rollout, stalled_at=None) if rollout.stalled_at else rollout
-    moved_at = rollout.moved_at
     if not _has_work(rollout, whole):
-        moved_at = None
+        return replace(rollout, moved_at=None, stalled_at=None)
+    # The rollout of 401.0.0 may go on after that of 402.0.0 has replaced it. Its moves count too.
+    earlier = (replaced.moved_at or 0 for replaced in state.earlier.values())
+    moved_at = max((rollout.moved_at or now, *earlier))
+    still_for = now - moved_at
+    has_not_moved_since_stall = moved_at < (rollout.stalled_at or 0)
+    if has_not_moved_since_stall or _is_held_up(rollout, still_for):
+        is_stalled = True
+    elif _is_overdue(state.group.policy, moved_at, now):
+        # `RESERVED_FOR` is the eight days that machines get for their own reboot windows.
+        is_excused = still_for <= RESERVED_FOR and _only_waits(state, rollout, whole, snapshot)
+        is_stalled = not is_excused
     else:
-        # The progress of a replaced rollout counts too.
-        earlier = (replaced.moved_at or 0 for replaced in state.earlier.values())
-        moved_at = max((moved_at or now, *earlier))
-    is_stalled = False
-    if moved_at is not None:
-        still_for = now - moved_at
-        stays_stalled = moved_at < (rollout.stalled_at or 0)
-        if stays_stalled or _is_held_up(rollout, still_for):
-            is_stalled = True
-        elif _is_overdue(state.group.policy, moved_at, now):
-            is_excused = still_for <= RESERVED_FOR and _only_waits(state, rollout, whole, snapshot)
-            is_stalled = not is_excused
+        is_stalled = False
     stalled_at = (rollout.stalled_at or now) if is_stalled else None
     return replace(rollout, moved_at=moved_at, stalled_at=stalled_at)
 
@@ -70,9 +75,9 @@ def watch(
 def _is_held_up(rollout: Rollout, still_for: float) -> bool:
     """Return whether a rollout is on hold in a way that counts as a stall.
 
-    `still_for` is the time since it last moved. Under the default thresholds, a hold for errors
-    alone gets an hour to end by itself. `holds_reboots` marks a hold that silent machines have
-    caused.
+    `still_for` is the time since the rollout last moved. Each flavor or architecture is put on hold
+    separately, in `by_variant`. `holds_reboots` marks a hold that silent machines have caused,
+    which does not get the hour to end by itself.
     """
     has_silence = any(own.holds_reboots for own in rollout.by_variant.values())
     may_end = rollouts.has_default_rules(rollout.plan) and not has_silence and still_for < HOUR
@@ -82,8 +87,10 @@ def _is_held_up(rollout: Rollout, still_for: float) -> bool:
 def _has_work(rollout: Rollout, whole: GroupCount) -> bool:
     """Return whether a rollout still has machines to update."""
     if rollout.state is RolloutState.FINISHED:
-        # These machines wait for others to try the version or its update barrier first.
+        # Some machines may still wait for others of their kind to try the update. For example,
+        # x86-64 has passed all stages, but arm64 is still in the first.
         return whole.reasons[Reason.UNPROVEN] > 0
+    # A plan may end below 100 %. The machines outside its last share are then not waited for.
     if rollout.plan.stages and rollouts.is_last_stage(rollout) and rollout.percent < 100:
         return rollout.updated < rollout.members
     # If all machines of the group have been silent for so long that they count as gone, `whole` is
@@ -92,7 +99,12 @@ def _has_work(rollout: Rollout, whole: GroupCount) -> bool:
 
 
 def _only_waits(state: GroupState, rollout: Rollout, whole: GroupCount, snapshot: Snapshot) -> bool:
-    """Return whether a rollout will go on when its machines reboot in their own time."""
+    """Return whether a rollout waits for nothing but its machines' own reboot windows.
+
+    All machines that put off their reboot must name that reason, and nothing else, such as missing
+    files, may block the rollout. At 100 %, the reboots must also be enough: if the stage requires
+    90 % success and 2 of 10 machines have failed, waiting for the other 8 does not help.
+    """
     if not snapshot.reboot_waits or not all(map(_is_own_window, snapshot.reboot_waits)):
         return False
     can_succeed = evidence.is_enough(rollout, whole.members - whole.failed, whole)
@@ -112,10 +124,12 @@ def _is_own_window(reason: str) -> bool:
 def _is_overdue(policy: Policy, moved_at: float, now: float) -> bool:
     """Return whether a rollout that last moved at `moved_at` should have moved again by now.
 
-    It gets a day, or the period of the group's limit plus an hour if that is longer. If the group
-    has windows, the next window must also have opened at least six hours ago. With a window on
-    Saturdays at 22:00, a rollout that last moved in one window is overdue at 04:00 on the Sunday of
-    the following weekend.
+    The rollout gets a day, or the period of the group's limit plus an hour if that is longer. A
+    limit of five updates in 48 hours gives it 49 hours.
+
+    If the group has windows, the first window after the last move must also have opened at least
+    six hours ago. With a window on Saturdays at 22:00, a rollout that last moved in one window is
+    overdue at 04:00 on the Sunday of the following weekend.
     """
     pace = policy.period + HOUR if policy.max_per_period else 0
     if now < moved_at + max(DAY, pace):
@@ -131,7 +145,12 @@ def _is_overdue(policy: Policy, moved_at: float, now: float) -> bool:
 def explain(
     state: GroupState, rollout: Rollout, machine: MachineRecord, now: float
 ) -> AwaitedMachine:
-    """Say what a machine that a rollout waits for is doing."""
+    """Say what a machine that a rollout waits for is doing.
+
+    `machine.target` is the release that the machine was told to install: the rollout's version, or
+    an update barrier on the way to it. `installed_in` is set from the installation of that release
+    until the update has succeeded or failed.
+    """
     is_granted = machine.granted_for == rollout.version
     is_overdue = machine.last_seen < evidence.overdue_before(state.group.policy, now)
     if is_overdue or machine.state in (State.SILENT, State.GONE):
