@@ -24,7 +24,11 @@ class Stage(StrEnum):
     WAITING = "waiting"
     """It waits for the network or for a download."""
     APPLYING = "applying"
-    """It changes the machine. `strakectl health` omits the mounts and units still to be set up."""
+    """It changes the machine.
+
+    Meanwhile, `strakectl health` hides the problems that the config may still solve, such as a disk
+    that is not mounted.
+    """
     RUNNING = "running"
     """It runs the config's commands."""
 

@@ -91,11 +91,14 @@ def wanted_units(desired: DesiredState, draft: Draft, system: System) -> WantedU
     enabled = set()
     for unit in desired.units:
         name = files.real_name(MISSPELLED.get(unit.name, unit.name))
+        # A cloud-config lists networkd's files, such as eth0.network, among its units.
         if unit.name.endswith(NETWORK) or not _is_concrete(name):
             continue
         if unit.enabled:
             enabled.add(name)
-        if unit.masked or unit.command == "stop" or (unit.enabled is False and not unit.command):
+        # `enabled` is None if the config does not say. A disabled unit with `command: start` runs.
+        is_only_disabled = unit.enabled is False and not unit.command
+        if unit.masked or unit.command == "stop" or is_only_disabled:
             should_run[name] = False
             result.commands.pop(name, None)
         elif unit.command in _STARTING:
@@ -179,15 +182,21 @@ def actions(
     commanded: Collection[str],
     states: Mapping[str, UnitState],
 ) -> Actions:
-    """Decide what to do with each unit.
+    """Decide what to do with each unit. The first of these cases that fits the unit applies:
+
+    1. It must not run, and is stopped.
+    2. It runs and is `changed`, and is restarted. If it cannot be, a note says so.
+    3. It has a command to run, other than `start`. A `reload` of a stopped unit becomes `start`.
+    4. It should run, and is started if `_needs_start` says so.
 
     Args:
         old: the config that is in effect.
         new: what the new config says about units.
         changed: the result of `affected`.
         gone: the units in `changed` that will be masked or no longer exist.
-        commanded: the units that have a command in a config that is new to the machine. Only their
-            commands run: `command: restart` is not repeated when another group's config changes.
+        commanded: the units whose command is to run now. A machine's config is merged from the
+            configs of its groups, and a command runs only when the config that has it is new to the
+            machine. So `command: restart` is not repeated when another group's config changes.
         states: the present properties of each unit, from `systemctl show`.
     """
     result = Actions()
@@ -227,7 +236,11 @@ def _needs_start(state: UnitState, *, is_unchanged: bool) -> bool:
 def _commands(
     verbs: Mapping[str, str], ordered: Collection[str], states: Mapping[str, UnitState]
 ) -> list[tuple[str, ...]]:
-    """Give each of the `ordered` units its own command. Then restart and start all others."""
+    """Turn the verb of each unit into a list of commands.
+
+    `ordered` are the units that have a `command:` in the config. Each gets a command of its own, in
+    the config's order. All other units share one `restart` and one `start`, which come last.
+    """
     commands = [(verbs[name], *_with_service(name, states)) for name in ordered if name in verbs]
     for verb in ("restart", "start"):
         if names := [name for name in verbs if verbs[name] == verb and name not in ordered]:
@@ -245,8 +258,8 @@ def _with_service(name: str, states: Mapping[str, UnitState]) -> list[str]:
 def reload_commands(paths: Iterable[str]) -> list[tuple[str, ...]]:
     """Return the commands that make the system read changed files again.
 
-    A directory may be a symlink into a writable place. A file there is considered under both of its
-    paths, since the reload rules may know only one of them.
+    Some directories are symlinks into /var, as /usr/local is to /var/local. A rule for reloading
+    may name the symlink, so a change of /var/local/FILE also counts as one of /usr/local/FILE.
     """
     names = list(paths)
     for link, target in writable_paths.LINKS.items():

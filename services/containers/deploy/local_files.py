@@ -28,9 +28,10 @@ def with_copies(component: Component, deployed: Component | None, *, is_remote: 
     A file such as ./nginx.conf exists only on the machine that runs the command. For another host,
     its content is sent along, and is mounted as a podman secret.
 
-    On this machine, a file is normally mounted as it is. There is one exception. A Compose secret
-    such as ./db_password may have the mode 0600, while the deployed version has a copy of it that
-    every user in the container can read. The service may depend on that, so it gets a copy again.
+    On this machine, a file is normally mounted as it is, with one exception. Suppose that the
+    Compose secret ./db_password has the mode 0600, and the container that runs now got a copy of
+    it. Every user in the container can read that copy, but could not read the file itself. So the
+    new container gets a copy again.
 
     Args:
         deployed: the component as it runs now, if it does.
@@ -39,17 +40,17 @@ def with_copies(component: Component, deployed: Component | None, *, is_remote: 
     copied_before = (
         {secret.path for secret in deployed.template.settings.secrets} if deployed else set()
     )
-    copied = [
-        file
-        for file in component.mounted_files
-        if is_remote
-        or (file.is_secret and file.path in copied_before and not _is_public(file.source))
-    ]
+
+    def must_stay_a_copy(file: MountedFile) -> bool:
+        return file.is_secret and file.path in copied_before and not _is_public(file.source)
+
+    copied = [file for file in component.mounted_files if is_remote or must_stay_a_copy(file)]
     if not copied:
         return component
     template, paths = component.template, {file.path for file in copied}
     secrets = [*settings.to_json(template.settings).get("Secrets", ()), *map(_copy, copied)]
     process = replace(template.settings, secrets=settings.from_json({"Secrets": secrets}).secrets)
+    # A copied file is no longer a volume, so drop its mount and its options, each `PATH:OPTION`.
     options = (option for option in process.mount_options if option.split(":")[0] not in paths)
     process = replace(process, mount_options=tuple(options))
     volumes = tuple(volume for volume in template.volumes if volume.path not in paths)
@@ -122,8 +123,8 @@ class LocalFiles:
 class Unread:
     """A replacement for `LocalFiles` that reads nothing, and returns placeholders.
 
-    A command with `--with` needs only the instances in a deployment file, and must work even if its
-    secrets and environment files are missing.
+    With `--with FILE`, a command acts on the containers of a deployment file. It needs only their
+    names and hosts, and must work even if the secrets and environment files are missing.
     """
 
     def variables(self, path: str) -> tuple[str, Variables]:

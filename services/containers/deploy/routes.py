@@ -83,9 +83,12 @@ def survey(request: Request) -> Response:
 def inspect(request: Request) -> Response:
     """Describe containers and images, and resolve host names. This changes nothing.
 
-    In the response, `Contents` counts the files of volumes and directories. `Places` says where
-    paths lead through symbolic links. `Losses` has a sentence for each path whose disk is not
-    mounted, and "" for the others.
+    These keys of the response help the command to find data:
+
+        Contents    what each volume or directory has; see `_contents_json`
+        LastWrites  the Unix time of the last write to each of those, or 0 if it is unknown
+        Places      where each path leads through symbolic links: /srv/db to /var/mnt/disk/db
+        Losses      for each path, "the disk of PATH is not mounted", or "" if the disk is mounted
     """
     fields = _lists(request, "Containers", "Images", "Names", "Contents", "Places")
     found_records = {name: store.get(name) for name in fields["Containers"]}
@@ -131,20 +134,28 @@ def inspect(request: Request) -> Response:
                 for container, *_ in store.records()
                 for joined in container.settings.networks
             ],
-            # The command of an earlier release expects a list of this shape. The zeros and the
-            # empty list stand for values that are no longer collected, or are sent elsewhere.
             "Contents": {
-                source: [found.files, 0, found.identity, 0, [], storage.loss(source)]
+                source: _contents_json(source, found.files, found.identity)
                 for source, found in contents.items()
             },
-            # The time of the last write was the list's second element. It has a key of its own, so
-            # that the command of an earlier release draws no conclusion from a partial list.
             "LastWrites": {source: found.modified for source, found in contents.items()},
             "Places": places,
             "Losses": {place: storage.loss(place) for place in {*places, *places.values()}},
             "DockerVolumes": storage.docker_volumes(),
         }
     )
+
+
+def _contents_json(source: str, file_count: int, identity: str) -> list[object]:
+    """Describe a volume or a directory, in the list that earlier releases of gear expect.
+
+    Two hosts report the same `identity` if they see the same directory on shared storage.
+
+    The fourth and fifth values are no longer collected. The second is the time of the last write,
+    and is always sent as 0, which means unknown. That keeps an earlier release from judging the
+    data by an incomplete list. A current release reads the time from `LastWrites`.
+    """
+    return [file_count, 0, identity, 0, [], storage.loss(source)]
 
 
 def check(request: Request) -> Response:
@@ -245,7 +256,10 @@ def forget(request: Request) -> Response:
 
 
 def remove_volume(request: Request) -> Response:
-    """Remove a volume, unless a container has it, or a deployment other than `deployment`."""
+    """Remove a volume. Raises Conflict if a container or another deployment uses it.
+
+    The query parameter `deployment` names the caller's own deployment, which does not count.
+    """
     name = check_volume(request.params["name"])
     with store.locked(request.progress):
         users = deployments.users_of(name) - {request.query.get("deployment")}

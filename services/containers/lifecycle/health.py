@@ -72,7 +72,7 @@ def wait(
         ports: internal ports on which it must also listen.
         settle: how long it must keep running, if it has no check and does not listen.
         age: how many seconds old its last output may be, to be quoted in the error.
-        timeout: how many seconds to wait. With 0, its settings and its image decide.
+        timeout: how many seconds to wait. With 0, `_timeout_of` decides.
     """
     began, since = time.monotonic(), time.time() - age
     pid = network.process_of(container.name)
@@ -85,6 +85,8 @@ def wait(
         if not pid or network.process_of(container.name) != pid:
             raise exited(container, since)
         elapsed = time.monotonic() - began
+        # Without a health check, the lack of a failure shows little. The container must then also
+        # have run for `settle` seconds, or listen on some port.
         if not failure and (container.has_health_check or elapsed >= settle or listens(container)):
             return
         # The image may allow more time than the settings. Asking podman for it is slow, so that is
@@ -97,7 +99,8 @@ def wait(
 
 
 def listens(container: Container) -> bool:
-    if container.shares_network:  # The sockets may be those of others.
+    """Return whether a container is known to listen on some port."""
+    if container.shares_network:  # The sockets may be those of the host or of another container.
         return False
     return bool(network.listening_ports(network.process_of(container.name)))
 
@@ -105,8 +108,9 @@ def listens(container: Container) -> bool:
 def can_write_data(container: Container) -> bool:
     """Return whether stopping a container may cut a migration short, here or in a database.
 
-    That is so if it runs, and has a writable mount, a link or an outgoing connection, or if a
-    container in one of its networks has a writable mount.
+    A container that is not running writes nothing. A running one may write to a writable mount of
+    its own. It may also write to a database elsewhere, if it has a network link to another server,
+    an outgoing connection, or a neighbour in one of its networks that has a writable mount.
     """
     if not (pid := network.process_of(container.name)):
         return False
@@ -157,8 +161,10 @@ def problem(container: Container, address: str = "") -> str:
     _, path, port, timeout = container.health
     if port:
         address = address or network.address_of(container.podman_name)
-        if found := probe(address, port, path) if address else "it has no address":
-            return found
+        if not address:
+            return "it has no address"
+        if failure := probe(address, port, path):
+            return failure
     if container.has_health_command:
         try:
             done = podman.run(

@@ -96,14 +96,15 @@ class InstallRequest(NamedTuple):
     old version again.
     """
     history: Mapping[str, Any] | None = None
-    """The version to which `gear rollback` shall return afterwards, in place of the replaced one.
+    """The version to which a later `gear rollback` shall return.
 
-    A client that undoes a failed change sends this, so that the failed version is not remembered.
+    With None, that is the version which this request replaces. But if the request undoes a failed
+    change, the replaced version is the failed one. The client then sends the earlier history.
     """
     create_paths: tuple[str, ...] = ()
     """Directories of the host that are created if they are missing."""
     overrides: frozenset[str] = frozenset()
-    """The flags of `data_rules.OVERRIDES` that the user has passed."""
+    """Which of the flags `--allow-empty` and `--allow-shared` the user has passed."""
     no_wait: bool = False
     """Whether to skip the health check and accept an early exit, because the caller checks later.
     """
@@ -123,6 +124,7 @@ def install_request(name: str, document: object) -> InstallRequest:
         raise Invalid("socket activation needs a port", "add one, as in --ports 80:8080")
     if fields.get("SocketActivation") and any(port.protocol != "tcp" for port in ports):
         raise Invalid("socket activation works only with TCP")
+    # A port appears twice if it is published at two addresses. With `external` 0, gear chooses one.
     fixed = [port.external for port in ports if port.external]
     if fields.get("SocketActivation") and len(set(fixed)) < len(fixed):
         raise Invalid("with socket activation, an external port can have only one address")
