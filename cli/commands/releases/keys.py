@@ -48,7 +48,6 @@ from release.signing.keys.replacement import (
 from release.signing.keys.service import ServiceUri
 from release.signing.keys.setup import add_policy
 from services.lib.cli.table import table_row
-from services.lib.trust.layout import labelled_keys
 from tools.brand import load_brand
 
 _Command = TypeVar("_Command", bound=Callable[..., object])
@@ -420,9 +419,8 @@ def show(directory: Path, as_json: bool) -> None:
     test_keys = {
         entry.name for entry in key_directory.keyring.keys if entry.uri.startswith("test:")
     }
-    for root in key_directory.roots()[-1:]:
-        keys_of_root = labelled_keys(root.signed).values()
-        test_keys |= {key.keyid[:12] for key in keys_of_root if is_test_key(key)}
+    # A test key may also be kept in a file or a key service. The metadata then shows what it is.
+    test_keys |= {name for name, key in key_directory.known_keys().items() if is_test_key(key)}
     if as_json:
         click.echo(json.dumps(_as_json(key_directory, drafts, test_keys), indent=2))
         return

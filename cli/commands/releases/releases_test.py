@@ -3,6 +3,7 @@ from __future__ import annotations
 import datetime
 import errno
 import json
+import re
 import shutil
 from pathlib import Path
 
@@ -236,6 +237,9 @@ def test_test_keys_are_shown_as_such(tmp_path: Path, monkeypatch: pytest.MonkeyP
     monkeypatch.setenv("STRAKE_CALLER_DIR", str(tmp_path))
     assert "root 1: complete" in _run("keys", "init", "test-keys", "--test")
     assert _run("keys", "show", "test-keys").count("TEST KEY") == 10
+    keyring = tmp_path / "test-keys/keyring.toml"
+    keyring.write_text(keyring.read_text().replace('"test:alpha-1"', '"file:alpha-1.pem"'))
+    assert re.search(r"file:alpha-1.pem +TEST KEY", _run("keys", "show", "test-keys"))
 
 
 def test_generated_keys_replace_only_test_keys(
