@@ -4,8 +4,9 @@
 def module_steps(debs, packages):
     """Define the steps that build a brand's kernel modules. Return `[":modules"]`.
 
-    `modules-compiled` compiles them, and `modules` prepares the result for the image. The caller
-    adds the returned list to the inputs of each step that ships or describes the modules.
+    `modules-compiled` compiles them. `modules` signs them, and adds what a machine needs to load
+    them, such as the module index. The caller adds the returned list to the inputs of each step
+    that ships or describes the modules.
 
     Args:
         debs: the addresses of the package sets in the brand's image.

@@ -79,6 +79,8 @@ def with_caller_options(command: str, options: Mapping[str, object]) -> str:
         subcommand, args = resolve_command(shlex.split(command)[1:])
     except ValueError:
         return command  # An unbalanced quote must not hide the error that is being reported.
+    # `accepted` has the suggested command's options, such as "--brand", and also the names of its
+    # positional arguments, such as "name".
     accepted = {name for param in subcommand.params for name in param.opts} if subcommand else set()
     has_positional = bool(args) and not args[0].startswith("-")
     for option, argument in _POSITIONAL_EQUIVALENTS.items():

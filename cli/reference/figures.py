@@ -1,5 +1,7 @@
 """The page of all benchmark results, and the figures that other pages quote from it.
 
+`./strake docs generate` calls this module with the runs that `./strake bench --record` has stored.
+
 A page quotes a figure as a link to reference/benchmarks.md or start/measured.md. The link's title
 is the figure's name, and the link's text is replaced with the figure's current value:
 

@@ -1,4 +1,4 @@
-"""The reference of the release checks and of the artifacts."""
+"""The manual's pages on the release checks and the artifacts, for `./strake docs generate`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The reference of the REST routes of the update server, gear and fleet."""
+"""The manual's page of REST routes, for `./strake docs generate`.
+
+It covers the update server, gear (the container service) and fleet (the cluster scheduler).
+"""
 
 from __future__ import annotations
 

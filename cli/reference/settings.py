@@ -1,4 +1,4 @@
-"""The reference of brand.toml and update.conf.
+"""The manual's pages on brand.toml and update.conf, for `./strake docs generate`.
 
 The keys come from the parsers, and so do the types and defaults of brand.toml. `settings.toml` has
 the descriptions. A key without a description is an error, and so is a description without a key.

@@ -142,6 +142,7 @@ async def _inputs(
 ) -> tuple[tuple[str, ...], tuple[str, ...], Digest]:
     """Return a batch's test files, its source roots, and the contents of its sandbox."""
     addresses = tuple(field_set.address for field_set in request.field_sets)
+    # The targets of `build_first` are requested only to wait for them. Their result is discarded.
     builds = RuntimePackageDependenciesField(venv.build_first, Address(""))
     targets, tests, plugins, output, _ = await MultiGet(
         Get(TransitiveTargets, TransitiveTargetsRequest(addresses)),

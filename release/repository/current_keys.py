@@ -1,10 +1,12 @@
 """Learn from a repository which keys are current, so that a clone need not be pulled for that.
 
-The key directory is the trust anchor. From its newest root, each later root of the repository is
-accepted as a machine accepts it (TUF specification, section 5.3.4).
+The clone's *key directory* has the TUF root and targets metadata that the key holders have signed,
+and is the trust anchor. From its newest root, each later root of the repository is accepted as a
+machine accepts it (TUF specification, section 5.3.4).
 
-For example, a timer's clone has root 1 and targets 1. A colleague renews both, and publishes root 2
-and targets 2. The timer then signs its timestamp under root 2, and over targets 2.
+For example, a systemd timer runs `./strake refresh` daily in a clone that has root 1 and targets 1.
+A colleague renews both, and publishes root 2 and targets 2. The next refresh then signs its
+timestamp under root 2, and over targets 2.
 """
 
 from __future__ import annotations

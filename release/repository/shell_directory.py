@@ -1,6 +1,7 @@
 """A directory on this host or behind SSH, which is reached through `sh`, `tar` and coreutils.
 
-A web server needs neither Python nor rsync.
+The release commands keep copies of a repository in such directories: backups, and the copies on web
+servers that machines read. Those hosts therefore need neither Python nor rsync.
 """
 
 from __future__ import annotations

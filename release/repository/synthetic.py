@@ -31,7 +31,8 @@ def publish_all(
 ) -> None:
     """Publish the metadata of 300 releases in one transaction.
 
-    With `legacy_format`, there is no archive role, as with the tools of release 351.
+    A channel's TUF role normally lists only the newest releases, and an *archive role* lists the
+    others. With `legacy_format`, the channel's role lists all, as with the tools of release 351.
     """
     with repository.store.transaction() as transaction:
         edit = Edit(repository.store, repository.keys, transaction, now)

@@ -28,7 +28,7 @@ class Role(enum.Enum):
     IMAGE = "image"
     """A container image that the release carries, or that a Containerfile was built on."""
     TOOL = "tool"
-    """A tool that was used to build, test or cut the release, and is not part of it."""
+    """A Python package that was used to build, test or cut the release, and is not part of it."""
 
 
 @dataclass(frozen=True, slots=True, order=True)

@@ -403,7 +403,7 @@ class DesiredState:
     arrays: tuple[Raid, ...] = ()
     volumes: tuple[Luks, ...] = ()
     state_volume: Luks | None = None
-    """If it is set, STATE is encrypted and bound to the TPM."""
+    """If it is set, STATE, the partition with /var and /etc, is encrypted and bound to the TPM."""
     filesystems: tuple[Filesystem, ...] = ()
     directories: tuple[Directory, ...] = ()
     files: tuple[File, ...] = ()
@@ -417,7 +417,10 @@ class DesiredState:
     default_user: str | None = None
     """A user who gets the platform's SSH keys, in addition to `core`."""
     renumber_core: bool = False
-    """On a new machine, give `core` the IDs that it has on Flatcar."""
+    """On a new machine, give `core` the UID and GID 500, as on Flatcar, in place of 1000.
+
+    A config that was written for Flatcar may give 1000 to a user of its own.
+    """
     instance: Instance = Instance()
     """The instance that is being provisioned. It comes from the platform, not from the config."""
 

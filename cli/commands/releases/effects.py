@@ -1,8 +1,9 @@
 """Finish a command that changes the repository, and show what the change does to machines.
 
-`report_change` updates the copies that machines read, and then prints each channel's *routes*:
-which releases its machines install, as in `400.0.0 → 401.0.0, for 10 %`. The module also has the
-options `--dry-run`, `--json` and `--verbose`, which these commands share.
+Machines usually read a *copy* of the repository, such as a directory on a web server.
+`report_change` updates those copies, and then prints each channel's *routes*: which releases its
+machines install, as in `400.0.0 → 401.0.0, for 10 %`. The module also has the options `--dry-run`,
+`--json` and `--verbose`, which these commands share.
 """
 
 from __future__ import annotations

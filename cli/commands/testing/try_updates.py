@@ -226,8 +226,8 @@ def rollout(machines: int | None, vm: bool, plain: bool, port: int, keep: bool |
         keep = sys.stdin.isatty()
     with scenario() as context:
         if plain:
-            # Build Strake's Python package. The server needs no source tree in it, so that archive
-            # is empty.
+            # Build Strake's Python package. It normally contains an archive of the source tree. The
+            # update server does not need that, so b"" takes its place.
             wheel = contents.strake(repo_root(), prepare(repo_root(), cache_dir()), b"").pure()
             deployed.run(context, wheel)
         elif vm:

@@ -135,6 +135,8 @@ def _steps(job: Job, pipeline: Pipeline, settings: Settings) -> Iterator[Mapping
     if not job.builds:
         yield step
         return
+    # A job that builds or tests also uploads a report. A hosted runner keeps nothing between jobs,
+    # so there the compiled kernels are restored from GitHub's cache, and saved to it afterwards.
     prefix = f"{settings.brand}-{'release' if job.identity else TEST}-kernels-"
     # GitHub never overwrites a cache, so each run saves under a new key and restores by prefix.
     attempt = f"{job.name}-${{{{ github.run_id }}}}-${{{{ github.run_attempt }}}}"

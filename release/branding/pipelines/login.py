@@ -1,9 +1,12 @@
 """Give a CI job's OpenID Connect token to the clients of AWS, Azure and Google Cloud.
 
-Each client reads the token from a file, and exchanges it for credentials that last an hour. A cut
-can take longer, and the client then reads the file again. GitHub's tokens last only minutes, so a
-background thread keeps a fresh one in the file.
-GitLab puts a token that lasts as long as the job into the variable STRAKE_<CLOUD>_ID_TOKEN.
+The generated pipelines set STRAKE_CLOUD_LOGIN, and `./strake` then runs its command in `logged_in`.
+
+Each client reads the token from a file, and exchanges it for credentials that last an hour. Cutting
+a release can take longer, and the client then reads the file again. So the file must stay valid:
+
+- GitHub's tokens last only minutes, so a background thread keeps a fresh one in the file.
+- GitLab's token lasts as long as the job. It arrives in the variable STRAKE_<CLOUD>_ID_TOKEN.
 """
 
 from __future__ import annotations

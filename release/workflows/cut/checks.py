@@ -157,6 +157,8 @@ def _verity(candidate: Candidate) -> Iterator[str]:
     with tempfile.TemporaryDirectory(dir=candidate.directory.parent) as scratch:
         data = Path(scratch) / "data"
         shutil.copyfile(candidate.path("slot"), data)
+        # The slot is a file system followed by its hash tree. Cut the tree off, and compute it
+        # again. The UUID does not affect the root hash, so any value will do.
         os.truncate(data, slot["erofs_bytes"])
         found, _ = verity.tree(data, bytes.fromhex(slot["salt"]), UUID(int=0))
     if found.root_hash != slot["root_hash"]:

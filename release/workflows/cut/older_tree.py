@@ -46,8 +46,8 @@ from services.lib.trust.layout import release_role
 def with_gate_waived(request: Request, own_root: Path) -> Request:
     """Return the request with the gate waived, if the hotfix was started with `--without-gate`.
 
-    `hotfix` has recorded that flag in the `./strake` script of `own_root`. Without the flag, or if
-    the channel has no gate, the request is returned as it is.
+    `own_root` is the user's git repository, in whose `./strake` script the command `hotfix` has
+    recorded that flag. Without the flag, or if the channel has no gate, the request is unchanged.
     """
     repository = request.repository
     gate = repository.published(repository.state(), request.now).channel(request.channel).gate

@@ -11,6 +11,11 @@ Row = Mapping[str, Any]
 
 COLUMNS = "PATH,KNAME,TYPE,SIZE,RO,MODEL,SERIAL,WWN,DISK-SEQ,FSUSED,FSAVAIL,MOUNTPOINTS"
 CONTENT_COLUMNS = "PTUUID,PARTUUID,PARTLABEL,FSTYPE,LABEL,UUID"
+"""The columns that describe what is stored on a device.
+
+lsblk takes them from udev's record, which can be out of date. A caller that runs as root therefore
+reads them again from the disks, and merges the result with `updated`.
+"""
 LUKS = "crypto_LUKS"
 
 _SYSTEM_MOUNTS = frozenset(("/", "/usr", "/state", "/etc", "/var", "/boot", "/oem"))

@@ -1,4 +1,7 @@
-"""The route table. A handler's module is imported when its route is first used."""
+"""The route table of the REST API of gear, the container service.
+
+A handler's module is imported when its route is first used.
+"""
 
 from __future__ import annotations
 

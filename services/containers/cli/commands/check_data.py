@@ -53,5 +53,5 @@ def check_data(args: Namespace, client: Client) -> int:
     except Conflict as error:
         print(error.render(), file=sys.stderr)
         return REFUSED_STATUS
-    data.prepare(container)
+    data.prepare(container)  # Create the mounted directories again if someone has deleted them.
     return 0
