@@ -89,7 +89,10 @@ class Phase(StrEnum):
     UNSCHEDULED = "unscheduled"
     """It has the new version but no machine. It had none before the update either."""
     STILL_DOWN = "still-down"
-    """It was down before and fails again. It keeps the new version, as other copies work."""
+    """It was down before and fails again, so the new version is not blamed, and it is kept.
+
+    For example, `web@2` was already down, and `web@1` has come up with the same new version.
+    """
     RESTORING = "restoring"
     RESTORED = "restored"
     RESTORED_DOWN = "restored-down"

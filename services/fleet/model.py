@@ -189,7 +189,7 @@ class Drain:
 
 @dataclass(frozen=True, slots=True)
 class FleetMachine:
-    """A cluster member. `id` is the content of its /etc/machine-id."""
+    """A machine of the cluster. `id` is the content of its /etc/machine-id."""
 
     id: str
     address: str = ""

@@ -33,6 +33,7 @@ FIRST_UIDS = range(0x78000000, 0x7FFE0000, UID_COUNT)
 fleet units use only its upper half, so that the two kinds of container do not get the same UIDs.
 """
 SINGLE_WRITER = "SingleWriter=true"
+"""The `[X-Fleet]` option that keeps fleet from starting a second copy if a machine is cut off."""
 _RECORD_UNIT = re.compile(r"gear-deployment-(.+)\.target")
 _CHUNK_CHARS = 1000
 _HEALTH_INTERVAL_S = 2
@@ -94,7 +95,10 @@ def text(
 
 
 def can_write_data(unit: str) -> bool:
-    """Return whether a unit has a writable volume, or a link that may lead to a database."""
+    """Return whether a unit has a writable volume, or a link that may lead to a database.
+
+    Such a unit may be migrating data, so gear does not roll it back for being slow to start.
+    """
     return SINGLE_WRITER in unit or f"--annotation={ANNOTATION}=" in unit
 
 
@@ -148,6 +152,8 @@ def _unsupported(component: Component) -> Iterator[str]:
         "Address",
         "Protocol",
     )
+    # Both functions name the fields that the container sets, among those that later levels of
+    # gear's API have added. `--fleet` lacks those in `refused`, and all that level 3 has added.
     yield from (name for name in documents.newer_fields(template) if name in refused)
     yield from settings.level_3_fields(template.settings)
     flags = {

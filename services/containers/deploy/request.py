@@ -1,4 +1,10 @@
-"""What the user asks of `gear deploy`, and what came of it, whether on hosts or with fleet."""
+"""What the user asks of `gear deploy`, and what came of it, whether on hosts or with fleet.
+
+A `Description` is one version of a deployment. Its *components* are the entries of the deployment
+file, such as web, and its *instances* are their containers, such as web-1 and web-2. A `Record` is
+what gear has stored about the deployment: its current and its previous version, and its *claims*,
+which are further containers, such as those of an unfinished run.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,10 @@
 """Refuse settings that this host cannot obey, and warn of changes that may surprise.
 
-A container's `Record` has its current and its previous settings. `existing` names the volumes that
-the host has, and a function that yields sentences yields warnings.
+The operations that install, start and stop a container call these functions. A refusal is a
+Conflict, and each string that a function yields is a warning for the user.
+
+A container's `Record` has its current and its previous settings. The parameter `existing` names the
+volumes that the host has.
 """
 
 from __future__ import annotations

@@ -1,14 +1,17 @@
 """Restart a socket-activated container without losing a request.
 
-The sockets and their proxies keep running. A temporary nftables rule decides where the proxies'
-new connections go, while the container finishes its open ones and restarts:
+Each port of such a container is a systemd socket, with a proxy that forwards to the container. The
+sockets and their proxies keep running. While the container finishes its open connections and
+restarts, a temporary nftables rule decides where the proxies' new connections go:
 
 - to a canary, which is a second container of the new version that has passed the health check;
 - or nowhere, if the container has a writable volume, which two containers must not share. The rule
   then drops the first packet of each connection, and TCP sends it again until the rule is gone.
 
-A slow canary that can write data may be migrating a database, so it is left running beside the old
-version. The next attempt with that version waits for the same canary, and any other change ends it.
+A canary that is not healthy in time is normally removed. But if it can write data, for example to a
+database over the network, it may be in the middle of a migration. It is then left running beside
+the old version. The next attempt with the same new version waits for that canary again, and any
+other change to the container ends it.
 """
 
 from __future__ import annotations

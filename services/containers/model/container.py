@@ -171,7 +171,8 @@ class Container:
     has_identity: bool = False
     """Whether its host name and addresses stay the same at each start.
 
-    It is false for a container that an older gear has installed. podman chooses them for that.
+    It is false for a container that an older gear has installed. podman then chooses the host name
+    and the addresses.
     """
     shared_sources: tuple[str, ...] = ()
     """The other programs that may write to its data, because the user passed `--allow-shared`.

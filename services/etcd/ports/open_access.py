@@ -29,6 +29,12 @@ To secure it, see `fleetctl help secure`.
 
 def open_urls(config: Config, auth: AuthStore) -> list[str]:
     """Return the URLs at which a client on another host needs no credentials."""
+    # The client URLs are guarded in two cases:
+    # - Authentication is enabled, and the v2 API does not admit requests without credentials as
+    #   the role `guest`.
+    # - `--strict-cert-auth` demands a certificate even before authentication is enabled. Its
+    #   `-deferred` variant does not.
+    # Neither case protects the peer URLs.
     v = config.extra
     has_guests = auth.v2_guests and v["enable_v2"] and not v["strict_cert_auth"]
     is_strict = v["strict_cert_auth"] and not v["strict_cert_auth_deferred"]
@@ -41,6 +47,7 @@ def open_urls(config: Config, auth: AuthStore) -> list[str]:
 
 
 def _without_certificates(urls: Iterable[str], tls: TlsFiles) -> list[str]:
+    """Return the URLs that other hosts can reach, and at which TLS checks no client certificate."""
     schemes = ("http:",) if tls.trusted_ca else ("http:", "https:")
     return [url for url in urls if url.startswith(schemes) and not _is_loopback(url)]
 
@@ -57,6 +64,11 @@ def report(config: Config, machine: StateMachine, runtime_directory: str) -> Non
     reported: list[str] = []
 
     def update(users: Collection[str] | None) -> None:
+        """Report any change in the open URLs.
+
+        The state machine passes the users who may have lost rights, which does not matter here. It
+        passes None if all clients are affected, as by `auth enable` and `auth disable`.
+        """
         nonlocal reported
         if users is not None or (urls := open_urls(config, machine.auth)) == reported:
             return

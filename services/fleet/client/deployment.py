@@ -93,6 +93,8 @@ class Cluster:
     def destroy(self, names: Sequence[str], timeout: float) -> None:
         """Remove units, and wait until they have stopped."""
         with _connected() as client:
+            # After the registry was emptied or restored, machines *keep* their units running and
+            # ignore what the registry says about them. Destroying such a unit would not stop it.
             waiting.check_not_kept(client.machines(), names)
             for error in lifecycle.destroy(client, names, _wait(timeout)):
                 raise error

@@ -111,7 +111,8 @@ class LocalMachine:
         machine could take a service's last healthy copy away, or cut a job short.
         """
         with self._connected() as client:
-            # A unit whose data is on this machine is better off waiting for the reboot.
+            # fleet does not move data, so a unit whose data is here stays, and is down during the
+            # reboot.
             drain = MachineDrain(client, self.machine_id, force=False, keep_single_writers=True)
             end = time.monotonic() + timeout
             while drain.under_way and time.monotonic() < end:

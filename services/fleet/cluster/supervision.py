@@ -1,4 +1,8 @@
-"""Running a feature, or a part of one, so that its failure affects nothing else."""
+"""Running a feature, or a part of one, so that its failure affects nothing else.
+
+A *feature* is one of the services that fleetd hosts beside the scheduler and the agent, such as
+service discovery or backups.
+"""
 
 from __future__ import annotations
 

@@ -1,22 +1,23 @@
 """An index that finds the best machine for a unit without scanning all machines.
 
-For each scheduling class, the feasible machines are kept in a heap ordered by load. A machine that
-lacks capacity or has a conflict is dropped from the heap until something is freed on it, because
-further placements cannot make it feasible again. A lookup is therefore as cheap in a full cluster
-as in an empty one.
+The scheduler calls `best_host` to place a unit. A *host* is its record of one machine, and a
+*scheduling class* stands for all units with the same constraints and preferences.
+
+For each scheduling class, the feasible machines are kept in a *ranking*, a heap ordered by load. A
+machine that lacks capacity or has a conflict is dropped from the heap, because further placements
+cannot make it feasible again. Once something is freed on it, it is *offered*: put back into the
+heaps with its current load. A lookup is therefore as cheap in a full cluster as in an empty one.
 
 For `Spread=`, there is one heap of machines per metadata value, and one heap of the values.
 
 The instances of a template prefer different machines. A lookup passes over the machines that have
-an instance, and settles for the one with the fewest if no other is left. `Spread=` and affinities
-outrank this preference. For example, if `Spread=zone` chooses the zone a, the lookup stays in that
-zone even if all its machines have an instance. Nor does it take a lower affinity score.
+an instance, and settles for the one with the fewest if no other is left. For example, A has the
+load 1 and runs `web@1`, and B has the load 5. `api.service` goes to A, the top of the heap. `web@2`
+passes over A and goes to B, unless B does not fit it.
 
-A *scheduling class* stands for all units with the same constraints and preferences. A *ranking* is
-one of the heaps, and to *offer* a machine is to put it back into them with its current load.
-
-For example, A has the load 1 and runs `web@1`, and B has the load 5. `api.service` goes to A, the
-top of the heap. `web@2` passes over A and goes to B, unless B does not fit it.
+`Spread=` and affinities (`Prefer=` and `Avoid=`) outrank this preference. If `Spread=zone` chooses
+the zone a, the lookup stays in that zone even if all its machines have an instance. Likewise, it
+never takes a machine with a lower affinity score just to avoid an instance.
 """
 
 from __future__ import annotations

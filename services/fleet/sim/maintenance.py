@@ -69,7 +69,12 @@ _JOBS = {"report": "", "cleanup": "[X-Fleet]\nMachineOf=shop@1.service\n"}
 
 
 class History:
-    """A simulated cluster under maintenance. `seed` determines all random choices."""
+    """A simulated cluster under maintenance. `seed` determines all random choices.
+
+    `world` has the virtual clock and the registry, and `world.run(seconds)` advances that clock. It
+    also records the copies of units: `running` has each unit's machines, and `healthy` has each
+    service's unit files, by unit and machine. A machine's `local` has the units that are on it.
+    """
 
     def __init__(self, seed: int) -> None:
         self.world = world = Observer(seed)

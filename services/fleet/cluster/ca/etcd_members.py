@@ -1,4 +1,8 @@
-"""etcd's member list."""
+"""Reads etcd's member list, checks the members, and removes one.
+
+Evictions and changes of a machine's role use this to protect the quorum, and a rotation of the CA
+uses it to find the members that it must wait for.
+"""
 
 from __future__ import annotations
 

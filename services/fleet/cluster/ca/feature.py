@@ -1,4 +1,9 @@
-"""The parts of this package that run in fleetd, on the machines of a secure cluster."""
+"""The parts of this package that run in fleetd, on the machines of a secure cluster.
+
+fleetd calls `create` at its start, and runs the *feature* that it returns. On every machine, that
+feature keeps the certificates and the trusted CAs current. On a *member*, which unlike a *worker*
+runs etcd and has the CA's key, it also admits and evicts machines.
+"""
 
 from __future__ import annotations
 

@@ -56,7 +56,10 @@ class Bootstrap:
     admin_expires: int = 0
     """The administrator's enrollment: its key, the hash of its renewal secret, and its expiry."""
     bound_groups: bool = False
-    """Whether only a worker's token and an administrator decide which group configs it gets."""
+    """Whether a worker's own metadata is ignored when group configs are selected for it.
+
+    Only the metadata from its join token or from an administrator then counts.
+    """
 
     def to_json(self) -> dict[str, Any]:
         return {name: getattr(self, name) for name in self.__dataclass_fields__}

@@ -1,4 +1,8 @@
-"""Running a unit's `HealthCheck=` command."""
+"""Running a unit's `HealthCheck=` command.
+
+fleetd runs `follow` for each unit on its machine that has such a command. The result becomes part
+of the unit's reported state, and only a healthy unit gets DNS records.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""What service discovery needs to know about a container, from `podman` or `docker inspect`."""
+"""What service discovery needs to know about a container, from `podman` or `docker inspect`.
+
+A unit's DNS records take their address, ports and health from its container. *Engine* here means
+the container engine, podman or Docker, and not fleet's scheduler.
+"""
 
 from __future__ import annotations
 

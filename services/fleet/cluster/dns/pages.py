@@ -1,4 +1,8 @@
-"""Reading thousands of keys a few at a time, which keeps fleetd's peak memory low."""
+"""Reading thousands of keys a few at a time, which keeps fleetd's peak memory low.
+
+Service discovery reads etcd through this store. It also uses `cluster_id` and `lacked`, to notice
+that etcd's data has been replaced, as by a restore from a backup.
+"""
 
 from __future__ import annotations
 

@@ -1,10 +1,12 @@
-"""fleetd's part: it runs the network for flanneld, and a member leases subnets to the workers.
+"""fleetd's part of the container network.
+
+fleetd takes the network over from flanneld, so that no second Python process has to stay. flanneld
+brings the network up, connects to fleetd's socket, and sends its options as a line of JSON. fleetd
+then runs the network for as long as that connection lasts, and writes its log messages back to it.
+
+On a member of a secure cluster, fleetd also serves the route that leases subnets to the workers.
 
 The rest of the package is imported only when it is needed.
-
-flanneld brings the network up, connects to fleetd's socket, and sends its options as a line of
-JSON. fleetd then runs the network for as long as that connection lasts, and writes its log messages
-back to it.
 """
 
 from __future__ import annotations
@@ -32,7 +34,7 @@ _BARRIER_S = 15.0
 
 
 class Flannel:
-    """The feature."""
+    """The *feature* that fleetd hosts: it calls `run`, and adds `routes` to its API."""
 
     def __init__(self, host: FeatureHost) -> None:
         self._host = host

@@ -1,4 +1,8 @@
-"""Netlink notifications about changes that may have undone the network's configuration."""
+"""Netlink notifications about changes that may have undone the network's configuration.
+
+Another program may delete a route of the container network, or flush its firewall rules. The
+network's controller is woken by these notifications, and applies its configuration again.
+"""
 
 from __future__ import annotations
 

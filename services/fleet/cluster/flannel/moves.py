@@ -1,4 +1,8 @@
-"""Tells the other parts of fleetd that running containers may have new addresses."""
+"""Tells the other parts of fleetd that running containers may have new addresses.
+
+The container network calls `announce`, for example after it has moved containers to a new subnet.
+Service discovery listens, and inspects the containers again to update their DNS records.
+"""
 
 from __future__ import annotations
 

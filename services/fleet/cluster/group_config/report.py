@@ -2,7 +2,8 @@
 
 A group's `History` has its revisions, of which the newest may be *pending*, that is, being rolled
 out. A `Node` is a machine with its reported status. Its *layer* for a group is the revision that it
-runs, and its *target* has the layers that the leader has ordered it to run.
+runs, and its *target* has the layers that the leader has ordered it to run. A revision without a
+`digest` removes the group's config.
 """
 
 from __future__ import annotations
@@ -142,9 +143,11 @@ def _describe(
     if status.state is State.UNSUPPORTED:
         return "unsupported", status.detail
     if not (layer or node.belongs_to(history.group)):
-        # The machine's own metadata selects the group, but is not trusted. `granted` is set if a
-        # worker's own metadata never counts. Otherwise its join token had metadata, and the group's
-        # name uses none of the keys in `assigned`, which the token or an administrator has set.
+        # The machine's own metadata selects the group, but is not trusted, for one of two reasons:
+        # - `granted` is not None: this cluster never lets a worker's own metadata count.
+        # - The machine's join token had metadata, such as `role=web`. It may then only be in groups
+        #   that use a key in `assigned`, which the token or an administrator has set. So it can be
+        #   in `role=web,zone=a`, but not in `zone=a`.
         if node.granted is not None:
             command = f"fleetctl metadata set {node.id[:8]} {history.group}"
             return "excluded", f"its join token does not name this group; to add it: {command}"

@@ -75,7 +75,10 @@ class Report:
 
 
 class Monitor:
-    """The feature. `current` has the confirmed problems, by kind and subject."""
+    """The *feature* that fleetd hosts: it calls `run`, and adds `routes` to its API.
+
+    `current` has the confirmed problems, by kind and subject.
+    """
 
     def __init__(self, host: FeatureHost, directory: Path = problems.DIRECTORY) -> None:
         self._host, self._directory = host, directory
@@ -178,7 +181,11 @@ class Monitor:
             self._posted = posting
 
     async def check(self, fresh: bool = False) -> Report:
-        """Examine the cluster. With `fresh`, nothing is taken from an earlier check."""
+        """Examine the cluster. With `fresh`, nothing is taken from an earlier check.
+
+        `fresh` is set when a person asks. On a worker's periodic check it is not, and the worker
+        surveys etcd only if it cannot use a member's report or the registry, or doubts its clock.
+        """
         report, identity = Report(), self._host.identity
         if not self._is_worker:
             await self._survey(report, fresh)
@@ -298,7 +305,11 @@ class Monitor:
                     )
 
     async def _check_scheduler(self, report: Report) -> None:
-        """Check that there is a scheduler, and that workers cannot choose their group configs."""
+        """Check that there is a scheduler, and that workers cannot choose their group configs.
+
+        A worker that reports `role=db` about itself *claims* the config of the group `role=db`,
+        with its secrets. A secure cluster should deny such claims.
+        """
         leader = (await self._value("engine") or b"").decode(errors="replace").partition(" ")[0]
         report.facts["scheduler"] = leader
         layout = (await self._value("version") or b"").decode(errors="replace")

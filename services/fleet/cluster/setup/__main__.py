@@ -11,6 +11,8 @@ from services.fleet.cluster.setup.boot import Setup
 
 def main() -> int:
     parser = argparse.ArgumentParser("fleet-setup", description=__doc__)
+    # fleet-setup.service runs `boot` at every boot, which never waits for the network. If there is
+    # work that needs the network, it starts fleet-join.service, which runs `join`.
     parser.add_argument("step", choices=("boot", "join"))
     logging.basicConfig(format="%(message)s", level=logging.INFO)
     return Setup().boot() if parser.parse_args().step == "boot" else Setup().join()

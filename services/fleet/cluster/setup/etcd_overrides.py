@@ -21,8 +21,13 @@ DEFERRED = "ETCD_STRICT_CERT_AUTH_DEFERRED"
 """While this is true, etcd still accepts clients without a certificate."""
 
 MEMBER = f"[Service]\nEnvironmentFile={ENVIRONMENT}\n"
+"""The drop-in of a member."""
 NO_PROXY = f"[Unit]\nConditionPathExists={PATHS.peer_certificate}\n"
-"""The drop-in of a worker that ran an etcd proxy, which cannot pass certificates on."""
+"""The drop-in that keeps etcd from starting on a worker, which has no peer certificate.
+
+In the open cluster, the worker may have run etcd as a proxy. A proxy is of no use in a secure
+cluster, because it cannot pass its clients' certificates on.
+"""
 
 _LISTENERS = {"ETCD_LISTEN_CLIENT_URLS": CLIENT_PORT, "ETCD_LISTEN_PEER_URLS": PEER_PORT}
 _PLAIN_HTTP = "ETCD_LISTEN_CLIENT_HTTP_URLS"

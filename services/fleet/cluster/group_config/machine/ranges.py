@@ -1,4 +1,9 @@
-"""Reads and watches a key together with the keys below it, as far as this machine may."""
+"""Reads and watches a key together with the keys below it, as far as this machine may.
+
+The templates in a group's config read keys from etcd, and are rendered again when those change. A
+worker may read only the prefixes that `fleetctl grant` has opened to it. A *range* is a dict with
+the fields `key` and `range_end` of a request to etcd's JSON gateway, which are in base64.
+"""
 
 from __future__ import annotations
 
