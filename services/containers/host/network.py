@@ -7,9 +7,10 @@ import json
 import os
 import shutil
 import socket
+import sys
 import time
 from collections.abc import Callable, Iterator
-from ipaddress import ip_network
+from ipaddress import IPv6Address, ip_address, ip_network
 from pathlib import Path
 from typing import NamedTuple
 
@@ -103,10 +104,8 @@ def age_of(name: str) -> float:
 
 def listening_ports(pid: int) -> set[int]:
     """Return the TCP ports that are open to other hosts in a process's network namespace."""
-    # These are 127.0.0.1 and ::1, as /proc/net/tcp and tcp6 write them.
-    loopback = ("0100007F", "00000000000000000000000001000000")
     return {
-        port for host, port, state in _sockets(pid) if state == _LISTEN and host not in loopback
+        port for host, port, state in _sockets(pid) if state == _LISTEN and not _is_loopback(host)
     }
 
 
@@ -131,6 +130,19 @@ def _sockets(pid: int) -> Iterator[tuple[str, int, str]]:
             _, local, _, state, _ = line.split(None, 4)
             host, _, port = local.partition(":")
             yield host, int(port, 16), state
+
+
+def _is_loopback(host: str) -> bool:
+    """Return whether an address from /proc/net/tcp or tcp6 is a loopback address.
+
+    The kernel writes each 32 bits in the CPU's byte order, so 127.0.0.1 is `0100007F`. An IPv6
+    socket that listens on 127.0.0.1, as Java's do, has the address ::ffff:127.0.0.1.
+    """
+    words = (int(host[start : start + 8], 16) for start in range(0, len(host), 8))
+    address = ip_address(b"".join(word.to_bytes(4, sys.byteorder) for word in words))
+    if isinstance(address, IPv6Address) and address.ipv4_mapped:
+        return address.ipv4_mapped.is_loopback
+    return address.is_loopback
 
 
 def address_of(container: str) -> str:
