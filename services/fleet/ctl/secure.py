@@ -71,7 +71,7 @@ def secure(flags: Arguments) -> int:
                 "All machines use TLS. The cluster is open until you run this without --keep-open."
             )
             return 0
-        procedure.close(survey)
+        procedure.secure(survey)
         _report(procedure.audit(survey), directory, seed)
     except StrakeError as error:
         message = "\n".join(map(printable, error.message.split("\n")))

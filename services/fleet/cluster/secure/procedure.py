@@ -9,6 +9,7 @@ The *seed* is the secret file from `cluster init`, with the cluster's CA and the
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
@@ -87,7 +88,7 @@ class Procedure:
             self.say(f"Member {host}: moving its peers to TLS")
             self.call(host, "move-peer-url", {})
 
-    def close(self, survey: Survey) -> None:
+    def secure(self, survey: Survey) -> None:
         """Lock out the clients without a certificate, and stop listening for them."""
         self._await_members()
         cluster = ClusterFacts(**self._in_etcd("describe-cluster"))  # a machine may have appeared
@@ -122,9 +123,16 @@ class Procedure:
 
     def _on_workers(self, workers: list[str], step: str, outcome: str, **arguments: Any) -> None:
         """Run a step on workers. The first goes alone, and none starts after a failure."""
+        failed = threading.Event()
 
         def run(host: str) -> None:
-            self.call(host, step, arguments)
+            if failed.is_set():
+                return
+            try:
+                self.call(host, step, arguments)
+            except BaseException:
+                failed.set()
+                raise
             self.say(f"Worker {host}: {outcome}")
 
         for host in workers[:1]:

@@ -1,4 +1,6 @@
 import json
+import threading
+import time
 from dataclasses import asdict, replace
 
 import pytest
@@ -17,10 +19,10 @@ READ_ONLY = {"describe-machine", "describe-cluster", "await-etcd", "audit"}
 class Cluster:
     """A model of the machines, which asserts that no step cuts anything off."""
 
-    def __init__(self):
+    def __init__(self, workers=WORKERS):
         self.machines = {
             host: MachineFacts(f"id-{host}", etcd_id=host[-1] if host in MEMBERS else "")
-            for host in (*MEMBERS, *WORKERS)
+            for host in (*MEMBERS, *workers)
         }
         self.facts = ClusterFacts(
             {host[-1]: host for host in MEMBERS}, {f"id-{host}": host for host in self.machines}
@@ -72,24 +74,24 @@ class Cluster:
                 assert self.facts.has_auth and self.tls_peers == set(MEMBERS)
                 self.change(host, is_closed=True)
 
-    def close(self, workers=WORKERS, seed=SEED):
+    def secure(self, workers=WORKERS, seed=SEED):
         procedure = Procedure(seed, workers, self.call, lambda line: None)
         survey = procedure.survey()
         procedure.prepare(survey)
-        procedure.close(survey)
+        procedure.secure(survey)
         procedure.audit(survey)
 
 
 def test_the_procedure_resumes_after_every_step():
     whole = Cluster()
-    whole.close()
+    whole.secure()
     assert whole.secrets == {("add-tls", h) for h in MEMBERS} | {("join", h) for h in WORKERS}
     for position in range(1, len(whole.steps) + 1):
         cluster = Cluster()
         cluster.fail_at = position
         with pytest.raises(SecuringError, match="lost"):
-            cluster.close()
-        cluster.close()
+            cluster.secure()
+        cluster.secure()
         assert (cluster.machines, cluster.token) == (whole.machines, None)
 
 
@@ -115,7 +117,7 @@ def test_a_cluster_that_is_not_ready_is_left_alone(problem, machine, facts):
     cluster.change(MEMBERS[1], **machine)
     cluster.facts = replace(cluster.facts, **facts)
     with pytest.raises(SecuringError, match=problem):
-        cluster.close()
+        cluster.secure()
     assert cluster.steps == []
 
 
@@ -123,18 +125,18 @@ def test_every_machine_that_is_down_is_named():
     cluster = Cluster()
     del cluster.machines[MEMBERS[0]], cluster.machines[WORKERS[1]]
     with pytest.raises(SecuringError, match=r"10.0.0.1 cannot.*\n.*10.0.0.5 cannot"):
-        cluster.close()
+        cluster.secure()
     assert cluster.steps == []
 
 
 def test_a_small_cluster_needs_consent():
     with pytest.raises(SecuringError, match="--allow-outage"):
-        Cluster().close(seed=replace(SEED, members=MEMBERS[:2]))
+        Cluster().secure(seed=replace(SEED, members=MEMBERS[:2]))
 
 
 def test_members_may_be_listed_among_the_workers():
     cluster = Cluster()
-    cluster.close((*MEMBERS, *WORKERS, *WORKERS))
+    cluster.secure((*MEMBERS, *WORKERS, *WORKERS))
     assert cluster.steps.count("join") == len(WORKERS)
 
 
@@ -144,5 +146,27 @@ def test_a_machine_that_appears_meanwhile_is_not_locked_out():
     procedure.prepare(survey := procedure.survey())
     cluster.facts = replace(cluster.facts, machines={**cluster.facts.machines, "new": "10.0.0.9"})
     with pytest.raises(SecuringError, match="locked out"):
-        procedure.close(survey)
+        procedure.secure(survey)
     assert not cluster.facts.has_auth
+
+
+def test_no_further_worker_starts_after_a_failure():
+    workers = [f"10.0.1.{number}" for number in range(1, 31)]
+    first, failing = workers[0], workers[2]
+    cluster, started, has_failed = Cluster(workers), [], threading.Event()
+
+    def call(host, step, arguments):
+        if step == "join" and host != first:
+            started.append(host)
+            if host == failing:
+                has_failed.set()
+                raise SecuringError("the connection was lost")
+            assert has_failed.wait(60)
+            # The worker before the failing one is slow, so its result is still awaited.
+            time.sleep(1 if host == workers[1] else 0.2)
+        return cluster.call(host, step, arguments)
+
+    procedure = Procedure(SEED, workers, call, lambda line: None)
+    with pytest.raises(SecuringError, match="connection was lost"):
+        procedure.prepare(procedure.survey())
+    assert workers[-1] not in started
