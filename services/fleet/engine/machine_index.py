@@ -88,7 +88,10 @@ class MachineIndex:
         """Maps a port to the indexes of the hosts on which it is in use."""
         self._ranked: dict[Key, dict[str, Ranking]] = {}
         """One ranking per metadata value with `Spread=`, otherwise one ranking under ""."""
+        self._built_sizes: dict[Key, int] = {}
+        """The number of hosts that each key's rankings had when they were built."""
         self._size = 0
+        """The sum of `_built_sizes`, which `MAX_RANKED_ENTRIES` limits."""
         self._bin_packing_keys: set[Key] = set()
         self._spreads: dict[tuple[str, str], SpreadCounts] = {}
         """Keyed by template and metadata key."""
@@ -220,10 +223,12 @@ class MachineIndex:
             ranking = rankings[value] = Ranking(self._entry_function(scheduling_class), members)
             if scheduling_class.pack:
                 self._bin_packing_keys.add(key)
+            self._built_sizes[key] = self._built_sizes.get(key, 0) + len(members)
             self._size += len(members)
             while self._size > MAX_RANKED_ENTRIES and len(self._ranked) > 1:
                 oldest = next(iter(self._ranked))
-                self._size -= sum(map(len, self._ranked.pop(oldest).values()))
+                del self._ranked[oldest]
+                self._size -= self._built_sizes.pop(oldest)
                 self._bin_packing_keys.discard(oldest)
         return ranking
 
