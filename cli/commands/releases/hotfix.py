@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from pathlib import Path
 
 import click
@@ -116,8 +117,8 @@ def _print_next_steps(started: Started, keyring: Keyring, *, is_product: bool) -
         if names := [name for name, required in requirements.items() if required]:
             click.echo(f"that cut needs --waive {','.join(names)} --why REASON", err=True)
     if started.previous != started.branch:
-        # `previous` is a commit's hash if no branch was checked out.
-        detach = "--detach " if all(char in "0123456789abcdef" for char in started.previous) else ""
+        # `previous` is a commit's full hash if no branch was checked out.
+        detach = "--detach " if re.fullmatch(r"[0-9a-f]{40,64}", started.previous) else ""
         suggest("afterwards, go back", command=f"git switch {detach}{started.previous}", err=True)
 
 

@@ -197,7 +197,7 @@ def lock_brand(selected: Brand, *, as_json: bool = False, keep_versions: bool = 
         return locked if keep_versions else holds.kept(all_holds, locked, catalogue)
 
     notes: list[str] = []
-    with hold_check.relocking(), spinner("resolving the packages, and installing them on trial"):
+    with hold_check.relocking(), spinner("resolving the packages, and test-installing them"):
         modules, gaps = module_lock.update(repo_root(), store_dir(), selected, held)
         found = lock_packages(
             repo_root(), store_dir(), selected, notes.append, keep_versions, all_holds

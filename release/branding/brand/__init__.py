@@ -19,13 +19,13 @@ The parts, from top to bottom:
 
 from release.branding.brand.consistency import find_inconsistencies
 from release.branding.brand.names import allow_internal_names, internal_names
-from release.branding.brand.new import BrandExistsError, create
+from release.branding.brand.new import BrandCreationError, create
 from release.branding.brand.packages import lock_packages
 from release.branding.brand.secureboot import replace_test_key
 from release.branding.brand.traces import ScanResult, find_traces
 
 __all__ = [
-    "BrandExistsError",
+    "BrandCreationError",
     "ScanResult",
     "create",
     "find_inconsistencies",

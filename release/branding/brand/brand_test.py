@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from tuf.api.metadata import Metadata, Root
 
 from release.branding.brand import (
-    BrandExistsError,
+    BrandCreationError,
     ScanResult,
     allow_internal_names,
     create,
@@ -145,7 +145,7 @@ def test_rendered_files_do_not_mention_the_base(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("name", ["strake", "Acme", "a", "a-b", "../x", "", "a" * 25])
 def test_invalid_names_are_rejected(tmp_path: Path, name: str) -> None:
-    with pytest.raises(BrandExistsError):
+    with pytest.raises(BrandCreationError):
         create(tmp_path, name)
 
 
@@ -162,7 +162,7 @@ def test_invalid_names_are_rejected(tmp_path: Path, name: str) -> None:
 def test_invalid_titles_and_domains_are_rejected(
     tmp_path: Path, title: str, domain: str, message: str
 ) -> None:
-    with pytest.raises(BrandExistsError, match=message) as raised:
+    with pytest.raises(BrandCreationError, match=message) as raised:
         create(tmp_path, "acme", title, domain)
     assert "\n" not in raised.value.message
     assert not (tmp_path / "os").exists()
@@ -193,7 +193,7 @@ def test_special_characters_in_the_title_are_escaped(
 
 def test_a_brand_is_not_overwritten(tmp_path: Path) -> None:
     (tmp_path / "os/brands/acme").mkdir(parents=True)
-    with pytest.raises(BrandExistsError, match="brand acme already exists"):
+    with pytest.raises(BrandCreationError, match="brand acme already exists"):
         create(tmp_path, "acme")
     assert list((tmp_path / "os/brands/acme").iterdir()) == []
 

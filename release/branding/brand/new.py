@@ -27,7 +27,7 @@ _KERNEL_SUFFIX = "-strake"
 """The suffix of `uname -r` in the kernel that all brands share."""
 
 
-class BrandExistsError(ReleaseError):
+class BrandCreationError(ReleaseError):
     """A brand cannot be created: it already exists, or its name, title or domain is invalid."""
 
 
@@ -58,11 +58,11 @@ def create(
     """Create `os/brands/NAME` atomically and return the brand.
 
     Raises:
-        BrandExistsError: the brand already exists, or the name, title or domain is invalid.
+        BrandCreationError: the brand already exists, or the name, title or domain is invalid.
     """
     values, target = _validated_values(name, title, domain), root / BRANDS / name
     if target.exists():
-        raise BrandExistsError(
+        raise BrandCreationError(
             f"brand {name} already exists in {target}", "edit that brand, or remove it first"
         )
     return _create(target, replace(values, images=images))
@@ -74,7 +74,7 @@ def create_at(
     """Create a brand in `target`, which must be an empty directory or not exist.
 
     Raises:
-        BrandExistsError: the name, title or domain is invalid.
+        BrandCreationError: the name, title or domain is invalid.
     """
     return _create(target, replace(_validated_values(name, title, domain), images=images))
 
@@ -100,9 +100,9 @@ def _create(target: Path, values: TemplateValues) -> Brand:
 
 
 def check_name(name: str) -> None:
-    """Raise BrandExistsError unless `name` is a valid name for a vendor's brand."""
+    """Raise BrandCreationError unless `name` is a valid name for a vendor's brand."""
     if not _NAME.fullmatch(name) or name == DEFAULT_BRAND:
-        raise BrandExistsError(
+        raise BrandCreationError(
             f"{name!r} cannot be the name of a brand",
             "use 2 to 24 lowercase letters and digits, starting with a letter; "
             f"{DEFAULT_BRAND} is reserved",
@@ -113,11 +113,11 @@ def _validated_values(name: str, title: str, domain: str) -> TemplateValues:
     check_name(name)
     values = TemplateValues(name, title or name.capitalize(), domain or f"{name}.example.org")
     if not LINE.matches(values.name):
-        raise BrandExistsError(
+        raise BrandCreationError(
             f"{values.name!r} is not a valid display name", f"use {LINE.description}"
         )
     if not _DOMAIN.fullmatch(values.domain):
-        raise BrandExistsError(
+        raise BrandCreationError(
             f"{values.domain!r} is not a domain",
             "use a name like acme.example.org, without https://",
         )

@@ -44,7 +44,7 @@ def create_product(
 
     Raises:
         ProductError: `target` exists and is not an empty directory.
-        BrandExistsError: the name, title or domain is invalid.
+        BrandCreationError: the name, title or domain is invalid.
         BrandError: `brand` is not a valid brand.
         GitError: the commit failed.
     """

@@ -148,9 +148,12 @@ def _rebuilds(release: ReleaseReport, found: Tally) -> str:
     if not (found.signers or found.mismatched or found.untrusted):
         return ""
     least = min((found.count(file.name) for file in release.files), default=0)
-    sentence = f"Every file was reproduced by {counted(least, 'known rebuilder')}"
+    if least:
+        sentence = f"Every file was reproduced by {counted(least, 'known rebuilder')}"
+    else:
+        sentence = "Not every file was reproduced by a known rebuilder"
     if found.mismatched:
-        sentence += f", but a rebuilder got different digests for {len(found.mismatched)} of them"
+        sentence += f"; a rebuilder got different digests for {len(found.mismatched)} of them"
     if found.untrusted:
         sentence += f"; attestations signed by unknown keys: {found.untrusted}"
     return f"{sentence}."
