@@ -37,7 +37,7 @@ class Survey:
 
 @dataclass(frozen=True, slots=True)
 class Procedure:
-    """Call `survey`, `prepare`, `close` and `audit` in this order. They raise SecuringError."""
+    """Call `survey`, `prepare`, `secure` and `audit` in this order. They raise SecuringError."""
 
     seed: MemberSeed
     workers: Sequence[str]
@@ -65,7 +65,7 @@ class Procedure:
         if not any(survey.machines[host].origin for host in members):
             for name in self._in_etcd("clear-reserved")["removed"]:
                 self.say(f"Removed {name}, which only a secure cluster may have")
-        # `close` enables authentication. If an earlier attempt has got that far, then every member
+        # `secure` enables authentication. If an earlier attempt has got that far, then every member
         # has finished all steps of this method.
         unfinished_members = () if survey.cluster.has_auth else members
         for host in unfinished_members:
