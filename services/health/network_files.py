@@ -1,8 +1,12 @@
 """Finds the settings in /etc/systemd/network that systemd-networkd has left out.
 
-networkd calls an interface "configured" even if it has skipped a misspelled line, or the kernel has
-refused the MTU. It says nothing of a file that matches no interface. And it is
-"configuring" for ever if an interface has no carrier, or no address that reaches a gateway.
+The module `network` runs these checks, because networkd reports none of these cases as a failure:
+
+- It calls an interface "configured" even if it has skipped a misspelled line, or the kernel has
+  refused the MTU.
+- It says nothing of a file that matches no interface.
+- It calls an interface "configuring" for ever if the interface has no carrier, or has no address
+  that reaches a gateway.
 """
 
 from __future__ import annotations

@@ -34,6 +34,8 @@ def collect_unprivileged(root: Path, manager: ServiceManager) -> Iterator[Proble
     if not is_booted(root):
         return
     yield from system.failing(manager, set(system.started_long_ago(root)))
+    # `wanted` has the enabled units that are inactive. `triggers` has the owner's active timers,
+    # path units and sockets.
     wanted, triggers = unit_links.wanted(root, manager), unit_links.own_triggers(root, manager)
     if wanted or triggers:  # Otherwise `enabled_units`, which is imported lazily, is not loaded.
         yield from enabled_units.waiting(wanted, manager)
@@ -56,6 +58,7 @@ def collect(root: Path, manager: ServiceManager) -> Iterator[Problem]:
     if not (names := enabled_units.down(wanted, manager)):
         return
     events = unit_history.read(enabled_units.history_units(names, manager))
+    # systemd did not start these units at boot, to break an ordering cycle.
     in_cycles = unit_links.left_out_of_cycles(root)
     is_provisioning = any(
         unit.sub in ("start", "running")

@@ -1,4 +1,4 @@
-"""The connection to a daemon.
+"""Finds a BuildKit daemon, buildkitd or dockerd, and connects the module `client` to it.
 
 A *session* is a second connection in the other direction: the daemon calls the client over it, for
 example to read local files and secrets.

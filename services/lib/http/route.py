@@ -1,4 +1,8 @@
-"""The connection to a web server, direct or through a proxy, and the response on it."""
+"""The connection to a web server, direct or through a proxy, and the response on it.
+
+For each request, the module `client` opens a socket with `Route.connect`, sends the request, and
+reads a `Response`. A `Progress`, if there is one, enforces a download's lowest and highest rate.
+"""
 
 from __future__ import annotations
 
@@ -128,6 +132,7 @@ class Route:
         return sock
 
     def _through(self, proxy: Proxy, host: str, port: int, stack: ExitStack) -> socket.socket:
+        """Connect to the proxy. Unless it forwards the request, also open a tunnel to `host`."""
         sock = stack.enter_context(self._dial(proxy.host, proxy.port))
         if proxy.scheme in socks.SCHEMES:
             socks.connect(sock, proxy.scheme, host, port, proxy.login)
@@ -136,8 +141,10 @@ class Route:
             try:
                 sock = stack.enter_context(self.tls().wrap_socket(sock, server_hostname=proxy.host))
             except ssl.SSLError as error:
-                # `https_proxy=https://…` is often written for a plain proxy. The tunnel is
-                # encrypted anyway, so only a login would be exposed.
+                # Users often write `https_proxy=https://…` for a proxy that has no TLS, so connect
+                # again without it. The traffic in a tunnel has TLS of its own. There is no such
+                # fallback if it would expose the proxy's login or a plain HTTP request, or if the
+                # proxy does have TLS and its certificate is invalid.
                 if proxy.login or self.is_forwarded or isinstance(error, ssl.CertificateError):
                     raise
                 sock = stack.enter_context(self._dial(proxy.host, proxy.port))
@@ -194,6 +201,7 @@ class _InnerTls(io.RawIOBase):
         super().close()
 
     def _complete(self, operation: Callable[..., _T], *arguments: Any) -> _T:
+        """Repeat a TLS operation until it is done, passing its bytes through the outer socket."""
         while True:
             try:
                 return operation(*arguments)

@@ -1,4 +1,9 @@
-"""How old a repository's metadata may be. Signatures and rollback protection never depend on it."""
+"""How old the TUF metadata of a repository may be.
+
+Each file of the metadata, a *role*, has an expiry date that its signer chose. A caller gives a TUF
+session an `Expiry` to change that rule, for example at a site without a network. The checks of
+signatures and the rollback protection stay the same under every rule.
+"""
 
 from __future__ import annotations
 

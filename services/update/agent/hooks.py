@@ -18,6 +18,7 @@ from services.update.errors import UpdateError
 
 DRAIN = Path("/etc/strake/drain.d")
 HEALTH = Path("/etc/strake/health.d")
+"""The owner's health checks. They are not run here, but `skipped` is called for them too."""
 _TIMEOUT_S = 60
 _TIMEOUT_COMMENT = re.compile(r"# timeout: (\d{1,6})\s*", re.ASCII)
 

@@ -1,7 +1,9 @@
 """update-reboot.service: take the reboot lock, warn logged-in users, drain the machine and reboot.
 
-`reboot_schedule` starts the service. Several steps take minutes, and the settings or the staged
-update can change meanwhile, so `_check_again` runs after each of them.
+`reboot_schedule` starts the service. The reboot lock limits how many machines of a cluster reboot
+at once. Draining moves fleet's units to other machines, and then runs the owner's drain hooks.
+Several steps take minutes, and the settings or the staged update can change meanwhile, so
+`_check_again` runs after each of them.
 
 If the reboot cannot happen now, `main` exits. What starts the next try depends on the cause:
 
@@ -91,7 +93,7 @@ def perform_reboot(
         if not warned:  # Somebody may have logged in meanwhile.
             _give_notice(config, version, sleep)
         reboot_approval.obtain(config, status.load())
-        prepared.confirm()
+        prepared.confirm()  # This checks the lock and etcd's quorum again.
         _check_again(config, version)
         prepared.reboot()
 
@@ -161,7 +163,7 @@ def _postpone(error: StrakeError) -> None:
 def _attempt() -> int:
     """Reboot if it is time, or else schedule the reboot. Return the exit status."""
     config, now, state = settings.load(), utc_now(), status.load()
-    pending = need(state)
+    pending = need(state)  # The staged update or the requested reboot, if there is one.
     if pending is None or config.strategy is Strategy.OFF:
         print(off_reason(config) if pending else "no update is staged")
         reboot_schedule.REQUESTED.unlink(missing_ok=True)

@@ -1,4 +1,12 @@
-"""Read the state of the A/B slots and the ESP, and apply update steps to them."""
+"""Read the state of the A/B slots and the ESP, and apply update steps to them.
+
+The *slots* are the partitions ROOT-A and ROOT-B. One holds the running release, and an update goes
+to the other. A release boots from its unified kernel image (UKI) on the EFI system partition (ESP).
+An *entry* describes one such UKI, whose command line names the version and the slot's UUID.
+
+The module `slots` computes the steps of an update from the state that `BootDisk` reads, and does no
+I/O itself. `BootDisk.apply` carries the steps out.
+"""
 
 from __future__ import annotations
 

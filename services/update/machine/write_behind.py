@@ -1,8 +1,9 @@
 """Write slots and downloads with immediate writeback.
 
-By default the kernel accumulates dirty pages until the unit reaches its memory limit, and then
-writes them in bursts that stall the agent. At that limit it also shrinks the unit's TCP windows to
-a few packets, so that a download slows to a few packets for each round trip.
+The update agent's systemd unit has a memory limit, which counts the page cache too. By default the
+kernel accumulates dirty pages until the unit reaches that limit, and then writes them in bursts
+that stall the agent. At the limit it also shrinks the unit's TCP windows, so that a download slows
+to a few packets for each round trip.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Which machines a percentage includes, and which are a rollout's canaries.
+"""Which machines a percentage includes, and which are the canaries that a rollout updates first.
 
 A hash of the machine's ID and the version puts all machines in an order, and 10 % means the first
 tenth of the hash's range. The order differs from version to version, except that a hotfix keeps the
@@ -42,14 +42,19 @@ def is_canary(rollout: Rollout, machine: MachineRecord) -> bool:
 
 
 def is_selected(machine: MachineRecord, canary: str) -> bool:
-    """Return whether an entry of the canaries matches. `store.evidence` has this test in SQL."""
+    """Return whether one entry in a plan's list of canaries matches a machine.
+
+    An entry such as `web-*` is a pattern for the machine's ID or alias. One such as `role=web` is a
+    pattern for a label that an operator has set. A key of `REPORTED_LABELS`, as in `zone=eu-1`,
+    names an attribute of the machine instead. `store.evidence` has this test in SQL.
+    """
     key, is_label, value = canary.partition("=")
     if not is_label:
         return any(_pattern(canary).fullmatch(name) for name in (machine.id, machine.alias))
     if key.lower() in REPORTED_LABELS:
         return bool(_pattern(value).fullmatch(getattr(machine, key.lower())))
-    # `labels` is a text such as "rack=3,role=web". With commas around it, every pair is between
-    # two.
+    # `labels` is a text such as "rack=3,role=web". Commas are added around it, so that the first
+    # and the last pair have a comma on both sides too.
     return bool(_pattern(f"*,{canary},*").fullmatch(f",{machine.labels},"))
 
 

@@ -5,16 +5,19 @@ the rollout. It computes the facts that matter for a stage, such as the machine'
 it has run the version, and counts the machines with the same facts together as one `Alike`. So a
 group of any size gives few rows, which `policy.evidence` then judges.
 
-The *share* is the part of the group that the current stage covers. A record's *strike* is the
-machine's worst failure since the rollout's last reset.
+Each condition here mirrors a rule of `policy` in SQL, and uses its terms:
 
-A *variant* is a flavor of x86-64, or another architecture, and has its own stage. A *proof* is an
-updated machine that was heard from after the stage's soak time. Each condition here mirrors a rule
-of `policy` in SQL.
-
-A *grant* is the server's permission for a machine to update. A machine is *overdue* when it has
-missed a check. A rollout is *stuck*, or a variant on *hold*, while too many updated machines are
-silent or have failed. *Canaries* are the machines that a plan names for every stage.
+    variant   a flavor of x86-64, or another architecture. Each goes through the stages on its own
+    share     the part of the group that the current stage covers, such as 10 %
+    canaries  the machines that the plan lists to go first. They are in every share
+    grant     the server's permission for a machine to update
+    proof     an updated machine that was heard from after the stage's soak time. A stage needs
+              enough proofs before the next one begins
+    overdue   a machine that has missed an update check
+    reset     an operator's command that makes a rollout count its failures from zero again
+    strike    a machine's worst failure since the last reset
+    stuck     a rollout that waits, because too many machines fell silent or rolled back
+    hold      a pause for one variant, because too many of its updates have failed
 """
 
 from __future__ import annotations
@@ -88,7 +91,8 @@ async def _reboot_waits(
 ) -> frozenset[str]:
     """Return the reasons that machines seen within a day give for putting off their reboot.
 
-    The set also has "" if some other machine has taken a step of its update within the last hour.
+    The set also has "" if a machine that gives no such reason has taken a step of its update within
+    the last hour.
     """
     older = {c.version for c in counts if c.state in UNDER_WAY and needs(rollout, c.version)}
     if not older:
@@ -116,20 +120,28 @@ async def unmatched(conn: AsyncConnection, rollout: Rollout) -> tuple[str, ...]:
 async def awaited(
     conn: AsyncConnection, state: GroupState, rollout: Rollout, now: float, most: int
 ) -> list[MachineRecord]:
-    """Return some machines that a rollout waits for, of the kind that is likeliest to hold it.
+    """Return up to `most` machines that a rollout waits for, to name them in its progress.
 
-    The first of these kinds that has any machine is returned:
+    They are all of one kind, the first in the following order that has any machine.
 
-    1. If failures hold the rollout up, the machines that caused that. Otherwise, those that have a
-       grant or a place in the stage, and have not updated yet.
-    2. Updated machines that have missed a check, if the stage waits to hear from some.
-    3. Any machine that needs the version and has missed a check.
+    If the rollout is stuck, or a variant is on hold:
+
+    1. The machines that need the version and have a strike. If the rollout is stuck, also the
+       overdue ones that have installed the version or run it.
+    2. Any overdue machine that needs the version.
+
+    Otherwise:
+
+    1. The machines that need the version, and have a grant or are let in by the stage.
+    2. Overdue machines that have updated, if some updated machines are not proofs yet.
+    3. Any overdue machine that needs the version.
     """
     counts = await machines.counts(conn, rollout.app_id, rollout.group_id)
     older = sorted({count.version for count in counts if needs(rollout, count.version)})
     needs_version = _machine.version.in_(older) & _machine.reason.not_in(rules.EXEMPT)
     overdue = _machine.last_seen < rules.overdue_before(state.group.policy, now)
     is_present = _machine.state != State.GONE.value
+    # With either of these reasons, the server has told the machine to wait for other machines.
     has_place: _Condition = _machine.reason.not_in((Reason.STAGE, Reason.UNPROVEN))
     if rollout.percent < 100 or rollout.evidence:
         has_place &= _in_share(conn, rollout, _counted_as(_machine.variant))
@@ -186,7 +198,9 @@ def _facts(
     variant = _counted_as(sa.func.coalesce(_machine.variant, _record.variant))
     running_for = _machine.last_seen - _machine.updated_at
     ran = sa.case((_has_updated(rollout, counts), running_for), else_=_record.ran_for)
+    # A reset starts a new round. A strike from an earlier round does not count.
     is_of_this_round = sa.func.coalesce(_record.resets, 0) == rollout.resets
+    # `member` becomes false when an operator deletes the machine.
     is_deleted = _machine.id.is_(None) & ~_record.member
     # The IDs of the machines that test an update barrier, a release that cannot be skipped.
     testers = [trial.pilot for trial in rollout.barriers if not trial.passed]
@@ -244,6 +258,7 @@ def _in_share(
     The first four bytes of a hash of the machine's ID and the version put all machines in an order.
     A share of 10 % has the machines in the first tenth of that range, and the canaries.
     """
+    # For a hotfix, `cohort` is the release whose rollout it continues, in the same order.
     rank_hash = sha256(conn, _machine.id + f" {rollout.cohort or rollout.version}")
 
     def ranked(name: str) -> _Condition:
@@ -252,6 +267,7 @@ def _in_share(
             return sa.true()
         return rank_hash < bound.to_bytes(4, "big") if bound else sa.false()
 
+    # `cleared` lists the variants that have left their first stage.
     known = sorted({*rollout.by_variant, *(rollout.cleared or ())})
     own = (sa.and_(variant == name, ranked(name)) for name in known)
     # All variants that the rollout does not know yet have the same share, which "" stands for.
@@ -270,6 +286,6 @@ def _selected(canary: str) -> sa.ColumnElement[bool]:
         return like(_machine.id, canary) | like(_machine.alias, canary)
     if key.lower() in REPORTED_LABELS:
         return like(_machine[key.lower()], value)
-    # `labels` is a text such as "rack=3,role=web". With commas around it, every pair is between
-    # two.
+    # `labels` is a text such as "rack=3,role=web". Commas are added around it, so that the first
+    # and the last pair have a comma on both sides too.
     return like("," + _machine.labels + ",", f"*,{canary},*")
