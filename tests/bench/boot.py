@@ -3,6 +3,9 @@
 Machines run under emulation (QEMU's TCG), which is available on every host. Boot times depend on
 the host and its load. They are therefore reported as medians of several boots, and are limited only
 relative to a baseline image that is booted in the same run.
+
+Each figure is a `Row`. A row's *limit* must hold, whereas its *target* is only reported as met or
+missed.
 """
 
 from __future__ import annotations
@@ -206,8 +209,9 @@ def _config_cost(plain: list[BootReport], configured: list[BootReport]) -> list[
 def _search_log(directory: Path, programs: Programs) -> str:
     """Boot without a datasource; return preinit's log and whether the provisioning units ran.
 
-    The log is of the second boot. In the first, preinit also sets up STATE's reserved space between
-    the two lines that are timed.
+    preinit is the early boot script that prepares STATE, the writable partition, and searches for a
+    config. The log is of the second boot. In the first, preinit also sets up STATE's reserved space
+    between the two lines that are timed.
     """
     options = dataclasses.replace(_BASE, direct=True)
     with launched(Image.load(directory), options, programs) as machine:

@@ -4,7 +4,11 @@ All builds run in a copy of the work tree, so that files can be modified. Warm b
 user's caches. Cold builds get an empty cache directory, and download packages from the usual
 sources. In every function, `image` is the Pants address of the image target.
 
-Build times depend on the host, so they have targets and no limits.
+Build times depend on the host. So they have only targets, which are reported as met or missed, and
+no limits, which must hold.
+
+The benchmarks of updates use the variants as the other end of an update. One variant is built from
+an earlier *lock*, the file that pins the version of each Debian package.
 """
 
 from __future__ import annotations
@@ -63,6 +67,7 @@ def cold(root: Path, image: str, work: Path, log: Callable[[str], None]) -> list
     env = {**os.environ, "XDG_CACHE_HOME": str(cache)}
     with copied(root, work) as tree:
         kernel = _timed_build(tree, KERNEL, env, log)
+        # Remove the downloaded packages and the unpacked build tools. The built kernel stays.
         for name in ("store", "tools"):
             _remove(cache / "strake/named/strake" / name)
         rest = _timed_build(tree, image, env, log)
@@ -119,7 +124,10 @@ def revert_versions(current: lock.Lock, earlier: lock.Lock) -> lock.Lock:
 
 
 def with_debians_kernel(earlier: lock.Lock, candidates: Callable[[], Candidates]) -> lock.Lock:
-    """Complete a lock from before the metal flavor with Debian's build of its kernel source.
+    """Add Debian's kernel package, which the metal flavor needs, to a lock that lacks it.
+
+    Such a lock is older than the metal flavor, and has only `linux-source-*`. The package that is
+    added has the same version as that source. `candidates` returns the mirror's package indices.
 
     Raises:
         BenchError: the mirror does not have that kernel any more.

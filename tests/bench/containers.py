@@ -1,4 +1,12 @@
-"""Measure gear: installs, changes beside Docker Compose, reads, and requests in a replacement."""
+"""Measure gear, the tool that runs containers as systemd units.
+
+The script `containers_probes` is copied to the machine, and measures four things there:
+
+- the time of `gear install`, compared with writing a Quadlet file by hand;
+- the time to deploy, change and restart a Compose project, compared with Docker Compose;
+- the time of a read from gear's API;
+- the requests that are lost while a socket-activated container is replaced.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +23,9 @@ from tools.lab import System
 _INSTALL_TARGET = 1.3
 _COMPOSE_TARGET = 1.5
 _READ_TARGET_MS = 10
-# The images have only symbolic links and one page. They get their programs from the machine's /usr.
+# This stores the script from its standard input, lets podman run without the `pids` controller, and
+# creates two versions of a web server's image. The images have only symbolic links and one page.
+# They get their programs from the machine's /usr.
 _PREPARE = """\
 set -e
 cat >/var/tmp/probes.py

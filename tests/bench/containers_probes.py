@@ -57,6 +57,7 @@ volumes: {{rows: }}
 _DEPLOY = f"gear deploy {_PROJECT}"
 _COMPOSE = f"/opt/bin/docker-compose --file {_PROJECT}"
 _UP = f"{_COMPOSE} up --wait"
+# Each change has gear's command first, and Docker Compose's second. So does `_REMOVALS`.
 _CHANGES = {
     "first deployment": (f"VERSION=1 {_DEPLOY}", f"VERSION=1 {_UP}"),
     "no change": (f"VERSION=1 {_DEPLOY}", f"VERSION=1 {_UP}"),
@@ -74,7 +75,7 @@ def compose(rounds: int) -> dict[str, list[float]]:
     _PROJECT.parent.mkdir(exist_ok=True)
     _PROJECT.write_text(_SERVICES)
     seconds: dict[str, tuple[list[float], ...]] = {change: ([], []) for change in _CHANGES}
-    for _ in range(rounds + 1):
+    for _ in range(rounds + 1):  # The first round fills the caches, and is not counted.
         for tool, removal in enumerate(_REMOVALS):
             for change, commands in _CHANGES.items():
                 seconds[change][tool].append(_run(commands[tool]))
@@ -106,7 +107,10 @@ def read() -> dict[str, float]:
 
 
 def replace() -> tuple[int, int, float]:
-    """Return the numbers of answered and of lost requests, and the slowest one's seconds."""
+    """Replace a socket-activated container twice, while clients keep requesting its page.
+
+    Return the numbers of answered and of lost requests, and the slowest one's seconds.
+    """
     _run(_INSTALL.format(1) + " --socket-activated")
     _wait_for_server()
     done = threading.Event()

@@ -2,7 +2,7 @@
 
 Each benchmark works in a copy of the work tree, shares the user's caches, and first runs whatever a
 contributor would have run before the change. `earlier` is another clone to measure in the same way.
-It has caches of its own, in bench/earlier, because it may lock other interpreters.
+It has caches of its own, in bench/earlier, because it may pin other versions of Python.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from tools.vm.launch import vm_dir
 from tools.workspace import cache_dir
 
 REBUILD_TARGET = 0.35
-"""As a share of mkosi's time."""
+"""As a share of the time that mkosi, systemd's image builder, takes for a similar image."""
 PUSH_TARGET_S = 10.0
 
 SERVICE = "gear.service"
@@ -37,8 +37,9 @@ MODULE = "services/containers/lifecycle/operations.py"
 
 _TIMEOUT_S = 1800.0
 _REQUEST = "sudo curl -sS -o /dev/null --unix-socket /run/gear.sock http://gear/"
-"""It starts the service, which stops when it is idle, and returns once that is ready."""
+"""Starts `SERVICE`, which stops when it is idle. The request returns once the service is ready."""
 _WAITING = "waiting for changes"
+"""What `push --watch` prints when it has started, and again after each push."""
 
 Log = Callable[[str], None]
 
@@ -133,6 +134,7 @@ def _time_presubmit(tree: Path, env: Mapping[str, str], log: Log) -> tuple[float
 
     def on_line(line: str) -> None:
         log(line)
+        # Once it has chosen the tests, presubmit prints a line like "1 unit test file; labs: none".
         if "; labs: " in line:
             found.append(time.monotonic())
 
@@ -167,7 +169,8 @@ class _Background:
 def _background(tree: Path, *words: str) -> Iterator[_Background]:
     """Run `./strake WORDS` during the block, and then interrupt it."""
     file = tree.with_name(f"{words[0]}.log")
-    # A shell's background job ignores SIGINT, and passes that on.
+    # If this benchmark runs as a shell's background job, it ignores SIGINT, and its children would
+    # inherit that. `env --default-signal` lets the command be interrupted.
     argv = ["env", "--default-signal", str(tree / "strake"), *words]
     with (
         file.open("wb") as out,

@@ -1,7 +1,10 @@
 """Build an image with Debian 13's mkosi: the metal flavor's packages, a verity root and a UKI.
 
-mkosi runs in a tools tree with the host's network. It gets its own apt sources, which name only the
-configured Debian mirror. Its default ones would also contact two of Debian's own hosts.
+The benchmarks `first_boot` and `edit_loop` compare our build times with those of this build.
+
+mkosi runs in a sandbox with the host's network. The sandbox's root is a *tools tree*, a directory
+with the unpacked Debian packages of `LOCK`. mkosi gets apt sources that name only the configured
+Debian mirror, because its default sources would also contact two of Debian's own hosts.
 """
 
 from __future__ import annotations
@@ -22,7 +25,7 @@ LOCK = "3rdparty/debian/mkosi.lock"
 UNIT = "mkosi.extra/usr/lib/systemd/system/example.service"
 
 _BOOT_PACKAGES = ("systemd-boot", "systemd-boot-efi")
-"""What mkosi takes from the image, and our build from its tools."""
+"""mkosi needs the boot loader inside the image. Our build takes it from its build tools."""
 _AS_ORDINARY_USER = ("unshare", "--map-user=1000", "--map-group=1000")
 """As root, mkosi gives files to other users, who do not exist in its user namespace."""
 _CONFIG = """\
@@ -110,6 +113,8 @@ class MkosiProject:
             network=Network.HOST,
             devices=("/dev/tty",),
         )
+        # The command's last word is the sandbox's configuration. It is given to `mkosi_launcher`,
+        # because the usual launcher drops capabilities that mkosi needs.
         *_, config = sandbox.command([*_AS_ORDINARY_USER, "mkosi", "--force", "build"])
         launcher = [sys.executable, "-m", "tests.bench.mkosi_launcher", config]
         run(launcher, cwd=self.root, on_line=lambda line: log(f"mkosi: {line}"))

@@ -1,7 +1,8 @@
-"""Run a program in a tools tree, with all the capabilities of its own user namespace.
+"""Run a program in a sandbox, with all the capabilities of its own user namespace.
 
-The sandbox of build steps drops most of them, but mkosi creates sandboxes of its own.
-The argument is the configuration of a `Sandbox`.
+`tests.bench.mkosi` runs mkosi through this launcher. The usual launcher, `tools.sandbox.enter`,
+drops most capabilities, but mkosi needs them to create sandboxes of its own. The one argument is
+the configuration of a `Sandbox`, as JSON.
 """
 
 from __future__ import annotations
@@ -19,7 +20,10 @@ def _end_with_parent() -> None:
 
 
 def main(text: str) -> int:
-    """Return the program's exit status. It is PID 1, so nothing that it starts outlives it."""
+    """Run the program, and return its exit status.
+
+    The program is PID 1 of a new PID namespace, so nothing that it starts outlives it.
+    """
     config = json.loads(text)
     enter.unshare_with_user_namespace(enter.namespaces(config["network"]))
     _end_with_parent()

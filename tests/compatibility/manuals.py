@@ -30,6 +30,8 @@ ExecStartPost=/bin/bash -c 'until (: </dev/tcp/127.0.0.1/{_PORT}) 2>/dev/null; d
 [Install]
 WantedBy=multi-user.target
 """
+# This installs the mock registry, whose source is the standard input, as a mirror of docker.io. It
+# also lets podman start containers on a system that lacks the `pids` controller.
 _PREPARE = f"""\
 cat >/var/lib/registry.py
 grep -q pids /sys/fs/cgroup/cgroup.controllers || {{

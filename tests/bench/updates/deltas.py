@@ -2,6 +2,8 @@
 
 All tools get the same two images in the same run. casync, xdelta3 and zstd work on the root slot
 images. ostree works on the extracted file trees, so it does not reproduce the slot itself.
+
+A *limit* must hold, whereas a *target* is only reported as met or missed.
 """
 
 from __future__ import annotations
@@ -28,10 +30,15 @@ from tools.debian.launchers import launchers
 from tools.workspace import repo_root, store_dir
 
 KERNEL_LIMIT = 2500.0
+"""The size of a delta's part for the UKI, in kB."""
 KEPT_TARGET = 10.0
+"""The space for keeping the old release on a machine, in percent of its slot image."""
 PACKAGES_TARGET = 10.0
+"""A delta's size, in percent of the size of the Debian packages that have changed."""
 MEMORY_LIMIT, MEMORY_TARGET = 96.0, 64.0
+"""The peak memory to apply a delta, in MiB."""
 TIME_LIMIT = 1.3
+"""The time to apply a delta, as a multiple of the time to write the full slot."""
 ROUNDS = 11
 UNCHECKED_NOTE = f"; the limit of {TIME_LIMIT} is applied in update.slice"
 
@@ -56,7 +63,11 @@ class Change:
 
 
 RELEASE = Change("release", 0.8, None)
-"""Its time limit is checked in a VM, because LZ4 alone is slower than a fast disk's full write."""
+"""The change between two releases. It has no time limit on this host.
+
+Compressing the changed files again with LZ4 already takes longer than writing the full slot to a
+fast disk. So `TIME_LIMIT` is checked in a VM instead, in the update agent's update.slice.
+"""
 ONE_UNIT = Change("one unit", 0.4, TIME_LIMIT)
 
 
@@ -158,11 +169,13 @@ def _generate(
     if sandboxed.generate_delta(old, new, delta_path) is None:
         raise BenchError("the old image cannot apply deltas: it has no liblz4")
     with Reader(delta_path) as reader:
+        # The header has the lengths of all streams, part after part. The UKI's part comes first.
         uki = sum(reader.header["streams"][: len(STREAMS)]) if PARTS[0] == "uki" else 0
     return uki, delta_path.stat().st_size - uki
 
 
 def _programs(locked: str, name: str) -> Path:
+    """Return a directory with the programs of the package set `name` in the lock file `locked`."""
     packages = lock.load(repo_root() / locked).subset(name)
     return launchers(toolstree.materialise(packages, store_dir()), store_dir())
 

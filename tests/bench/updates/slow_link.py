@@ -22,7 +22,10 @@ _ROUND_TRIPS_TO_FIRST_BYTE = 3
 _INITIAL_WINDOW = 10 * 1460
 _CHUNK = 1 << 16
 _BUFFERED_S = 0.02
-"""How long the line stays busy while a thread is late, as it does with a router's queue."""
+"""How far a transmission may be backdated, so that a thread that wakes late wastes no bandwidth.
+
+On a real line, a router's queue has the same effect.
+"""
 
 
 class _Link(ThreadingTCPServer):

@@ -33,9 +33,12 @@ def rows(
 ) -> Iterator[Row]:
     """Yield the results for the image `new`, which was built by the target `image`.
 
-    `old` is the image of an earlier release, or a package lock from which such an image is built.
-    `parts` limits the run to the update from `old`, and to these of its measurements: `size` for
-    the delta, and `download` for the update without one.
+    Args:
+        old: the image of an earlier release, or a package lock from which such an image is built.
+        keys, root: the keys that sign the test repositories, and their TUF root metadata.
+        base: the directory in which each benchmark gets a temporary directory.
+        parts: if it is not empty, only the update from `old` is measured. With `size` in it, the
+            delta is measured, and with `download`, the same update without a delta.
 
     Raises:
         BenchError: an image is incomplete, or the old image cannot apply deltas.

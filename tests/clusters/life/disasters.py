@@ -1,5 +1,8 @@
 """The steps that end with a restore or a forced recovery. They raise ScenarioError.
 
+The module `run` applies random steps to a `Site`, a test cluster. Its *members* are the machines
+that run etcd, and its *workstation* has the administrator's credentials and stores the backups.
+
 A client writes numbered keys throughout. Each step notes the writes that must survive it, and adds
 the other acknowledged ones to `site.forgiven`, which the later checks allow to be lost.
 """
@@ -27,6 +30,8 @@ def lose_majority(site: Site) -> None:
     config, (survivor, *lost) = site.member_config(), site.shuffled_members()
     fail(survivor, "fleetctl member recover", reason="has its quorum")
     must_survive = rules.stored(survivor)
+    # The new machines get the config with which the cluster was created, if that is still valid:
+    # it must have the current CA, and list their addresses.
     if _has_first_ca(site, survivor) and all(f'"{m.address}"' in site.first_config for m in lost):
         config = site.first_config
     for member in lost:
@@ -44,7 +49,7 @@ def lose_majority(site: Site) -> None:
 
 
 def _has_first_ca(site: Site, member: System) -> bool:
-    """Return whether the cluster still has the CA of its first config. A PEM line tells."""
+    """Return whether the first config has the cluster's current CA, going by one line of PEM."""
     return output(member, f"cat {PATHS.ca}").splitlines()[2] in site.first_config
 
 
@@ -65,7 +70,7 @@ def roll_back(site: Site) -> None:
     must_survive = site.acknowledged()
     save = f"fleetctl backup save --passphrase-file {PASSPHRASE_FILE}"
     site.admin(f"{save} {programs.BACKUP_DIRECTORY}/by-hand")
-    site.start_unit()
+    site.start_unit()  # The backup lacks this unit.
     _fetch(site, "by-hand", site.members)
     site.admin(f"rm {programs.BACKUP_DIRECTORY}/by-hand")
     fail(site.members[0], _restore(site), reason="--force")
@@ -86,7 +91,7 @@ def lose_all(site: Site) -> None:
         steps.backup(site)
     must_survive = site.backed_up or set()
     site.wait("fleetctl backup status --json | grep '\"problem\": null'")
-    site.start_unit()
+    site.start_unit()  # The backup lacks this unit.
     count = len(site.members)
     for member in list(site.members):
         site.power_off(member)
@@ -103,7 +108,7 @@ def lose_all(site: Site) -> None:
 
 
 def _resume_backups(site: Site) -> bool:
-    """Return whether the restore had paused a schedule."""
+    """Resume the scheduled backups if the restore has paused them, and return whether it had."""
     is_paused = "paused since a restore" in output(site.members[0], "fleetctl backup status")
     if is_paused:
         succeed(site.members[0], "fleetctl backup schedule --resume")
@@ -134,7 +139,11 @@ def _point_at(site: Site, member: System) -> None:
 
 
 def _adopt_newer_units(site: Site) -> None:
-    """The unit that the backup lacks runs, is listed and has its name before anybody adopts it."""
+    """Check the unit that was started after the backup, and add it to the restored cluster.
+
+    Until `fleetctl recover --keep` adds it, the unit must keep running, be listed by `fleetctl
+    recover`, and keep its DNS name.
+    """
     newest = list(site.units)[-1]
     until(site.members[0], f"fleetctl recover | grep {newest}")
     site.wait(f"fleetctl list-endpoints {newest}")

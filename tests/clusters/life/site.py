@@ -1,4 +1,10 @@
-"""The machines of the scenario, and the things that people and accidents do to one of them."""
+"""The machines of the scenario, and the things that people and accidents do to one of them.
+
+The scenario applies random steps, such as adding a member or restoring a backup, to a cluster in a
+*lab*: containers or VMs on a private network. Meanwhile, the *writer* keeps putting numbered keys
+into etcd, and logs those that etcd has acknowledged. Each step updates the `Site`, and the module
+`rules` then compares the real cluster with it.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +31,7 @@ TIMEOUT_S = 300.0
 PASSPHRASE_FILE = "/root/passphrase"
 SET_PASSPHRASE = f"echo 'correct horse battery staple' >{PASSPHRASE_FILE}"
 _TIMING = "  etcd2: {heartbeat-interval: 300, election-timeout: 3000}\n  fleet: {agent-ttl: 20s}\n"
-"""The machines of a lab share a few CPUs."""
+"""Timing settings for the end of a cloud-config. The machines of a lab share a few CPUs."""
 _AS_ADMIN = f"cd {CREDENTIALS}; . ./env; export FLEETCTL_REQUEST_TIMEOUT=20\n"
 _UNIT = "[Service]\nExecStart=/usr/bin/sleep infinity\n[X-Fleet]\nMachineMetadata=client=yes\n"
 _FIREWALL = """\
@@ -43,14 +49,14 @@ networkctl reload
 
 
 class Site:
-    """A cluster as it should be, by the steps so far.
+    """A running cluster, and the state that it should be in after the steps so far.
 
     Attributes:
         members: the machines that run etcd. `workers` are in the cluster, but do not.
         workstation: a machine outside the cluster, with the administrator's credentials.
         first_config: the members' config from the cluster's creation.
         client: a worker that lives through all steps. It runs the writer and the `units`.
-        units: the invocation ID of each unit on the client.
+        units: the invocation ID of each unit on the client, which changes if the unit restarts.
         forgiven: the acknowledged writes that a restore or a forced recovery was allowed to lose.
         backed_up: writes that the last scheduled backup has, or None if there is no backup that
             knows the current workers.
@@ -171,6 +177,7 @@ def blocked(machine: System, port: int) -> Iterator[None]:
 
 
 def _serve(machine: System, name: str, program: str) -> None:
+    """Run the Python source `program` on a machine, as the transient unit `name`."""
     path = f"/var/tmp/{name}.py"
     succeed(machine, f"cat >{path}; systemd-run --unit {name} python3 {path}", program)
     succeed(machine, f"touch {programs.ACKNOWLEDGED}")

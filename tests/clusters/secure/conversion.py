@@ -1,4 +1,11 @@
-"""Secure an open cluster with `fleetctl secure` while units and a writer run, and reboot it."""
+"""Secure an open cluster with `fleetctl secure` while units and a writer run, and reboot it.
+
+An *open* cluster has neither TLS nor access control. The command is killed halfway, and run again.
+No unit may restart, no write may fail, and the cluster must stay secure after reboots.
+
+The command's report must name what an operator has to review: the keys under /other/, which workers
+are not granted, the etcd user `planted`, and the units. The writer's keys under /app/ are granted.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +25,7 @@ from tools.lab import Lab, System
 
 _MEMBERS = 3
 _HEARTBEAT_MS = 500
-"""The machines of a lab share a few CPUs."""
+"""etcd's heartbeat interval. It is long, because the machines of a lab share a few CPUs."""
 _UNIT = b"""\
 [Unit]
 Requires=fleet.service
@@ -93,6 +100,7 @@ def _secure(lab: Lab, directory: Path, log: Callable[[str], object], heartbeat_m
 
 
 def _deliver_credentials(directory: Path, members: Sequence[System], target: System) -> None:
+    """Create the files that `./strake cluster init prod` would, in /root/prod on `target`."""
     addresses = tuple(system.address for system in members)
     plan, now = creation.Plan(directory / "prod", addresses, grants=("/app/",)), time.time()
     creation.write(plan.directory, creation.render(plan, new_authority("prod", now), now)[0])

@@ -26,7 +26,7 @@ Each check returns a one-line summary, or raises an error.
 The parts, from top to bottom:
 
     scenario            opens what released versions stored: their data with this tree, their disks
-                        with the subject
+                        with the image under test
     suite               finds the samples in a directory, and runs the check for each
     etcd_v2_data        checks of a released member's v2 keys, users and roles, and of a released
                         discovery service
@@ -34,7 +34,7 @@ The parts, from top to bottom:
                         registry
     lab_data            checks of what a released cluster member and a released gear stored, on a
                         system in a lab
-    brand               a released brand takes this tree's release commands
+    brand               runs this tree's release commands on a released brand
     release_data        checks of released TUF repositories and OCI exports, and of a released
                         product's settings
     update_server_data  checks of a released update server's databases, tokens and REST routes

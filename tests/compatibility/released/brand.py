@@ -1,4 +1,9 @@
-"""A released brand and its repository open whole, and take a hotfix, a promotion and a cut."""
+"""Check that this tree's release commands work on a brand that a released version has created.
+
+A *brand* is a vendor's own edition of the system. The *sample* is an archive with such a brand, its
+keys and its repository, and with the recorded output of some commands. The scripts `brand.py.in`
+and `brand_rules.py.in` compare those outputs, and then publish hotfixes and promote releases.
+"""
 
 from __future__ import annotations
 
@@ -36,9 +41,10 @@ def _run_program(name: str, archive: Path, work: Path) -> None:
 
 
 def expect_pipelines(file: Path, output: str) -> None:
-    """Check that `ci --json` still has every recorded file and job, and with the same keys.
+    """Compare the `output` of `ci --json`, which writes CI pipelines, with that recorded in `file`.
 
-    There may be more of both. A job may have gained variables, and the secret that it pushes with.
+    Every recorded file and job must still be there, and each job with its recorded fields. There
+    may be more files and jobs. A job may have gained variables, and the secret that it pushes with.
     """
     old = json.loads(file.read_bytes())
     new = json.loads(output)

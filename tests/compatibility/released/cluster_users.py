@@ -1,4 +1,9 @@
-"""Keep the users of a cluster's sample usable: their certificates last only a year."""
+"""Keep the users of a cluster's sample usable: their certificates last only a year.
+
+The *sample* is an archive of what a released version stored on a cluster member, with the recorded
+output of some commands. It never changes, so its users' certificates expire. `lab_data` therefore
+issues new ones with the sample's own CA, and adjusts the recorded list of users to the date.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +23,8 @@ _LONGEST_CHECK_S = 3600
 
 
 def renewed_certificates(sample: Path, now: float) -> dict[str, str]:
-    """Return, by path in the sample, a new certificate for each that would not outlast a check."""
+    """Return a new certificate, by path in the sample, for each that expires within an hour."""
+    # The one file in the members' config is the seed, which has the CA's private key.
     (seed,) = yaml.safe_load((sample / "sample/member.yaml").read_text())["write_files"]
     authority = ClusterCa.decode(MemberSeed.decode(seed["content"]).authority)
     recorded = {name: pki.describe((sample / name).read_text()) for name in _CERTIFICATES}
