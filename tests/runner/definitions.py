@@ -1,8 +1,13 @@
-"""Compare the checks that a checkout defines with those that a repository requires.
+"""Compare the checks that a checkout defines with those that a release repository requires.
 
-A channel's *gate* is its published rules: the checks that a release must pass to enter it. A `Job`
-is a check to run. It is *own* if the brand defines it, and *foreign* if this checkout lacks the
-published definition. A brand's `lines` are its long-term channels.
+A channel's *gate* is its published rules: the checks that a release must pass to enter it. The
+checkout in which `./strake qualify` or a cut runs may define those checks differently, for example
+if someone has edited a check's script since the rules were published. A result of the edited check
+must not count for the published one.
+
+A `Job` is a check to run. It is *own* if the brand defines it, rather than tests/checks.toml. It is
+*foreign* if this checkout lacks the published definition, and then it cannot run here. A brand's
+`lines` are its long-term channels.
 """
 
 from __future__ import annotations
@@ -44,7 +49,11 @@ def checkout_gates(keyring: Keyring, brand: Brand) -> dict[str, GateRules]:
 def jobs_for(
     names: Iterable[str], policy: QualificationPolicy, brand: Brand, gate: GateRules
 ) -> tuple[Job, ...]:
-    """Return checks by name, as a channel's rules define them. Raises QualifyError."""
+    """Return a job for each name, marked as foreign if it differs from the check in `gate`.
+
+    Raises:
+        QualifyError: neither this checkout nor the gate has a check of that name.
+    """
     jobs = []
     for name in dict.fromkeys(names):
         required = gate.check(name)
@@ -61,7 +70,12 @@ def jobs_for(
 
 
 def require_committed(root: Path, brand: Brand, jobs: Sequence[Job]) -> None:
-    """Raise QualifyError if results would be signed for checks that no commit has."""
+    """Raise QualifyError if an uncommitted change could affect what a check does.
+
+    A signed result names the commit of its check, so the check must be the one in that commit. A
+    committed file may not be changed, unless it is Markdown or in the brand's `trust` directory. A
+    new file is allowed, unless it is a program of one of the jobs, or the audit's settings.
+    """
     tree, own = WorkTree(root), brand.directory
     if not tree.resolve("HEAD"):
         return

@@ -1,10 +1,11 @@
 """Run one check in a process group of its own, with a time limit.
 
+`runner` calls `execute` for each check of a qualification. A job is either a `row` of
+tests/checks.toml, or the brand's `own` check. Most checks test the files of a release. One with
+`tests_source` tests its source instead, and so runs in a checkout of the release's commit.
+
 A check finds the release through `STRAKE_SUBJECT`, and leaves consoles and journals in
 `STRAKE_EVIDENCE`. It inherits no variable that names the caller's repository or holds a key.
-
-A job's `row` is its entry in tests/checks.toml, and `own` is set for a check that the brand
-defines. With `tests_source`, it tests the source of a release, and not its files.
 """
 
 from __future__ import annotations
@@ -61,8 +62,9 @@ class Setting:
         root: the source tree that has the checks.
         brand: the brand's directory, in which its own checks run.
         source: returns the source tree under test. It may have to check it out first.
-        subject: the directory with `subject.json`, or None to let the checks build the work tree.
-        fields: the values of the placeholders in commands.
+        subject: the directory with `subject.json`, which describes the files under test. If it is
+            None, the checks build the work tree themselves.
+        fields: the values of the placeholders in commands, such as `{release}` and `{previous}`.
         secrets: the variables that hold keys.
     """
 
@@ -91,6 +93,7 @@ def execute(job: Job, setting: Setting, directory: Path, tick: Tick) -> Verdict:
     except GitError as error:
         return Verdict(Outcome.SKIPPED, "the host lacks the release's commit", error.message)
     if job.tests_source and cwd != setting.root:
+        # The release's commit may have another command, or other test files, for this check.
         row = table.as_defined_in(cwd, job.row)
         if row is None:
             return Verdict(Outcome.NOT_APPLICABLE, "the release's source does not have this check")
@@ -106,7 +109,8 @@ def execute(job: Job, setting: Setting, directory: Path, tick: Tick) -> Verdict:
     except OSError as error:
         cause = f"{argv[0]}: {_script_problem(cwd / argv[0], error) or error.strerror}"
         return Verdict(Outcome.SKIPPED, "its program cannot be run", cause)
-    # Our own checks may leave the daemon of Pants, which the next one uses.
+    # The reaper also ends processes that have left the group, if their environment has `marker`.
+    # Only a brand's check gets one. Ours may leave the Pants daemon, which the next check uses.
     marker = f"STRAKE_EVIDENCE={directory / EVIDENCE}" if job.own else ""
     with reaper.watching(process.pid, marker):
         status = _wait(process, 60 * job.limit_minutes, lambda: tick(_last_line(log)))
@@ -130,12 +134,15 @@ def _working_directory(job: Job, setting: Setting) -> Path:
 def _runs_under_pants(job: Job, setting: Setting) -> bool:
     """Return whether Pants runs the check's test files.
 
-    Without a release, it must build what they boot. Whatever `dist` has may be older than the tree.
+    Tests of the source always run under Pants. The others do if there is no release to test: Pants
+    must then build the images that they boot, because those in `dist` may be older than the tree.
     """
     return bool(job.row.tests) and (job.tests_source or setting.subject is None)
 
 
 def _arguments(job: Job, setting: Setting, cwd: Path, directory: Path) -> list[str]:
+    """Return the command line of a check."""
+
     def filled(words: Sequence[str]) -> list[str]:
         return [FIELD.sub(lambda name: setting.fields.get(name[1], ""), word) for word in words]
 
@@ -152,9 +159,11 @@ def _arguments(job: Job, setting: Setting, cwd: Path, directory: Path) -> list[s
     if row.tests:
         options = ("--import-mode=importlib", "-p", "no:cacheprovider", "-v", "--tb=short")
         return [*python, "pytest", *options, f"--junitxml={directory / 'junit.xml'}", *row.tests]
-    # Another commit may lock other packages, which only its own launcher installs.
+    # The row has arguments for ./strake. A checkout of another commit may lock other Python
+    # packages, which only its own ./strake installs.
     program = [*python, "cli"] if cwd == setting.root else [str(cwd / "strake")]
-    # `--brand` takes the directory's name. Without `{release}`, a command tests the work tree.
+    # `{brand}` becomes the name of the brand's directory, which `--brand` takes, and not its ID.
+    # If there is no release, `{release}` is empty and is dropped, so the work tree is tested.
     words = filled([word.replace("{brand}", setting.brand.name) for word in row.command])
     return [*program, *filter(None, words)]
 
@@ -164,8 +173,10 @@ def _environment(job: Job, setting: Setting, cwd: Path, directory: Path) -> dict
     env = {name: value for name, value in os.environ.items() if name not in hidden}
     if not job.own:  # A brand's own check may need its cloud, but ours must not reach the bucket.
         env = {name: value for name, value in env.items() if not name.startswith(_CLOUD_PREFIXES)}
+    # On a product's hotfix branch, this variable makes ./strake work on the old release's tree. A
+    # check needs that only to read the brand's settings, and otherwise uses the tree it runs in.
     if "{brand}" not in job.row.command or cwd != setting.root:
-        env.pop(HOTFIX_TREE_ENV, None)  # Only the brand's settings come from a hotfix's tree.
+        env.pop(HOTFIX_TREE_ENV, None)
     env |= {"STRAKE_EVIDENCE": str(directory / EVIDENCE), "PYTHONUNBUFFERED": "1"}
     if job.own:
         env.pop("PYTHONPATH", None)

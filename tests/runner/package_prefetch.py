@@ -1,4 +1,8 @@
-"""Before a run of many tests, fetch their Debian packages that only the snapshot archive has."""
+"""Download what the tests cannot, before `./pants test` starts them. `pants_tiers` calls this.
+
+Mirrors drop old versions of packages, which then exist only in Debian's slow snapshot archive.
+Tests run with that archive turned off, so such packages must already be in the local store.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +39,11 @@ def prefetch_packages(root: Path) -> None:
 
 
 def keep_default_mirror() -> None:
-    """On a host without a mirror, look up Debian's default one, which tests could not do."""
+    """On a host without a configured mirror, make sure that tests can find Debian's default one.
+
+    Its URL is read from the locked debootstrap package, which such a host can get only from the
+    snapshot archive. Asking for the first mirror downloads that package into the store.
+    """
     with suppress(StrakeError):  # A test that needs a package reports the cause.
         choice = mirrors.choose(store_dir())
         if not choice.mirrors:

@@ -2,13 +2,19 @@
 
     python3 -m tests.runner.pants_tiers PYTHON RUN_PANTS [--tier=merge] ARGUMENT...
 
-The default is the change tier, which compiles no kernel. `STRAKE_TIER` then tells the costliest
-tests to run at a smaller size, and labs in virtual machines to boot the metal flavor. The merge
-tier includes the change tier, and runs each test once, at full size.
+tests/checks.toml lists the *checks*, which are the tests that are more than unit tests. A check's
+*tier* says when it runs: on each change, before a merge, or before a release.
 
-`./pants` starts this program before any package is installed, so it imports none. It also chooses
-how labs run, and passes that on in `STRAKE_LAB`: BUILD files build the disk image for a lab only if
-it needs one, and a result in one mode is never reused for another.
+The default is the change tier, which compiles no kernel. `STRAKE_TIER` then tells the costliest
+tests to run at a smaller size. The merge tier includes the change tier, and runs each test once, at
+full size.
+
+A *lab* is one or more Strake systems that a test boots, in namespaces if the host allows it, and
+otherwise in virtual machines. In the change tier, those machines boot the metal flavor, which has
+Debian's kernel. This program chooses the mode, and passes it on in `STRAKE_LAB`. BUILD files then
+build a disk image only if the labs need one, and Pants never reuses a result of the other mode.
+
+`./pants` starts this program before any Python package is installed, so it can import none.
 """
 
 from __future__ import annotations
@@ -63,7 +69,10 @@ def without_tier(arguments: Sequence[str]) -> tuple[list[str], Tier]:
 
 
 def is_limited(arguments: Sequence[str]) -> bool:
-    """Return whether Pants is to test directories, or all that has changed, and no chosen tag."""
+    """Return whether the run is limited to a tier.
+
+    It is if the arguments name directories or have `--changed-since`, unless they select a tag.
+    """
     own = list(takewhile(lambda word: word != "--", arguments))
     # A tag is chosen by --tag=slow or --tag=+slow, but not by --tag=-slow.
     if re.search(r"(^| )--(filter-)?tag[= ]\W*(?<!-)\w", " ".join(own)):
@@ -73,7 +82,11 @@ def is_limited(arguments: Sequence[str]) -> bool:
 
 
 def within(checks: Sequence[Check], specs: Specs) -> list[Check]:
-    """Reduce checks to their files in the chosen directories. A named file always runs."""
+    """Return the checks that a tier applies to, each with its files in the chosen directories.
+
+    A file that the user has named is omitted, so that it runs whatever its tier. A check that is a
+    command has no files, and is returned only if the whole tree is chosen.
+    """
     found = []
     for check in checks:
         tests = tuple(f for f in check.tests if specs.contains(f) and not specs.names(f))
@@ -104,10 +117,11 @@ def _addresses(checks: Sequence[Check]) -> str:
 def parts(
     checks: Sequence[Check], lab: Mode, cpus: int, *, kvm: bool, tier: Tier = Tier.CHANGE
 ) -> list[str]:
-    """Return the option for each run of Pants. Together, the runs are the tier.
+    """Split a tier into one or two runs of Pants, and return the filter option for each.
 
     An emulated machine needs up to twice the CPU time on a core that it shares, and Pants starts
-    tests in no fixed order. So on a small host, the machines run after the rest.
+    tests in no fixed order. So on a small host without KVM, the tests that boot a machine get a
+    second run, after the rest.
     """
     others = left_out(checks, lab, tier)
     machines = [check for check in checks if check not in others and "vm" in check.needs]
@@ -215,6 +229,7 @@ def _run(command: Sequence[str], environment: Mapping[str, str]) -> int:
 
         numbers = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
         before = {number: signal.signal(number, forward) for number in numbers}
+    # Leaving the `with` block has waited for the process to end.
     for number, handler in before.items():
         signal.signal(number, handler)
     return process.returncode if process.returncode >= 0 else 128 - process.returncode

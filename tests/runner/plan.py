@@ -1,4 +1,9 @@
-"""Choose checks: those that a policy requires, those named, and one host's share. This is pure."""
+"""Choose the checks that qualify a release for a channel. Nothing here runs a check.
+
+The *table* is tests/checks.toml, with one *row* for each of Strake's checks. A brand's *policy* is
+`[qualification]` in its keyring. It chooses the short or the long list of rows, can require more
+rows for a channel (`also`), and can define the brand's *own* checks.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +27,7 @@ _SLOWDOWN = 5
 
 @dataclass(frozen=True, slots=True)
 class Job:
-    """A row of the table, or a brand's own check together with a row that describes it."""
+    """A check to run: a row of the table, or a brand's own check with a row made up for it."""
 
     row: Check
     own: OwnCheck | None = None
@@ -40,7 +45,10 @@ class Job:
 
     @property
     def requirement(self) -> Requirement:
-        """The check as the gate knows it."""
+        """The check in the form in which a channel's published rules require it.
+
+        A check is an upgrade if its command takes the channel's previous release.
+        """
         if self.published:
             return self.published
         words = self.own.command if self.own else self.row.command

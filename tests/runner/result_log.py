@@ -1,4 +1,10 @@
-"""The results so far. Each is written as soon as its check ends, so a run can resume."""
+"""A qualification's results. Each is written as soon as its check ends, so a run can resume.
+
+Results about the work tree are unsigned, and stay in the run's directory. Results about a release
+are signed, and can be added to the release repository, where they decide whether the release may
+enter a channel. Such a result *counts* only if it is about that very release, and one of the
+*qualifiers* has signed it. Those are the keys that the repository trusts to sign test results.
+"""
 
 from __future__ import annotations
 
@@ -131,6 +137,7 @@ class SignedResultLog(ResultLog):
                     "pass a run's directory",
                 )
         contents = {str(path): path.read_bytes() for path in found}
+        # `read` raises for a result that does not count, so check all before any is stored.
         for where, data in contents.items():
             read(self.release, data, where, self._qualifiers)
         for where, data in contents.items():

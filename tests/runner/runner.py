@@ -1,4 +1,6 @@
-"""Run the checks that have no result yet, one after another.
+"""Run the checks of a qualification that have no result yet, one after another.
+
+`./strake qualify` and a cut get a `Run` from `runs`, and call `Run.complete`. It writes:
 
     DIRECTORY/results/              one result per finished check
     DIRECTORY/checks/NAME/TRY/      the output of each try, and the evidence of those that failed
@@ -49,7 +51,8 @@ class Run:
     Attributes:
         title: names the subject and the channel.
         jobs: the checks that the reports cover.
-        previous: the manifest digest of the destination's current release, if it has one.
+        previous: the manifest digest of the channel's release from which machines would update to
+            the subject, or "" if there is none.
         environment: facts about this host, which go into each result.
         again: whether checks run although they have passed.
         is_brief: a check gets a line only when it ends, or when it takes minutes.
@@ -68,6 +71,8 @@ class Run:
 
     def finding(self, job: Job) -> Finding:
         """Return the state of a check."""
+        # If the brand's check or its settings differ from the published ones here, a result of the
+        # published check says nothing about this checkout's.
         if job.is_foreign and (job.own or job.inputs):
             return Finding(job.name, Status.MISSING, "this checkout's is not the published one")
         return judge_check(job.requirement, self.result_log.results, self.previous, self.clock())
@@ -123,7 +128,11 @@ class Run:
                 logs.copy(source, self.directory, (job.name for job in self.jobs))
 
     def _run_all(self, pending: Sequence[Job], prepare: Prepare) -> None:
-        """Run the checks on one copy of the subject, which is laid out again if one changes it."""
+        """Run the checks on one copy of the subject.
+
+        If a check changes that copy, the next check gets a new one. But a cut's files are tested in
+        place, outside the subject's directory, so a change to them is an error.
+        """
         key = hashlib.sha256(f"{self.result_log.release} {self.previous}".encode()).hexdigest()
         subject = self.directory / f"subject-{key[:12]}"
         for stale in set(self.directory.glob(_SUBJECTS)) - {subject}:

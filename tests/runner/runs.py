@@ -1,4 +1,10 @@
-"""Set up a run for each kind of subject: a release, published or staged, and the work tree."""
+"""Set up a qualification run for each kind of *subject*, which is what the checks test.
+
+`./strake qualify` tests a published release or the work tree. A cut tests a *staged* release, whose
+files are built but not yet published. Each `of_*` function returns the `Run`, and a function
+`prepare` that lays out the subject's files. The run calls that only if a check is left to run,
+because it may download or build a whole release.
+"""
 
 from __future__ import annotations
 
@@ -72,6 +78,8 @@ class Request:
         """Return the setting of the checks."""
         uris = (entry.uri for entry in self.keys.keyring.keys)
         secrets = hidden_variables((*uris, self.key, self.brand.keys.key_uri))
+        # On a product's hotfix branch, `self.root` is the tree of an old release. The checks then
+        # come from the tree of the running code.
         root = code_root() if HOTFIX_TREE_ENV in os.environ else self.root
         return Setting(root, self.brand.directory, source, subject, fields, secrets)
 
@@ -110,7 +118,8 @@ def of_work_tree(
 
     @contextmanager
     def prepare(subject: Path, pending: Sequence[Job]) -> Iterator[Setting]:
-        # By themselves, the checks of the table build only the default brand.
+        # A check of tests/checks.toml builds the image that it needs, but only the default brand's.
+        # To test another brand's image, or for a brand's own check, the files are built here first.
         is_default = request.brand.directory.name == DEFAULT_BRAND
         if any(job.own or not (is_default or job.tests_source) for job in pending):
             manifest = subjects.stage_work_tree(root, request.brand, subject / "release", build)
@@ -156,7 +165,7 @@ def _of_release(
         )
         if session and any(job.name == AUDIT for job in pending):
             AuditBaseline.read(session, version).save(subject)
-        # Not below the source tree, where Pants would find the build root of that tree.
+        # The clone is in the cache. Inside our source tree, Pants would find our build root.
         clone = cache_dir() / "qualify" / hashlib.sha256(bytes(directory)).hexdigest()[:12]
         tree, brand = WorkTree(request.root), request.brand.directory.name
         with subjects.checkout(tree, commit, brand, clone) as source:
@@ -167,6 +176,8 @@ def _of_release(
 
 
 def _listed_results(session: Session, version: Version) -> Iterator[tuple[str, bytes]]:
+    """Yield the name and content of each result that the repository's index lists, unverified."""
+
     def fetch(path: str, limit: int) -> bytes | None:
         data = session.unsigned(path, limit)
         if data is None and path != RESULTS.path(version, INDEX):
@@ -177,6 +188,11 @@ def _listed_results(session: Session, version: Version) -> Iterator[tuple[str, b
 
 
 def _may_read_previous(job: Job) -> bool:
+    """Return whether the channel's previous release must be downloaded for a check.
+
+    An upgrade check needs it. Any other check is assumed to, unless it tests the source, or is in
+    the short list with which a new brand starts.
+    """
     return job.requirement.upgrade or not (job.row.short or job.tests_source)
 
 

@@ -1,4 +1,9 @@
-"""Lay out the files to test, and describe them in `subject.json` for `tests.harness.under_test`."""
+"""Find, download or build the *subject* of a qualification: the release files that its checks test.
+
+`runs` uses this module to lay out the files, and to describe them in `subject.json`. Each check
+reads that file through `tests.harness.under_test`. The *destination* is the channel for which the
+subject is being qualified, such as stable.
+"""
 
 from __future__ import annotations
 
@@ -100,7 +105,11 @@ def describe(
     repository: str = "",
     root: bytes = b"",
 ) -> dict[str, str]:
-    """Write `subject.json`. Return its fields, with an empty string for each null."""
+    """Write `subject.json` into `directory`. Return its fields, with "" for each null.
+
+    `release` and `before` are the directories with the files of the subject and of the previous
+    release. `root` is the TUF root metadata that verifies `repository`.
+    """
     directory.mkdir(parents=True, exist_ok=True)
     if root:
         files.write(directory / "root.json", root)
@@ -150,7 +159,8 @@ def checkout(
 ) -> Iterator[Callable[[], Path]]:
     """Yield a function that checks out a release's source on first use. It raises GitError.
 
-    The source of a product's release is its base.
+    A product is a brand in a git repository of its own, which pins a commit of Strake as its base.
+    For a product's release, that commit of Strake is checked out.
     """
 
     @cache
