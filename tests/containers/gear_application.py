@@ -1,5 +1,9 @@
 """A web application and its database on two machines: built from Git, deployed, linked and moved.
 
+This scenario tests gear, Strake's tool for deploying containers. A *link* makes an address inside a
+container lead to another container: the web application connects to 127.0.0.1:5432, wherever its
+database runs.
+
 Each step is a function that raises ScenarioError. `prepare` and `deploy` come first, and `check`
 works at any time afterwards, also after a reboot or an OS update.
 """
@@ -144,7 +148,10 @@ def update(app: Application) -> None:
 
 
 def bad_update(app: Application) -> None:
-    """A version that fails its check can reach the database, so it runs until it is rolled back."""
+    """Deploy a version that fails its health check, and roll it back on request.
+
+    gear does not roll it back by itself, because it may already have changed the database.
+    """
     _release(app, 3, status=500)
     app.refused(f"deploy shop.json {app.hosts}", "go back: gear deploy --rollback shop.json")
     app.gear(f"deploy --rollback shop.json {app.hosts}")

@@ -64,7 +64,8 @@ def _unpack(package: bytes, directory: Path, programs: Programs) -> None:
 def write_archive(binaries: Path, root_tar: Path, target: Path) -> None:
     """Write a tar archive for /opt, with the programs in `bin` and the image as `image.tar`.
 
-    One image has all the names that kubeadm expects. The control plane's pods mount their programs.
+    There is only one image, which is tagged with all the names that kubeadm expects. Of Kubernetes'
+    programs, it has only kube-proxy. The control plane's pods mount theirs from the machine.
     """
     with tarfile.open(root_tar) as archive:
         members = initrd.members(from_tar(archive), ("nft", "catatonit"))

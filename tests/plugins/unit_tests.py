@@ -1,11 +1,14 @@
 """A pytest plugin that makes a run independent of who starts it, and on which host.
 
-Every test gets the umask 022. Unit tests also run without privileges, and with only locked
-programs; see build-support/ordinary_user.py. Pants starts them that way. Under plain pytest, this
-plugin starts pytest again through that script, unless the run has tests from tests/checks.toml.
+Every test gets the umask 022. Unit tests also run through build-support/ordinary_user.py, which
+drops root's privileges, and replaces the host's /usr with programs from locked Debian packages.
 
-`STRAKE_TEST_KIND=e2e` keeps the user's privileges and programs, for a lab test that is not in the
-table yet.
+Pants starts unit tests through that script. Plain pytest does not, so this plugin replaces the
+process with one that does. It skips that if the run has a file that is listed in tests/checks.toml,
+the table of all tests that are not unit tests.
+
+For an end-to-end test that is not in that table yet, set `STRAKE_TEST_KIND=e2e` to keep the user's
+privileges and programs. The script sets that variable too, so pytest is restarted only once.
 """
 
 from __future__ import annotations
@@ -24,7 +27,7 @@ _TABLE = _ROOT / "tests/checks.toml"
 
 
 def are_unit_tests(paths: Iterable[Path], root: Path, listed: Iterable[str]) -> bool:
-    """Return whether these files and directories have only unit tests of the tree at `root`."""
+    """Return whether `paths` are all below `root`, and include no `listed` file of the table."""
     others = [root / file for file in listed]
     return all(
         path.is_relative_to(root) and not any(file.is_relative_to(path) for file in others)
@@ -53,6 +56,9 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def _can_restart() -> bool:
-    """Return False in an editor's debugger, and for a run under the Python of the system image."""
+    """Return whether the table exists, and pytest runs on the locked CPython without a debugger.
+
+    A run under another Python, such as that of the system image, is not restarted.
+    """
     is_debugged = "pydevd" in sys.modules
     return _TABLE.is_file() and not is_debugged and "/strake/cpython/" in sys.base_prefix

@@ -4,7 +4,7 @@
 - `formats_again_test` rebuilds each format and checks that the result is bit-identical.
 - `brand_test` creates, builds and boots a new brand.
 - `install_test` checks what the scripts of real packages make of a brand's overlay.
-- `cut_test` and `cut_all_formats_test` cut one, with the steps in `new_brand`.
+- `cut_test` and `cut_all_formats_test` cut a new brand's release, with the steps in `new_brand`.
 
 If Pants does not build the formats as a dependency, set `STRAKE_FORMATS_DIR` to a directory with
 one subdirectory per format.

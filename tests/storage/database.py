@@ -1,6 +1,10 @@
 """An encrypted machine with a data disk and a database gets a full disk, and then a new TPM.
 
 The database is SQLite in a container. It logs whether it has found its file, or had to create it.
+It must never create a second one because its data disk is locked.
+
+This is one part of the scenario in `encryption`. STATE is the machine's writable partition. `host`
+starts the virtual machine, and keeps its disks, its TPM and its recovery key between boots.
 """
 
 from __future__ import annotations
@@ -45,6 +49,7 @@ TimeoutStartSec=10min
 WantedBy=multi-user.target
 """
 _FILL = "fallocate -l $(($(stat -f -c '%a * %S' /) - 4000000)) /big; cat /dev/zero >/log"
+"""Allocates all free space but 4 MB at once, and then writes until the disk is full."""
 _LOG = "journalctl --sync; journalctl --output=cat --unit=database"
 _TIMEOUT_S = 900
 

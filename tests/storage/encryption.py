@@ -41,7 +41,7 @@ _EARLY = "a-file-from-before-the-encryption"
 _STAGES = (ENCRYPTING, "preinit: encrypting STATE", "erasing STATE", "STATE is encrypted")
 """The console messages of the first boot, in order."""
 _CUTS = ((0, 0.0), (1, 2.0), (2, 0.0), (2, 1.5), (3, 0.0))
-"""The stage after which the power is cut, and the longest delay in seconds."""
+"""For each power cut, the index of a message in `_STAGES`, and the longest delay after it, in s."""
 _LABELS = {
     "/state": "state_t",
     "/state/recovery-key": "secret_t",
@@ -55,7 +55,11 @@ grep -haoE '."sha256":.*"sig":"[^"]*"...' /boot/EFI/Linux/*.efi | head -n 1 >$si
 grep -c pkfp $signatures
 cryptsetup open --test-passphrase --token-only {PARTITION} 2>/dev/null || echo refused
 rm $signatures"""
-"""Offers the TPM a release's signed policy, and asks it for the key."""
+"""A script that offers the TPM the signed policy from a UKI, and asks it for STATE's key.
+
+It prints 1 if it has found a policy, and then `refused` if the TPM keeps the key, as it must once
+the machine has booted.
+"""
 _CTRL_D = "\x04"
 
 
@@ -68,7 +72,7 @@ class Releases:
     wrong_policy: BootableRelease
     """It claims to unlock STATE, but the TPM refuses it."""
     new_key: BootableRelease
-    """The key of `certificate` has signed its TPM policy."""
+    """Its TPM policy is signed with a new key, whose certificate is `certificate`."""
     unsupported: BootableRelease
     """It is from before disk encryption."""
     certificate: str
@@ -188,7 +192,7 @@ def run_new_key(host: EncryptedMachine, releases: Releases) -> None:
 
 
 def run_database(host: EncryptedMachine, releases: Releases) -> None:
-    """Run `database`. A brand's own key is not on this host, so the test key signs the update."""
+    """Run the scenario in `database`. As in `run_updates`, the test key must be trusted first."""
 
     def prepare(machine: VirtualMachine) -> None:
         if policy_key(releases.good.uki) != policy_key(releases.first.uki):
@@ -241,6 +245,7 @@ def _bind_and_repair(host: EncryptedMachine, machine: VirtualMachine, old_key: s
     host.context.check(
         is_revoked, "after `strakectl encryption recovery-key --renew`, the old key fails"
     )
+    # Make ext4 record an error on STATE, which the next boot must repair.
     output(machine, "echo trial | tee /sys/fs/ext4/dm-*/trigger_fs_error")
     host.reboot(machine)
     host.check_intact(machine, "after `strakectl encryption bind`, the new TPM unlocks STATE")

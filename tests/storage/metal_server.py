@@ -1,4 +1,8 @@
-"""An emulated server for the metal flavor: its devices, its storage config, and checks of both."""
+"""An emulated server for the metal flavor: its devices, its storage config, and checks of both.
+
+The metal flavor is the image for physical machines, with Debian's kernel and drivers. The tests
+give a virtual machine `devices` and the Butane config `CONFIG`, and then call the checks.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,12 @@
-"""Checks of what a released cluster member and a released gear stored, on a system in a lab.
+"""Check that this tree's programs still work with the cluster and container data of a release.
 
-A *sample* is an archive of such data, with the recorded output of some commands in `expected`.
-The system must be the first of its lab, because the member's certificates name that address.
+A *sample* is an archive of the data that a released cluster member, or a released gear (Strake's
+tool for deploying containers), has stored. Its directory `expected` has the recorded output of some
+commands. Each check puts a sample on a new system, runs those commands again, and returns a
+one-line summary. `suite` calls the checks.
+
+The system runs in a *lab*, a private test network. It must be the first system of that lab, because
+the certificates in a member's sample name the first system's IP address.
 """
 
 from __future__ import annotations
@@ -27,6 +32,7 @@ _OF_RUNNING_CONTAINERS = (
     "Up", "Address", "Reason",
 )  # fmt: skip
 _NEED_IMAGES = ("deploy-dry-run.txt", "rollback-dry-run.txt", "clean.txt")
+"""The recorded outputs that are skipped, because they need container images that a sample lacks."""
 
 
 def check_cluster_member(archive: Path, system: System, work: Path) -> str:
@@ -38,6 +44,7 @@ def check_cluster_member(archive: Path, system: System, work: Path) -> str:
     for name, certificate in cluster_users.renewed_certificates(sample, time.time()).items():
         system.run(f"cat >{_SAMPLE}/{name}", stdin=certificate.encode())
     summary = _compare_cluster(system, sample, ". sample/env", _OF_THE_HOST)
+    # The recorded commands ran as the administrator. The user olga must still have access too.
     system.run(f"cd {_SAMPLE} && . olga/env && fleetctl list-units")
     return summary
 
@@ -98,7 +105,7 @@ def _compare_cluster(system: System, sample: Path, login: str, ignored: Collecti
 
 
 def check_gear(archive: Path, system: System, work: Path) -> str:
-    """Give the system gear's files and accounts, and compare what gear prints without images."""
+    """Give the system gear's files and accounts, compare what gear prints, update and roll back."""
     _install(archive, system, "host")
     system.run(
         f"cd {_SAMPLE}/files && for name in passwd shadow group gshadow; do"
@@ -166,6 +173,8 @@ def _restore_volume(system: System, expected: Path) -> None:
         return system.run(f"cd {_SAMPLE}/files && {command}").text
 
     system.run(PODMAN_SETUP)
+    # A sample with state.txt has a backup of the whole project `shop`, with its mounted directories.
+    # Other samples have only a backup of the database's volume.
     has_directories = (expected / "state.txt").exists()
     backup = "--replace shop shop.zip" if has_directories else "shop-db-1 db.zip"
     output(f"sh -e make-image.sh && gear restore {backup}")

@@ -1,4 +1,9 @@
-"""Checks of released TUF repositories and OCI exports, and of a released product's settings."""
+"""Check that this tree still reads a released TUF repository, OCI export and product settings.
+
+`suite` calls each check with a *sample*, which is such data as an earlier release wrote it, and
+with an empty work directory. A check returns a one-line summary, or raises an error. A *product* is
+a vendor's brand in a git repository of its own.
+"""
 
 from __future__ import annotations
 

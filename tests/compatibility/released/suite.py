@@ -1,4 +1,10 @@
-"""Find the samples in a directory, and run the check for each."""
+"""Find the samples in a directory, and run the check for each, for `./strake try released DIR`.
+
+A *sample* is data that a released version has stored, such as a database or a disk. Its check shows
+that this tree can still use it. Most samples are in a subdirectory that is named after the commit
+that wrote them, such as `3e2dd32/`. The checks are grouped by what they need, so that the caller
+can choose which groups to run, and which of them at the same time.
+"""
 
 from __future__ import annotations
 
@@ -84,7 +90,7 @@ def lab_checks(samples: Path, new_lab: Callable[[], AbstractContextManager[Lab]]
 
 
 def agent_checks(samples: Path) -> list[Check]:
-    """Return the checks that update a released agent on a simulated disk, which takes minutes."""
+    """Return the checks that run a released update agent on a simulated disk. They take minutes."""
     found = _find(samples, "3e2dd32/oci-export.tar.xz")
     exports: list[Check] = [(sample, partial(old_agent.check, sample)) for sample in found]
     exports += [(sample, partial(old_publisher.check, sample)) for sample in found]

@@ -1,4 +1,9 @@
-"""Open the sample of a released brand with fake builds, for the programs that `brand` runs."""
+"""Set up a released brand so that this tree's release commands can run on it, with fake builds.
+
+The *sample* has a brand as an earlier release left it: its files, its git history, its release
+repository, and the recorded output of some commands. The test programs brand.py.in and
+brand_rules.py.in use this module. The check `brand` runs each of them in a process of its own.
+"""
 
 import datetime
 import shutil
@@ -15,7 +20,11 @@ from tests.compatibility.released import brand, recorded
 
 
 def open_brand(sample: Path, work: Path) -> Vendor:
-    """Return a vendor whose checkout and repository are the sample's. This patches the process."""
+    """Return a test vendor whose checkout and release repository are the sample's.
+
+    The changes to modules and environment variables are never undone, so do not call this in a
+    process that runs other tests.
+    """
     patch = pytest.MonkeyPatch()
     vendor = Vendor.in_directory(work, patch)
     vendor.now = datetime.datetime.now(datetime.UTC)
@@ -36,7 +45,7 @@ def open_brand(sample: Path, work: Path) -> Vendor:
 
 
 def compare_outputs(vendor: Vendor, sample: Path, ignored: Collection[str] = ()) -> None:
-    """Run each recorded command and compare its output. Commit the pipelines that they write."""
+    """Run each recorded command and compare its output. Commit the CI files that they rewrite."""
     for file, command in recorded.commands(sample / "expected").items():
         printed = ok(*command.partition("./strake ")[2].split()).stdout
         if file.name.startswith("ci-"):

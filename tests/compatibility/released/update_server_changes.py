@@ -1,7 +1,11 @@
-"""The recorded outputs of released update servers that were wrong, and what is right instead.
+"""Corrections to the recorded outputs of released update servers, where this tree should differ.
 
 A *sample* is the data that a released server has stored, with the outputs that it gave. It is named
-after the server's commit. The keys below are the sample, the group and, for a rollout, its version.
+after the server's commit. `update_server_data` serves that data with this tree's server, and
+expects the same outputs. It first calls `correct`, which replaces the outputs that were wrong.
+
+The keys of the tables below are the sample, the group of machines and, for a rollout, its version.
+The values are the JSON fields to replace.
 """
 
 from __future__ import annotations
@@ -14,7 +18,8 @@ _VARIES = object()
 """Stands for a value that follows the clock, so it is not compared."""
 _NOT_STUCK = {"stuck": 0, "stuck_reason": ""}
 _ROLLOUTS: dict[tuple[str, str, str], dict[str, Any]] = {
-    # It had stopped for silence, which is no evidence. It is on hold while the machines are away.
+    # The released server stopped this rollout, because machines went silent during their update.
+    # Silence does not show that a release is bad, so the rollout is only on hold until they return.
     ("9cd8feb", "kiosk", "402.0.0"): {
         "state": "running",
         "note": "",
@@ -27,14 +32,14 @@ _ROLLOUTS: dict[tuple[str, str, str], dict[str, Any]] = {
             " `rollout reset`",
         },
     },
-    # Its stage waited for a machine that an operator had ordered back.
+    # The released server waited for a machine that an operator had told to roll back.
     ("9cd8feb", "batch", "402.0.0"): {
         "members": 1,
         **_NOT_STUCK,
         "evidence": {"default": {"members": 1, "lost": 0, **_NOT_STUCK}},
         "progress": {"needed": 1, "status": _VARIES, "hint": "the rollout goes on by itself"},
     },
-    # Its hint named no machine. It names them once the rollout has stalled.
+    # The recorded hint names no machine. This tree's hint names some once the rollout has stalled.
     ("9cd8feb", "web", "402.0.0"): {"progress": {"hint": _VARIES}},
 }
 _GROUPS: dict[tuple[str, str], dict[str, Any]] = {("9cd8feb", "kiosk"): {"halts": {}}}
@@ -47,6 +52,7 @@ def correct(sample: str, expected: Path) -> None:
     for file in expected.glob("next-checks.jsonl"):
         checks = [json.loads(line) for line in file.read_text().splitlines()]
         for check in checks:
+            # `unproven` is the reason that machines get while their rollout is on hold.
             if check["machine"].startswith("kiosk-") and check["reason"] == "stopped":
                 check["reason"] = "unproven"
         file.write_text("\n".join(map(json.dumps, checks)))
@@ -59,9 +65,9 @@ def _corrected(sample: str, recorded: Any) -> Any:
     if not isinstance(recorded, dict):
         return recorded
     found = {name: _corrected(sample, value) for name, value in recorded.items()}
-    if "created_by" in found and "plan" in found:
+    if "created_by" in found and "plan" in found:  # The object is a rollout.
         return _merged(found, _ROLLOUTS.get((sample, found["group_id"], found["version"]), {}))
-    if "halts" in found:
+    if "halts" in found:  # The object is a group.
         return found | _GROUPS.get((sample, found["id"]), {})
     return found
 

@@ -1,7 +1,8 @@
 """Checks of a released update server's databases, tokens and REST routes.
 
 A *sample* has the data that such a server stored, and its recorded outputs in `expected`. It has
-three API tokens: `admin`, the viewer `vera`, and `revoked`.
+three API tokens: `admin`, the viewer `vera`, and `revoked`. Each check starts this tree's server on
+that data, and expects the same outputs. `suite` calls the checks, which return a one-line summary.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ from tests.harness.postgres import postgres
 from tests.harness.scenario import expect, expect_equal
 
 _KEEP_MACHINES = ("--gone-after=3650d", "--forget-after=3650d")
+"""A sample's machines have been silent since it was recorded. The server must not expire them."""
 
 
 def check_sqlite(archive: Path, work: Path) -> str:
@@ -71,7 +73,11 @@ def _tokens(expected: Path) -> dict[str, str]:
 
 
 def _call_routes(url: str, routes: set[str], tokens: dict[str, str]) -> None:
-    """Request every route. A viewer asks for the changes, so that they are refused."""
+    """Request every route, to check that the server still handles it.
+
+    Requests other than GET use the viewer's token, so that they are refused and change no data. A
+    refusal counts as handled, unless it is the response to an unknown route.
+    """
     names = {"app_id": "os", "group_id": "db", "rollout_id": "6"}
     with httpx.Client(base_url=url, timeout=60, trust_env=False) as http:
         no_route = http.get("/api/v1/no-such-route").text

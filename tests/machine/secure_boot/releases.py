@@ -1,4 +1,8 @@
-"""Releases with another Secure Boot key, or with a newer shim and boot loader."""
+"""Make the releases to which the Secure Boot scenario updates, by patching an existing release.
+
+They have another Secure Boot key, or a newer shim and boot loader. A release carries those two
+programs, its *boot files*, in a section of its unified kernel image (UKI), as an xz-compressed tar.
+"""
 
 from __future__ import annotations
 
@@ -56,7 +60,8 @@ def files_of(release: BootableRelease) -> BootFiles:
 def with_newer_programs(release: BootableRelease) -> BootableRelease:
     """Return the release with a loader and a shim of higher versions, signed with the test key.
 
-    The shim has a later SBAT level, so PCR 7 really changes.
+    The first digit of each version becomes a 9. The shim also gets a later SBAT level (its list of
+    revoked boot programs). It measures that level into the TPM's PCR 7, so PCR 7 really changes.
     """
     files, key = files_of(release), Key()
     loader = re.sub(rb"(LoaderInfo: systemd-boot )\d", rb"\g<1>9", files.loader)
@@ -68,5 +73,6 @@ def with_newer_programs(release: BootableRelease) -> BootableRelease:
     uki, section = bytearray(release.uki), pe.sections(io.BytesIO(release.uki))[boot_files.SECTION]
     expect(len(packed) <= section.stored, "the newer programs do not fit into the UKI")
     uki[section.offset : section.offset + len(packed)] = packed
+    # Update the section's size. In a PE section header, it follows the 8 bytes of the name.
     struct.pack_into("<I", uki, uki.index(boot_files.SECTION.encode()) + 8, len(packed))
     return replace(release, uki=key.sign(bytes(uki)))

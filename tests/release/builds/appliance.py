@@ -1,7 +1,8 @@
 """Follow docs/release/appliance.md: build an appliance, install it, update it and reproduce it.
 
-The product has nginx, PostgreSQL and a package of its own, and no cluster tools. Its second release
-adds memcached, whose user would take PostgreSQL's ID if the IDs were not locked.
+The appliance is a *product*: a vendor's brand in a git repository of its own. It has nginx,
+PostgreSQL and a package of its own, `acme-agent`, and no cluster tools. Its second release adds
+memcached, whose user would take PostgreSQL's UID if the IDs were not locked.
 """
 
 from __future__ import annotations
@@ -105,7 +106,7 @@ def run_machine(context: Context, product: Product, first: Version, second: Vers
     setup = _blank_server(context, product)
     with_installer = replace(setup, qemu_args=_boot_from_cd(installer))
 
-    setup.server.unplugged = True
+    setup.server.unplugged = True  # The machine must not find the second release yet.
     with with_installer.machine(fresh=True) as machine:
         machines.expect_version(_wait_installed(machine), first)
         _expect_settings(machine)
@@ -174,7 +175,7 @@ def _expect_settings(machine: VirtualMachine) -> None:
 
 
 def _expect_running(machine: VirtualMachine, services: Sequence[str]) -> str:
-    """Check the services and the row, and return the key that the machine has made."""
+    """Check the services and the row. Return the key that acme-agent made at the first boot."""
     for name in services:
         expect_equal(_output(machine, f"systemctl is-active {name}"), "active", name)
     expect_in("nginx", _output(machine, "curl --silent --fail http://127.0.0.1/"))

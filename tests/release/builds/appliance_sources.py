@@ -1,4 +1,9 @@
-"""The files of the appliance in docs/release/appliance.md."""
+"""The files of the appliance in docs/release/appliance.md, for the scenario in `appliance`.
+
+The *agent* is the vendor's own Debian package, acme-agent. Its postinst does what such scripts
+often do: it adds a user, makes a key and starts a service. The `[[first_boot]]` table keeps that
+key out of the image, so that each machine makes its own.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,11 @@
 """Tests `./strake push` against one machine, which must keep a database row throughout.
 
-The product is created, cut, booted and pushed to with the commands of the manual. The machine can
-reach only the product's repository. Some pushes address it by `--host`, like real hardware.
+`push` brings a vendor's unreleased changes to a running machine. It sends only the changed files if
+it can, and otherwise builds and installs a whole image. `--reset` returns to the released image.
+
+A product, which is a vendor's brand in a git repository of its own, is created, cut, booted and
+pushed to with the commands of the manual. The machine can reach only the product's release
+repository. Some pushes address it by `--host`, like real hardware.
 """
 
 from __future__ import annotations
@@ -47,6 +51,7 @@ _FILES = {
 
 
 def _unit(word: str) -> str:
+    """Return a unit that writes `word` to /run/acme, which shows which version of it has run."""
     return f"""\
 [Service]
 ExecStartPre=/bin/sh -c 'echo {word} >/run/acme'
@@ -150,6 +155,7 @@ def run(context: Context) -> None:
             vendor.strake("push", *_BY_HOST, "--reset")
             files = "cat /run/acme /etc/acme.conf /usr/share/tools/edition; ! command -v sqlite3"
             vendor.expect_state(None, files, "released released released")
+        # `boot` builds the work tree, so this image has the changes. `--keep` must keep the row.
         with _booted(vendor, port, "--keep"):
             vendor.expect_state(None, "cat /run/acme; command -v sqlite3", "saved /usr/bin/sqlite3")
     finally:
@@ -187,7 +193,11 @@ def _booted(vendor: Vendor, port: int, *options: str) -> Iterator[None]:
 
 
 def _set_up(vendor: Vendor, port: int) -> None:
-    """Give the machine its data, its repository and an extension, and the host an ssh for it."""
+    """Give the machine its data, its repository and an extension.
+
+    Also put an `ssh` wrapper first in the vendor's PATH. It adds the virtual machine's port and
+    key, so that `--host core@127.0.0.1` reaches the machine.
+    """
     vendor.sql("CREATE TABLE orders AS SELECT 42")
     vendor.sh(f"printf 'SERVER={HostServer(port).url}\\n' >/etc/coreos/update.conf")
     vendor.sh("strakectl extension enable tools")
@@ -242,6 +252,8 @@ def _push_images(vendor: Vendor) -> None:
     check = f"sqlite3 {_DATABASE} 'SELECT * FROM orders'; cat /run/acme /usr/share/tools/edition"
     vendor.expect_state("image", check, "42 saved pushed")
 
+    # preinit is the machine's first process, so this image cannot boot. The machine must fall back
+    # to the image above, with that image's extension.
     vendor.write(_PREINIT, "#!/bin/sh\nexit 1\n")
     (vendor.directory / _PREINIT).chmod(0o755)
     vendor.write("extensions/tools/overlay/usr/share/tools/edition", "broken\n")

@@ -3,6 +3,8 @@
 The vendor works with the commands of the manual. `vendor.on_bucket` runs ./strake against its
 release repository, which is in a mock of a bucket. `vendor.vault` is a mock key service that
 records which keys have signed. `vendor.facts` keeps versions and progress between steps and runs.
+Its keys `stable`, `beta` and `hotfix` are the versions of three releases, and `fixed` is the
+version of the Debian package that fixes the made-up CVE.
 """
 
 from __future__ import annotations
@@ -29,6 +31,7 @@ from tools.image.boot.authenticode import read_certificate
 from tools.workspace import repo_root, store_dir
 
 _SHORT_LIST = ("keys", "boot", "update")
+"""The checks that a new brand requires of a release before it enters stable."""
 _WAIVE_ALL = ("--waive", "all", "--why", "This release only sets the scene")
 _AUDIT_FAILED = 3
 
@@ -95,6 +98,7 @@ def _move_ahead(vendor: Vendor) -> None:
 
 
 def _audit(vendor: Vendor) -> None:
+    """The audit passes with feeds that lack the CVE, and fails with feeds that have it."""
     vendor.on_bucket("audit", "stable", *fix.feed_options(vendor.directory / "feeds", None))
     report = vendor.on_bucket("audit", "stable", *_feeds(vendor), status=_AUDIT_FAILED).text
     vendor.log(report)
@@ -171,6 +175,7 @@ def _refuse_beta(vendor: Vendor) -> None:
 
 
 def _feeds(vendor: Vendor) -> tuple[str, ...]:
+    """Write mock vulnerability feeds that list the CVE, and return the options that select them."""
     return fix.feed_options(vendor.directory / "feeds", vendor.facts["fixed"])
 
 

@@ -30,6 +30,7 @@ from tools.vm import relay
 from tools.workspace import cache_dir
 
 _COMMAND = re.compile(r"^[^\n]*<<'END'\n.*?^END$|^[^\n]+$", re.MULTILINE | re.DOTALL)
+"""One command of a block: a line with its here-document up to `END`, or else a single line."""
 _SETTINGS = (".pip", ".config/pip", ".config/strake")
 """The user's mirror settings, which the reader's home directory gets too."""
 _RELAY = shlex.join((sys.executable, "-I", "-S", relay.__file__, "8080")).replace(",", ",,")
@@ -37,7 +38,8 @@ _NETWORK = f"user,id=net0,restrict=on,host=10.0.2.1,guestfwd=tcp:10.0.2.2:8080-c
 """A network in which the machine reaches only `./strake serve`, at its usual address.
 
 A reader's machine also reaches the Internet, where it contacts time servers and its brand's server.
-QEMU cannot forward its own address, so `host` moves that.
+The usual address is 10.0.2.2, which is also the default address of QEMU's gateway. `guestfwd`
+cannot use the gateway's address, so `host=` moves the gateway to 10.0.2.1.
 """
 
 
@@ -87,7 +89,9 @@ def _prepare_home(work: Path) -> None:
         if (Path.home() / name).exists():
             (work / name).parent.mkdir(exist_ok=True)
             (work / name).symlink_to(Path.home() / name)
-    # The only mocks. A test must install no timer on its host, as the script would for root.
+    # These programs are the only mocks. A tutorial runs a script that installs a systemd timer,
+    # which must not happen on the test's host. For root, the script would write to /etc, so `id`
+    # reports an ordinary user.
     (work / "bin").mkdir()
     record = 'echo "$0 $*" >>"$HOME/calls"'
     for name, script in {"systemctl": record, "loginctl": record, "id": "echo 1000"}.items():

@@ -1,4 +1,8 @@
-"""A host that has only git, Python and certificates, and one ordinary user with a private home."""
+"""Imitate a contributor's host, so that hosts_test.py can run Strake's first commands on it.
+
+The host is a root file system that has only git, Python and certificates, and one ordinary user
+with a private home. `launcher` runs each command in namespaces, with that directory as its root.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,16 @@
-"""Mocks of Debian's servers on loopback. They serve the real locked packages."""
+"""Mocks of Debian's servers on loopback, with which hosts_test.py sees where a build downloads.
+
+They serve the real locked packages. The servers are:
+
+    host      the mirror in the host's apt sources, which has all packages
+    vendor    another company's apt archive in those sources, which refuses every request
+    default   Debian's default mirror, which has all packages but those of Debian 11 (bullseye)
+    old       Debian's archive of old releases, which has those of Debian 11
+    snapshot  Debian's snapshot archive, which has only the package debootstrap
+
+Strake reads the URLs of `default` and `old` from its locked debootstrap package. The tests
+therefore lock a fake debootstrap, which names the mocks.
+"""
 
 from __future__ import annotations
 
@@ -48,10 +60,7 @@ class Archives:
 
 @contextmanager
 def serving(tree: Path) -> Iterator[Archives]:
-    """Serve the packages that `tree` has locked, as Debian does once it has moved Debian 11.
-
-    The vendor's server refuses every request, and the snapshot archive has only debootstrap.
-    """
+    """Run all mocks during the block, with the packages that the source tree `tree` has locked."""
     locks = map(commands.lock_file_of, commands.package_list_paths(tree))
     packages = [package for path in locks for package in lock.load(path).packages]
     old = [package for package in packages if package.suite == "bullseye"]
