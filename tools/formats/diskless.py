@@ -132,7 +132,11 @@ def write_iso(job: Job) -> None:
 
 
 def _grub_script(live: Path, esp: str, job: Job) -> str:
-    """Return the commands with which GRUB boots the kernel and the initrd inside the live UKI."""
+    """Return the commands with which GRUB boots the kernel and the initrd inside the live UKI.
+
+    A BIOS cannot run a UKI, so GRUB opens the file as a disk, and reads the two sections by their
+    block ranges. `newc:` appends the root slot to the initrd, as the file root.slot.
+    """
     with live.open("rb") as image:
         sections = pe.sections(image)
     kernel, initrd = (bios.block_list(sections[name]) for name in (".linux", ".initrd"))

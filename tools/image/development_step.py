@@ -30,6 +30,7 @@ _CODE = Path(__file__).parent
 def build(step: guest.Step) -> None:
     """Build root.slot and strake.efi, with their metadata."""
     step = flavor.with_plain_inputs(step)
+    # The size budget is for releases. A development image only has to fit its partition.
     step = replace(step, params={**step.params, "budget": False})
     slot_step.build(step, salt=salt_of(step))
     uki_step.build(replace(step, inputs={**step.inputs, "slot": step.out}), (development.ARGUMENT,))

@@ -1,5 +1,8 @@
 """Find the modules that the services import.
 
+`./strake push` uses this to learn which changed Python files a machine needs, and which services
+must restart for them.
+
 Regular expressions find the imports, because parsing all files would take seconds.
 """
 

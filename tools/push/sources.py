@@ -1,4 +1,8 @@
-"""The files of the work tree that can go into one brand's image of one variant."""
+"""The files of the work tree that can go into one brand's image of one variant.
+
+A *variant* is a flavor and an architecture, such as metal on arm64. `./strake push` hashes these
+files, and compares the digests with those from the build of the running image to see what changed.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Files that each machine makes for itself, such as keys, and the units that make them."""
+"""Files that each machine makes for itself, such as keys, and the units that make them.
+
+A package's script may create a key at build time, which all machines would then share. A *rule*,
+such as a `[[first_boot]]` table of brand.toml, names those files and the command that makes them.
+The build leaves the files out of the image, and adds a service that runs the command.
+"""
 
 from __future__ import annotations
 

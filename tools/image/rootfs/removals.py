@@ -1,4 +1,8 @@
-"""Leave the parts and packages that a brand has removed out of a root tree."""
+"""Leave out of a root tree what a brand lists under `[remove]` in brand.toml.
+
+That can be Debian packages, such as git, and *parts*, which are Strake's own components, such as
+fleet. A node of the tree belongs to the package that its `origin` names.
+"""
 
 from __future__ import annotations
 
