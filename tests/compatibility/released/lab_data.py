@@ -173,7 +173,7 @@ def _restore_volume(system: System, expected: Path) -> None:
         return system.run(f"cd {_SAMPLE}/files && {command}").text
 
     system.run(PODMAN_SETUP)
-    # A sample with state.txt has a backup of the whole project `shop`, with its mounted directories.
+    # A sample with state.txt has a backup of the project `shop`, with its mounted directories.
     # Other samples have only a backup of the database's volume.
     has_directories = (expected / "state.txt").exists()
     backup = "--replace shop shop.zip" if has_directories else "shop-db-1 db.zip"
