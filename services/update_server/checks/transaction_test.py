@@ -544,6 +544,21 @@ async def test_the_database_and_the_policy_agree_on_the_canaries(site):
 
 
 @on_both
+@pytest.mark.parametrize("canary", ["role=*web", "ROLE=*w**e*", "r*.*=x-web"])
+async def test_a_star_in_a_canary_stays_within_one_label(site, canary):
+    await site.create(plan=Plan((Stage(0, soak=0), Stage(100)), canaries=(canary,)))
+    assert [await site.send(name) for name in "ab"] == ["stage", "stage"]
+    await site.do(orders.set_labels, site.app, "a", {"role": "db", "tier.1": "x-web"})
+    await site.wait(60)
+    assert (await status(site)).status.endswith(f"these canaries: {canary}")
+    assert await site.send("a") == "stage"
+    await site.do(orders.set_labels, site.app, "b", {"role": "X-web", "role.2": "X-web"})
+    await site.wait(60)
+    assert "these canaries" not in (await status(site)).status
+    assert await site.send("b") == NEW
+
+
+@on_both
 async def test_a_rollback_whose_event_was_lost_stops_the_rollout_once(site):
     await site.create()
     assert await site.send("a", failed=(NEW,)) == "rolled-back"

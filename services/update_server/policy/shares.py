@@ -53,9 +53,8 @@ def is_selected(machine: MachineRecord, canary: str) -> bool:
         return any(_pattern(canary).fullmatch(name) for name in (machine.id, machine.alias))
     if key.lower() in REPORTED_LABELS:
         return bool(_pattern(value).fullmatch(getattr(machine, key.lower())))
-    # `labels` is a text such as "rack=3,role=web". Commas are added around it, so that the first
-    # and the last pair have a comma on both sides too.
-    return bool(_pattern(f"*,{canary},*").fullmatch(f",{machine.labels},"))
+    # `labels` is a text such as "rack=3,role=web".
+    return any(_pattern(canary).fullmatch(label) for label in machine.labels.split(","))
 
 
 @functools.lru_cache(maxsize=1024)

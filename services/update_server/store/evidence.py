@@ -288,4 +288,19 @@ def _selected(canary: str) -> sa.ColumnElement[bool]:
         return like(_machine[key.lower()], value)
     # `labels` is a text such as "rack=3,role=web". Commas are added around it, so that the first
     # and the last pair have a comma on both sides too.
-    return like("," + _machine.labels + ",", f"*,{canary},*")
+    labels = "," + _machine.labels + ","
+    may_match = like(labels, f"*,{canary},*")
+    if "*" not in canary:
+        return may_match
+    # LIKE is fast, but its wildcard runs on into the next label: `role=*web` would match
+    # "role=db,tier=web". A regular expression therefore checks the rows that LIKE finds.
+    return may_match & sa.func.lower(labels).regexp_match(_within_one_label(canary.lower()))
+
+
+def _within_one_label(pattern: str) -> str:
+    """Return a regular expression that finds `pattern` between two commas, in either database."""
+    first, *middle, last = map(re.escape, pattern.split("*"))
+    # Each star but the last ends at the first occurrence of the text after it. So nothing is tried
+    # twice, however many stars there are.
+    steps = "".join(f"(?:(?!{text})[^,])*{text}" for text in middle if text)
+    return f",{first}{steps}[^,]*{last},"
