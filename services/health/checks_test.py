@@ -162,7 +162,8 @@ def test_each_of_the_owners_chains_counts(tmp_path, monkeypatch, emptied, is_gon
     write(tmp_path, "run/strake/firewall-rules", own + own.replace("own", "other"))
 
     def run(argv, **_):
-        return SimpleNamespace(text="" if emptied in " ".join(argv) else "\t\tdrop")
+        rules = "" if emptied in " ".join(argv) else "\t\tdrop"
+        return SimpleNamespace(text=f'\t\tcomment "A flush leaves this."\n{rules}')
 
     monkeypatch.setattr(firewall.proc, "run", run)
     assert any(firewall.collect(tmp_path)) == is_gone

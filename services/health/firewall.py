@@ -27,8 +27,8 @@ _TABLE = r"(?ms)^table (\w+ \S+) \{(.*?)^\}"
 """A table in nft's output. The groups are its family and name (`inet filter`), and its body."""
 _CHAIN = r"(?ms)^\tchain (\S+) \{(.*?)^\t\}"
 """A chain in the body of a table. The groups are its name and its body."""
-_HAS_RULE = r"(?m)^\t\t(?!type \w+ hook )\S"
-"""A line in a chain, other than a declaration such as `type filter hook input priority 0`."""
+_HAS_RULE = r"(?m)^\t\t(?!type \w+ hook |comment )\S"
+"""A line in a chain, other than its comment and its `type filter hook input priority 0`."""
 _INCLUDE = r'(?m)^\s*include\s+"([^"]+)"'
 _MAX_CHAINS = 20
 """The number of chains that are checked in each table.
