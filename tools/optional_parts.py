@@ -15,7 +15,7 @@ _UNITS = "usr/lib/systemd/system"
 
 
 @dataclass(frozen=True, slots=True)
-class Optional:
+class Removable:
     """What goes with a part or a package.
 
     Attributes:
@@ -27,11 +27,11 @@ class Optional:
     needed_by: tuple[str, ...] = ()
 
 
-PARTS: Mapping[str, Optional] = {
-    "etcd": Optional(
+PARTS: Mapping[str, Removable] = {
+    "etcd": Removable(
         ("usr/bin/etcd*", f"{_UNITS}/etcd*", "usr/lib/strake/await-etcd"), needed_by=("fleet",)
     ),
-    "fleet": Optional(
+    "fleet": Removable(
         (
             "usr/bin/flanneld",
             "usr/bin/fleet*",
@@ -43,29 +43,29 @@ PARTS: Mapping[str, Optional] = {
             f"{_UNITS}/strake-cluster-*",
         )
     ),
-    "gear": Optional(
+    "gear": Removable(
         ("etc/ssh/sshd_config.d/gear.conf", "etc/sudoers.d/gear", "usr/bin/gear", f"{_UNITS}/gear*")
     ),
-    "rkt": Optional(("usr/bin/rkt",)),
-    **{name: Optional() for name in extension_names.STANDARD},
+    "rkt": Removable(("usr/bin/rkt",)),
+    **{name: Removable() for name in extension_names.STANDARD},
 }
 
-PACKAGES: Mapping[str, Optional] = {
-    "git": Optional(needed_by=("gear",)),
-    "iputils-ping": Optional(),
-    "jq": Optional(),
-    "less": Optional(),
-    "qemu-guest-agent": Optional(
+PACKAGES: Mapping[str, Removable] = {
+    "git": Removable(needed_by=("gear",)),
+    "iputils-ping": Removable(),
+    "jq": Removable(),
+    "less": Removable(),
+    "qemu-guest-agent": Removable(
         (
             "usr/lib/strake/guest-agent",
             "usr/lib/udev/rules.d/60-qemu-guest-agent.rules",
             f"{_UNITS}/qemu-guest-agent.service",
         )
     ),
-    "rsync": Optional(),
-    "systemd-timesyncd": Optional(),
-    "vim-tiny": Optional(),
-    "wireguard-tools": Optional(),
+    "rsync": Removable(),
+    "systemd-timesyncd": Removable(),
+    "vim-tiny": Removable(),
+    "wireguard-tools": Removable(),
 }
 
 
