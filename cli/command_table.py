@@ -27,7 +27,7 @@ _SECTIONS = {
         ("build", "system.build", "Build a target, by default the disk image."),
         ("boot", "system.boot", "Build the image and boot it in a virtual machine."),
         ("ssh", "system.boot", "Log in to the running machine as core."),
-        ("push", "system.push", "Bring the work tree to a running machine."),
+        ("push", "system.push", "Apply your local changes to a running machine."),
         ("console", "system.console", "Open a machine's web console in a browser."),
         ("config", "system.config", "Validate a cloud-config, Ignition or Butane file."),
         ("installer", "system.installer", "Make a copy of an ISO that installs unattended."),

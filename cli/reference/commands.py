@@ -18,6 +18,7 @@ from pathlib import Path
 import click
 
 from cli.command_table import COMMANDS
+from cli.reference.introductions import terms
 from cli.reference.markdown import GenerateError, page, table
 from services.lib.proc import run
 from services.programs import PROGRAMS, Program
@@ -34,8 +35,14 @@ No words mean the program itself. The result is "" if the subcommand has no help
 
 _UNLISTED = {"etcd": (("grpc-proxy", "start"), ("gateway", "start"))}
 """Subcommands that `subcommands` does not find in their program's help, by program."""
-_ON_MACHINES = ("coreos-cloudinit", "flanneld", "fleetd", "rpm-ostree", "update_engine_client")
-"""The launchers of the image's other Python programs."""
+_ON_MACHINES = {
+    "coreos-cloudinit": "applies user data, such as a cloud-config",
+    "flanneld": "connects the containers of a cluster's machines in one network",
+    "fleetd": "is the daemon of fleet, which runs systemd units across a cluster",
+    "rpm-ostree": "manages updates with Fedora CoreOS's commands, where a deployment is a release",
+    "update_engine_client": "manages updates with the flags of CoreOS's program of that name",
+}
+"""The launchers of the image's other Python programs, and what each one does."""
 _WIDTH = 100
 _TIMEOUT_S = 300
 _MAX_DEPTH = 3
@@ -61,19 +68,24 @@ _DISPATCH = re.compile(r"^([a-z][a-z| -]*)\)$", re.MULTILINE)
 def pages(root: Path, strake: click.Command) -> Iterator[tuple[str, str]]:
     """Yield the name and the page of each program. `strake` is the root of `./strake`."""
     yield from _strake_pages(strake)
-    about = "It manages a machine. Commands that change something need `sudo`."
-    yield "strakectl", _page("strakectl", about, _strakectl_help(root))
+    about = "`strakectl` manages the machine that it runs on. To change something, use `sudo`."
+    yield "strakectl", _page("strakectl", _with_terms(about, "strakectl"), _strakectl_help(root))
     for name, program in PROGRAMS.items():
         about = f"{program.summary} In a clone, run it as `./strake run {name}`."
         help_of = partial(program_help, name, program, {})
         unlisted = (_walk(help_of, words) for words in _UNLISTED.get(name, ()))
-        text = _page(name, about, chain(_walk(help_of), *unlisted))
+        text = _page(name, _with_terms(about, name), chain(_walk(help_of), *unlisted))
         yield name, text + (_etcd_flags(root) if name == "etcd" else "")
     v2_help = partial(program_help, "etcdctl", PROGRAMS["etcdctl"], {"ETCDCTL_API": "2"})
     about = "These are the commands of the v2 API, which `ETCDCTL_API=2` selects."
     yield "etcdctl-v2", _page("etcdctl", about, _walk(v2_help), "etcdctl for v2")
-    for name in _ON_MACHINES:
-        yield name, _page(name, "It runs on a machine.", iter([((), _launcher_help(root, name))]))
+    for name, purpose in _ON_MACHINES.items():
+        about = f"`{name}` {purpose}. It is installed on Strake machines."
+        yield name, _page(name, about, iter([((), _launcher_help(root, name))]))
+
+
+def _with_terms(about: str, name: str) -> str:
+    return f"{about}\n\n{terms(name)}"
 
 
 def _strake_pages(strake: click.Command) -> Iterator[tuple[str, str]]:
@@ -84,11 +96,14 @@ def _strake_pages(strake: click.Command) -> Iterator[tuple[str, str]]:
         for entry in COMMANDS.values()
     }
     links = ", ".join(f"[{section}]({name}.md)" for section, name in names.items())
-    about = f"An installed package calls it `strake`. Each group of commands has a page: {links}."
-    yield "strake", _page("./strake", about, iter([top]))
+    about = (
+        "The command is `./strake` in a clone, and `strake` if you have installed the Python"
+        f" package. Each group of commands has a page: {links}."
+    )
+    yield "strake", _page("./strake", _with_terms(about, "strake"), iter([top]))
     for section, name in names.items():
         own = ((words, text) for words, text in helps if COMMANDS[words[0]].section == section)
-        yield name, _page("./strake", "", own, f"./strake, {section.lower()}")
+        yield name, _page("./strake", terms(name), own, f"./strake, {section.lower()}")
 
 
 def _etcd_flags(root: Path) -> str:

@@ -36,7 +36,11 @@ def measurements(runs: Sequence[Run]) -> str:
         "[Measurements](../start/measured.md) has a summary. Each table here comes from one run of"
         " the command above it, at the commit that it names, so compare figures only within a"
         f" table. Unless it names another host, the host had {usual_host}."
-        " Guests run in QEMU without KVM, so a real machine is faster."
+        " Guests run in QEMU without KVM, so a real machine is faster.",
+        'In the name of a row, "beside X" marks a ratio to X: "0.55 times as long" beside mkosi'
+        " means 55 % of mkosi's time. The *root slot* is the image of the root file system, and the"
+        " *UKI* is the unified kernel image. The *metal* flavor is the image for physical servers."
+        " *p99* is the time within which 99 % of the requests were answered.",
     ]
     for run in runs:
         rows = [(figure.name, figure.value, _without_goal(figure.note)) for figure in run.figures]

@@ -22,14 +22,61 @@ _TIERS = {
     qualification.Tier.MERGE: "Before a merge",
 }
 _CHECKS_INTRODUCTION = """\
-A release passes two kinds of check: those of its cut, and those that qualify it for a channel.
-This lists the checks that 401.0.0 needs for beta, with the state of each, and then runs the
-missing ones:
+A release passes two kinds of check. The first kind runs when the release is *cut*: built, signed
+and published. The second kind *qualifies* it for a channel, such as beta or stable. These commands
+list the checks that 401.0.0 needs for beta, with the state of each, and then run the missing ones:
 
 ```sh
 ./strake qualify 401.0.0 beta --list
 ./strake qualify 401.0.0 beta
 ```"""
+_QUALIFICATION_INTRODUCTION = """\
+The tables below list the checks of [qualification](../release/qualification.md), by the point at
+which they must pass. The last two tables are for changes to Strake's source: `./pants test` runs
+those checks. The columns are these:
+
+- **Needs** is what the host must offer. `vm` is QEMU, which also works without KVM. `namespaces` is
+  the right to run test systems in Linux namespaces, and `lab` is either of the two. `downloads` is
+  access to package indexes, and `root` is the root user. `released-samples` is a directory with
+  data that released versions stored, named by `STRAKE_RELEASED_SAMPLES`.
+- **Minutes** is the rough CPU time on a host without KVM, for planning.
+- **Short list** marks the only checks that a new *brand*, a distribution of your own, must pass.
+  It can require others by naming them under `also` in its qualification policy.
+
+A *flavor* is a kind of image: `default` for virtual machines, or `metal` for physical servers.
+*STATE* is a machine's writable partition. *gear* runs containers as systemd services."""
+_PURPOSES = {
+    "disk": "The whole disk of a new machine, compressed",
+    "slot": "The root file system, which an update writes to one of the two root partitions",
+    "uki": "The unified kernel image (UKI): the kernel and its command line, signed",
+    "loader": "The boot loader for UEFI, systemd-boot",
+    "bios-loader": "The boot loader for a BIOS",
+    "sysext": "A system extension, which a machine can add to `/usr`",
+    "toolbox": "The container image with debugging tools",
+    "image-facts": "The partitions of the disk, and the digests of the image's files",
+    "uki-facts": "The UKI's kernel version, command line, root hash and digests",
+    "kernel-facts": "The kernel's version and other facts of its build",
+    "kernel-config": "The kernel's configuration",
+    "kernel-inputs": "The source files that went into the kernel, for `./strake audit`",
+    "files": "The list of the files in the root file system",
+    "files-packed": "The list of files, compressed for machines",
+    "elf": "Facts about each program and shared library",
+    "symbols": "The symbols that each shared library exports",
+    "packages": "The version, licence and security fixes of each package",
+    "packages-packed": "The list of packages, compressed for machines",
+    "sbom-spdx": "The system's software bill of materials (SBOM), as SPDX",
+    "sbom-cyclonedx": "The system's SBOM, as CycloneDX",
+    "sysext-spdx": "The extension's SBOM, as SPDX",
+    "sysext-cyclonedx": "The extension's SBOM, as CycloneDX",
+    "toolbox-spdx": "The toolbox's SBOM, as SPDX",
+    "toolbox-cyclonedx": "The toolbox's SBOM, as CycloneDX",
+    "manual": "This manual, if [brand.toml](brand-toml.md) has `manual = true`",
+    "wheel": "The services and the `strake` command, in pure Python",
+    "wheel-compiled": "The same with compiled modules, for a faster etcd",
+    "wheel-programs": "etcd, fleetctl and the other programs as commands",
+    "sdist": "The source distribution",
+}
+"""What each kind of file is for. The image formats have their own descriptions."""
 _ARTIFACTS_INTRODUCTION = """\
 A release's `manifest.json` lists each of its files with a *kind*, by which programs find it, and
 with its digest. This finds the disk for QEMU:
@@ -54,9 +101,7 @@ def checks() -> str:
         "The check `modules` lists the modules in `/usr/lib/strake/python` that no unit, D-Bus"
         " service or launcher imports. `IMAGE_SERVICES` in `build-support/macros.py` decides what"
         " is shipped.",
-        "The tables below are the checks of [qualification](../release/qualification.md). A new"
-        " brand must pass only those of the short list."
-        " The minutes are rough CPU times on a host without KVM, for planning.",
+        _QUALIFICATION_INTRODUCTION,
     ]
     for tier, title in _TIERS.items():
         rows = (
@@ -91,13 +136,17 @@ def artifact_list(root: Path) -> str:
         for image_format in formats.load(root / artifacts.FORMATS_FILE)
     }
 
+    def purpose(kind: str) -> str:
+        plain_kind = kind.removeprefix("metal-").removesuffix("-arm64")
+        return about.get(kind) or _PURPOSES.get(plain_kind, "")
+
     def listed(specs: list[artifacts.ArtifactSpec]) -> str:
         rows = (
             (
                 code(spec.name.replace(str(_VERSION), "VERSION")),
                 code(spec.kind),
                 "" if spec.address == artifacts.PACKAGES else code(spec.address),
-                about.get(spec.kind, ""),
+                purpose(spec.kind),
             )
             for spec in specs
         )
@@ -106,15 +155,18 @@ def artifact_list(root: Path) -> str:
     return page(
         "The files of a release",
         _ARTIFACTS_INTRODUCTION,
-        "In the tables below, `ID` is the brand's `id`, here `acme`. The manifest also lists the"
-        " release notes. A brand's own extension is `ID_VERSION-NAME.raw`, of"
-        " the kind `sysext`. The manual needs `manual = true` in [brand.toml](brand-toml.md).",
-        "The targets named `papers` build the SBOMs and the lists of packages and files.",
+        "In the tables below, `ID` is the short name of the distribution, or *brand*, here `acme`."
+        " `./strake build TARGET` builds the files of a build target. The targets named `papers`"
+        " build the SBOMs and the lists of packages and files.",
+        "Besides these files, the manifest lists the release notes, and each system extension that"
+        " the brand adds: `ID_VERSION-NAME.raw`, of the kind `sysext`.",
         "## System, images and SBOMs",
         listed([spec for spec in usual if spec.address != artifacts.PACKAGES]),
         "## With the metal flavor",
+        "A brand that adds the metal flavor, the image for physical servers, also has these files.",
         listed([spec for spec in metal if spec not in usual]),
         "## With arm64",
+        "A brand that adds arm64 also has these files.",
         listed([spec for spec in arm64 if spec not in usual]),
         "## Python packages",
         "They contain the unbranded source tree, so only releases of the default brand have them.",

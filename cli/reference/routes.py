@@ -38,11 +38,17 @@ def routes(root: Path) -> str:
         "[The update server's API](update-server-api.md) explains tokens, roles and errors.",
         table(("Route", "Purpose"), _update_server()),
         "## gear",
-        "[gear's API](gear-api.md) describes the requests and responses.",
+        "gear runs containers as systemd services on one host. In a path, `{id}` is the name of a"
+        " container, a set of environment variables or a Git repository."
+        " [gear's API](gear-api.md) describes the requests and responses.",
         table(("Path", "Methods"), _gear()),
         "## fleet",
-        "Relative paths are below `/fleet/v1/`, and `*` stands for one segment of a path. The table"
-        " gives the lowest role that may call each route. See [the fleet reference](fleet.md).",
+        "fleet runs systemd units across a cluster. A path without a leading slash is below"
+        " `/fleet/v1/`, and `*` stands for one segment, such as a unit's name. So"
+        " `GET units/*` covers `GET /fleet/v1/units/web.service`.",
+        "The table gives the lowest role that may call each route. From lowest to highest, the"
+        " roles are `viewer`, `operator` and `admin`. A route with `none` needs no role."
+        " [The fleet reference](fleet.md) describes the requests.",
         table(("Route", "Role"), _fleet(root)),
     )
 

@@ -57,7 +57,7 @@ class _RecordingTable(toml.Table):
         default: Iterable[str] | None = None,
     ) -> tuple[str, ...]:
         self._record(
-            key, f"a list; each: {string_format.description}", optional=default is not None
+            key, f"a list. Each item: {string_format.description}", optional=default is not None
         )
         return super().strings(key, string_format, default)
 

@@ -47,7 +47,7 @@ def _parser() -> argparse.ArgumentParser:
     diff.set_defaults(action=_diff)
     for name, action, summary in (
         ("restore", _restore, "replace files with the release's version"),
-        ("keep", _keep, "keep your version of files, and remove the notes about them"),
+        ("keep", _keep, "resolve conflicts by keeping your version of the files"),
     ):
         command = commands.add_parser(name, help=summary, description=f"{summary.capitalize()}.")
         command.add_argument("paths", nargs="+", metavar="PATH", type=_etc_path)

@@ -13,7 +13,9 @@ from services.etcmerge.snapshot import SnapshotError
 from services.lib.errors import StrakeError
 from services.lib.text.controls import valid_utf8
 
-SELECTOR_HELP = "a number from `strakectl etc log`, or a version for /etc as it was on leaving it"
+SELECTOR_HELP = (
+    "a number from `strakectl etc log`, or a version, for /etc as it was when that version last ran"
+)
 _REASONS = {
     "update": "before an update",
     "rollback": "before a rollback",

@@ -79,7 +79,8 @@ from tools.workspace import repo_root
 @click.option(
     "--why",
     default="",
-    help="Bring back a retracted decision, or drop one that git does not know. It is published.",
+    help="The reason for publishing a decision that was retracted, or for retracting one that this"
+    " checkout has never had. The reason is published.",
 )
 @click.option("--skip-empty", is_flag=True, help="Skip a CHANNEL without a release; do not fail.")
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")

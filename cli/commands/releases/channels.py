@@ -204,7 +204,7 @@ def _print_releases(
 @click.option(
     "--move-line",
     is_flag=True,
-    help="Let a long-term line move to another BUILD, such as from 400.2.3 to 450.0.0.",
+    help="Let a long-term line change its first version number, as from 400.2.3 to 450.0.0.",
 )
 @effect_options
 @repository_option
@@ -433,7 +433,7 @@ def withdraw(
 @click.option(
     "--trust-clock",
     is_flag=True,
-    help="This clock is right: replace what was signed with a clock that was ahead.",
+    help="Trust this host's clock, and replace metadata that was signed with a future date.",
 )
 @click.option(
     "--channel",

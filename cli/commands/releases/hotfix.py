@@ -47,7 +47,7 @@ def _complete(context: click.Context, parameter: click.Parameter, prefix: str) -
 @click.option(
     "--without-gate",
     is_flag=True,
-    help="Accept a release whose commands are too old to qualify the hotfix.",
+    help="Allow a hotfix without the channel's checks, if the release is too old to run them.",
 )
 @repository_option
 @keys_option

@@ -147,7 +147,7 @@ def _parse_shard(
     type=ChannelName(GATED),
     help="Alternative to CHANNEL.  [default: the release's next one, or beta]",
 )
-@click.option("--newest", is_flag=True, help="Test the newest release of the channel before it.")
+@click.option("--newest", is_flag=True, help="Test the newest release of the previous channel.")
 @click.option(
     "--only",
     metavar="NAME",
@@ -155,7 +155,12 @@ def _parse_shard(
     shell_complete=complete_checks,
     help="Run only this check; may be repeated.",
 )
-@click.option("--shard", metavar="I/N", callback=_parse_shard, help="Run share I of N hosts.")
+@click.option(
+    "--shard",
+    metavar="I/N",
+    callback=_parse_shard,
+    help="Split the checks among N hosts, and run those of host I.",
+)
 @click.option("--retry", is_flag=True, help="Also run the checks that have failed.")
 @click.option("--again", is_flag=True, help="Also run the checks that have passed.")
 @click.option(

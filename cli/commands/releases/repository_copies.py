@@ -118,7 +118,7 @@ def copy(
 @click.command()
 @click.option("--served", metavar="COPY", help="The copy that machines read: DIR or HOST:DIR.")
 @click.option("--backup", metavar="COPY", help="A backup, which may be older: DIR or HOST:DIR.")
-@click.option("--no-pause", is_flag=True, help="Keep offering what an older state has offered.")
+@click.option("--no-pause", is_flag=True, help="Do not pause the releases of an older backup.")
 @repository_option
 @keys_option
 def restore(

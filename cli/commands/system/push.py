@@ -50,7 +50,7 @@ _BANNER_S = 20.0
 @click.option("--name", help=f"Name of the machine from ./strake boot.  [default: {DEFAULT_NAME}]")
 @click.option("--enable", is_flag=True, help="With --host: make it a development machine.")
 @click.option("--watch", is_flag=True, help="Push again whenever a file is saved, until Ctrl-C.")
-@click.option("--image", is_flag=True, help="Push an image and reboot, even if files would do.")
+@click.option("--image", is_flag=True, help="Push an image and reboot, even if files suffice.")
 @click.option("--restart", metavar="UNIT", multiple=True, help="Also restart this unit.")
 @click.option("--reset", is_flag=True, help="Return the machine to its channel, and reboot.")
 def push(
@@ -62,12 +62,12 @@ def push(
     restart: tuple[str, ...],
     reset: bool,
 ) -> None:
-    """Bring the work tree to a running machine, and keep the machine's data.
+    """Apply your local changes to a running machine, and keep the machine's data.
 
     \b
     ./strake push                                   the machine from ./strake boot
     ./strake push --watch                           again at every save
-    ./strake push --host core@192.0.2.10 --enable   a machine on the bench, for the first time
+    ./strake push --host core@192.0.2.10 --enable   a test machine, for the first time
     ./strake push --reset                           back to the releases of its channel
 
     If only overlay files or Python services have changed, they are laid over the running system

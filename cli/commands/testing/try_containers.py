@@ -76,7 +76,7 @@ def container_build() -> None:
     help="Use the image in this directory instead of building one.",
 )
 def isolation(directory: Path | None) -> None:
-    """Reach for the host's files from containers, with SELinux and without it.
+    """Try to access the host's files from containers, with SELinux and without it.
 
     The same image boots twice in a virtual machine, the second time with SELinux left out of the
     kernel's security modules. The exit status is 1 if an outcome is not the expected one, or if

@@ -90,7 +90,7 @@ def console(
 def encryption(
     parts: tuple[str, ...], seed: int, cpus: int, image: Path | None, keep: Path | None
 ) -> None:
-    """Take a machine with an encrypted STATE through its life. By default, all parts run.
+    """Test a machine whose STATE partition is encrypted. By default, all parts run.
 
     \b
     power-cuts   power cuts at each stage of the first boot, and a search of the raw disk

@@ -24,7 +24,8 @@ def add_allow_shared(parser: ArgumentParser) -> None:
     parser.add_argument(
         "--allow-shared",
         action="store_true",
-        help="start even if a copy of the server writes to the same data; gear remembers this",
+        help="start even if a second server, such as another PostgreSQL, writes to the same data;"
+        " gear remembers this",
     )
 
 

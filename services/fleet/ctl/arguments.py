@@ -22,7 +22,7 @@ CONFIG_FLAGS = (
     Flag("butane", "Print a Butane file instead of a cloud-config", boolean),
     Flag(
         "ssh-key",
-        "Authorize the public keys in this file for the user core (repeatable)",
+        "Authorize the public keys in this file for the user core",
         repeated=True,
     ),
 )

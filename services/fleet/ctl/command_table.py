@@ -84,7 +84,11 @@ COMMANDS = (
         "draining:drain",
         (
             Flag("force", "Also stop the units that no other machine can take", boolean),
-            Flag("keep-single-writers", "Leave units with CutOff=stay beside their data", boolean),
+            Flag(
+                "keep-single-writers",
+                "Do not move units with CutOff=stay, the default of SingleWriter units",
+                boolean,
+            ),
             ATTEMPTS,
             NO_BLOCK,
         ),
@@ -211,7 +215,7 @@ COMMANDS = (
     Command(
         "recover",
         "[UNIT...]",
-        "List the units that machines keep after a loss of the registry, or decide about them",
+        "List running units that the registry has lost, and keep or discard them",
         "maintenance:recover",
         (
             Flag("keep", "Write the units into the registry, as and where they run", boolean),
@@ -260,25 +264,21 @@ COMMANDS = (
             Flag("name", "Unit name; defaults to the image name", default=""),
             Flag(
                 "publish",
-                "Publish a port, as HOST_PORT:CONTAINER_PORT (repeatable)",
+                "Publish a port, as HOST_PORT:CONTAINER_PORT",
                 repeated=True,
                 short="p",
             ),
             Flag(
                 "env",
-                "Set an environment variable, as NAME=VALUE (repeatable)",
+                "Set an environment variable, as NAME=VALUE",
                 repeated=True,
                 short="e",
             ),
-            Flag(
-                "volume", "Mount a volume, as HOST_PATH:CONTAINER_PATH (repeatable)", repeated=True
-            ),
+            Flag("volume", "Mount a volume, as HOST_PATH:CONTAINER_PATH", repeated=True),
             Flag("memory", "Memory limit, such as 512M; also used for placement", default=""),
             Flag("cpu", "CPU limit, such as 0.5; also used for placement", default=""),
-            Flag("metadata", "Require machine metadata, as KEY=VALUE (repeatable)", repeated=True),
-            Flag(
-                "port-name", "Name a port for SRV records, as NAME:PORT (repeatable)", repeated=True
-            ),
+            Flag("metadata", "Require machine metadata, as KEY=VALUE", repeated=True),
+            Flag("port-name", "Name a port for SRV records, as NAME:PORT", repeated=True),
             Flag(
                 "health-cmd",
                 "Command in the container that succeeds while it is healthy",
@@ -354,7 +354,7 @@ COMMANDS = (
                 "workers", "Comma-separated SSH addresses of the machines without etcd", default=""
             ),
             Flag("dry-run", "Only check the cluster, and list the keys that need a grant", boolean),
-            Flag("keep-open", "Stop when all machines use TLS, but others still get in", boolean),
+            Flag("keep-open", "Turn TLS on, but still admit clients without it", boolean),
             Flag("allow-outage", "Go on with fewer than three members", boolean),
             SSH_PORT,
         ),

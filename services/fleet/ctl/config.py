@@ -45,7 +45,7 @@ COMMANDS = (
         "[allow | deny]",
         "Show or set whether a worker's own metadata can put it into a group",
         "config:claims",
-        (Flag("force", "With deny, take claimed configs off the workers", boolean), _JSON),
+        (Flag("force", "With deny, go on even if a worker loses a config", boolean), _JSON),
     ),
     Command(
         "diff",

@@ -32,7 +32,7 @@ COMMANDS = (
             ),
             Flag(
                 "metadata",
-                "Give its machines this metadata, as KEY=VALUE (repeatable)",
+                "Give its machines this metadata, as KEY=VALUE",
                 repeated=True,
             ),
             Flag(

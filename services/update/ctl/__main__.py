@@ -32,7 +32,8 @@ def parser() -> argparse.ArgumentParser:
     update.add_argument(
         "--dry-run",
         action="store_true",
-        help="show the download size, package changes and hidden files without installing",
+        help="install nothing; show the download size, the package changes, and the changed files"
+        " that your own files in /etc would hide",
     )
     update_from.add_arguments(update)
     update.add_argument("--json", action="store_true", help="print the result as JSON")
@@ -40,14 +41,14 @@ def parser() -> argparse.ArgumentParser:
         "rollback", "roll back to the release in the inactive slot at the next reboot"
     )
     rollback.add_argument(
-        "--etc", action="store_true", help="take /etc back to when that release was left, at once"
+        "--etc", action="store_true", help="also restore /etc, now, to its state before the update"
     )
-    log = command("log", "list the channel's releases, which ran here, and which are kept")
+    log = command("log", "list the channel's releases, and mark those that ran or are kept here")
     diff = command(
         "diff", "compare two releases; for your changes in /etc, see `strakectl etc diff`"
     )
-    diff.add_argument("old", nargs="?", metavar="V1", help="compared with the running release")
-    diff.add_argument("new", nargs="?", metavar="V2", help="compared with V1")
+    diff.add_argument("old", nargs="?", metavar="V1", help="compare the running release to V1")
+    diff.add_argument("new", nargs="?", metavar="V2", help="compare V1 to V2 instead")
     vulnerabilities = command(
         "vulnerabilities", "list the known vulnerabilities of the running release"
     )

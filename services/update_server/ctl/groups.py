@@ -57,18 +57,24 @@ _POLICY = (
     Flag("follow", "Start a rollout when the channel has a new version (default: true)", boolean),
     Flag("require-approval", "Have a second person approve each rollout", boolean),
     Flag("max-version", "Highest version that machines get, or none", or_none(str)),
-    Flag("max-concurrent", "Most machines that update at once, or none", _count),
-    Flag("max-per-period", "Most machines that start within a period, or none", _count),
-    Flag("period", "Length of that period (default: 1h)", duration),
-    Flag("max-per-zone", "Most machines of one zone that update at once, or none", _count),
-    Flag("max-zones", "Most zones that update at once, or none", _count),
+    Flag("max-concurrent", "Limit on machines that update at once, or none", _count),
+    Flag("max-per-period", "Limit on updates that start within --period, or none", _count),
+    Flag("period", "The period of --max-per-period (default: 1h)", duration),
+    Flag("max-per-zone", "Limit on machines of one zone that update at once, or none", _count),
+    Flag("max-zones", "Limit on zones that update at once, or none", _count),
     Flag("timezone", "Time zone of the windows (default: UTC)"),
     Flag("download-early", "Download at any time, and reboot within a window", boolean),
     Flag("hold-reboots", "Download now, and reboot only after --hold-reboots=false", boolean),
-    Flag("oem-blacklist", "Comma-separated OEMs whose machines get no updates", words),
-    Flag("silence-timeout", "Silence during an update that is a failure (default: 1h)", duration),
+    Flag("oem-blacklist", "Comma-separated platforms (OEMs) whose machines get no updates", words),
     Flag(
-        "retry-after", "Wait after an error, or none for no retry (default: 1h)", or_none(duration)
+        "silence-timeout",
+        "Time without a report after which an updating machine has failed (default: 1h)",
+        duration,
+    ),
+    Flag(
+        "retry-after",
+        "Time until a machine tries again after an error, or none for never (default: 1h)",
+        or_none(duration),
     ),
     Flag("interval", "Time between a machine's checks, or none", or_none(duration)),
 )
@@ -79,7 +85,7 @@ _WINDOW = Flag(
     repeated=True,
 )
 _PAUSED = Flag("paused", "Give no updates until `group unpause`", boolean)
-_NO_PLAN = Flag("no-plan", "Remove the plan for the group's rollouts", boolean)
+_NO_PLAN = Flag("no-plan", "Remove the group's rollout plan, such as its stages", boolean)
 _OLD_NAMES = {"update-count": "max_per_period", "update-interval": "period"}
 _SETTINGS = (
     *_FIELDS,
@@ -87,8 +93,8 @@ _SETTINGS = (
     _WINDOW,
     *plans.FLAGS,
     _NO_PLAN,
-    Flag("update-count", "The original's name for --max-per-period", _count),
-    Flag("update-interval", "The original's name for --period", duration),
+    Flag("update-count", "CoreUpdate's name for --max-per-period", _count),
+    Flag("update-interval", "CoreUpdate's name for --period", duration),
 )
 _SERIES = (APP, GROUP, *PERIOD, Flag("resolution", "Seconds per row", integer, 60))
 
@@ -241,7 +247,7 @@ COMMANDS = (
     ),
     Command(
         "group update",
-        "Change the settings that are given.",
+        "Change a group's settings. Those that you omit stay.",
         _update,
         (APP, GROUP, Flag("channel", "The channel to follow"), *_SETTINGS),
     ),

@@ -201,7 +201,7 @@ COMMANDS = (
     Command("package list", "List an application's packages.", _list, (APP,)),
     Command(
         "package create",
-        "Add a package. The file is only measured, and machines download it from the URL.",
+        "Add a package. The file is not uploaded: machines download it from the URL.",
         _create,
         (
             APP,

@@ -24,18 +24,20 @@ def _stages(value: str) -> list[dict[str, float]]:
 
 _EACH_STAGE = (
     Flag("soak", "Time to wait after a stage has succeeded (default: 1h)", duration),
-    Flag("success-percent", "Share of a stage that must have updated (default: 90)", percent),
+    Flag("success-percent", "Percentage of a stage that must update (default: 90)", percent),
     Flag("confirm", "Start each further stage only on `rollout advance`", boolean),
 )
 RULES = (
     Flag(
         "stop-after-failures",
-        "Replace the default stop rules: stop when this many machines have failed, or none",
+        "Put the rollout on hold at this many failed machines, or none. A rollback at or above this"
+        " threshold stops it; errors alone never do",
         or_none(integer),
     ),
     Flag(
         "stop-above-percent",
-        "Replace the default stop rules: stop when more than this share has failed, or none",
+        "Put the rollout on hold above this percentage of failed updates, or none. A rollback above"
+        " this threshold stops it; errors alone never do",
         or_none(percent),
     ),
     Flag("downgrade", "Also give the version to machines that run a newer one", boolean),

@@ -499,5 +499,5 @@ def _add_volumes(parser: ArgumentParser) -> None:
     parser.add_argument(
         "--volumes",
         action="store_true",
-        help="also remove the volumes that gear has named, and a project's own",
+        help="also remove the volumes that belong to the containers or to the project",
     )

@@ -35,7 +35,7 @@ def daemon_arguments(parser: ArgumentParser) -> None:
     parser.add_argument(
         "--enable", action="store_true", help="let systemd start the server on demand, and exit"
     )
-    parser.add_argument("--key-path", metavar="DIR", help="geard's name for --tls-dir")
+    parser.add_argument("--key-path", metavar="DIR", help="an older name for --tls-dir")
 
 
 def daemon(args: Namespace, client: Client) -> None:

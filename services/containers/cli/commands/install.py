@@ -45,7 +45,7 @@ def install_arguments(parser: Parser) -> None:
         add(short, long, action="append", default=[], metavar=f"{metavar},...", help=text)
     add("--start", action="store_true", help="start it now and after every reboot")
     add("--isolate", action="store_true", help="give it its own user namespace")
-    add("--socket-activated", action="store_true", help="run it from its first connection on")
+    add("--socket-activated", action="store_true", help="start it at the first connection")
     add("--pull", action="store_true", help="pull the image even if the host has it")
     add_allow_shared(parser)
     add("--auto-update", action="store_true", help="run `gear update` on it every day")

@@ -49,7 +49,7 @@ def remove_keys_arguments(parser: ArgumentParser) -> None:
 
 
 def remove_keys(args: Namespace, client: Client) -> int:
-    """Take keys away from containers or repositories. The account goes with its last key."""
+    """Remove keys from containers or repositories. An SSH account without keys is deleted."""
     targets = locators(args, kinds=tuple(_KINDS))
     body = {"Fingerprints": args.fingerprint, "All": args.all}
     if args.key_file or not (args.fingerprint or args.all):

@@ -23,7 +23,7 @@ def trust_arguments(parser: ArgumentParser) -> None:
     add("--prefix", metavar="REGISTRY/PATH", default="", help="the images that the rule is for")
     add("--lookaside", metavar="URL", default="", help="where the GPG signatures are served")
     add("--unsigned", action="store_true", help="accept these images without a signature")
-    add("--archives", action="store_true", help="in place of --prefix: podman load, gear copy")
+    add("--archives", action="store_true", help="make the rule for podman load and gear copy")
     add("--remove", action="store_true", help="remove the rule, or only KEY (or a fingerprint)")
     add("--list", action="store_true", help="list the rules (the default)")
     add("--host", default="", help="act on another machine")
