@@ -92,7 +92,7 @@ def execute(job: Job, setting: Setting, directory: Path, tick: Tick) -> Verdict:
         cwd = _working_directory(job, setting)
     except GitError as error:
         return Verdict(Outcome.SKIPPED, "the host lacks the release's commit", error.message)
-    if job.tests_source and cwd != setting.root:
+    if _is_in_release_checkout(job, setting, cwd):
         # The release's commit may have another command, or other test files, for this check.
         row = table.as_defined_in(cwd, job.row)
         if row is None:
@@ -131,6 +131,11 @@ def _working_directory(job: Job, setting: Setting) -> Path:
     return setting.source() if job.tests_source else setting.root
 
 
+def _is_in_release_checkout(job: Job, setting: Setting, cwd: Path) -> bool:
+    """Return whether a check runs in a checkout of the release's commit, and not in this tree."""
+    return not job.own and cwd != setting.root
+
+
 def _runs_under_pants(job: Job, setting: Setting) -> bool:
     """Return whether Pants runs the check's test files.
 
@@ -142,46 +147,65 @@ def _runs_under_pants(job: Job, setting: Setting) -> bool:
 
 def _arguments(job: Job, setting: Setting, cwd: Path, directory: Path) -> list[str]:
     """Return the command line of a check."""
-
-    def filled(words: Sequence[str]) -> list[str]:
-        return [FIELD.sub(lambda name: setting.fields.get(name[1], ""), word) for word in words]
-
-    row, python = job.row, [*same_python(), "-m"]
     if job.own:
-        return filled(job.own.command)
-    if row.release_check and setting.subject:
-        module = "tests.runner.release_check"
-        return [*python, module, row.release_check, setting.fields["release"]]
-    if row.release_check:
-        return [*python, "cli", row.release_check, "--check"]
+        return _filled(job.own.command, setting)
+    if job.row.release_check:
+        return _release_check_arguments(job.row.release_check, setting)
+    if job.row.tests:
+        return _test_arguments(job, setting, cwd, directory)
+    return _strake_arguments(job, setting, cwd)
+
+
+def _release_check_arguments(name: str, setting: Setting) -> list[str]:
+    """Return the command that runs a check of `strake cut` on the release, or on the work tree."""
+    if setting.subject:
+        return [*same_python(), "-m", "tests.runner.release_check", name, setting.fields["release"]]
+    return [*same_python(), "-m", "cli", name, "--check"]
+
+
+def _test_arguments(job: Job, setting: Setting, cwd: Path, directory: Path) -> list[str]:
+    """Return the command that runs the row's test files."""
     if _runs_under_pants(job, setting):
-        return [str(cwd / "pants"), "test", f"--report-dir={_PANTS_REPORTS}", *row.tests]
-    if row.tests:
-        options = ("--import-mode=importlib", "-p", "no:cacheprovider", "-v", "--tb=short")
-        return [*python, "pytest", *options, f"--junitxml={directory / 'junit.xml'}", *row.tests]
-    # The row has arguments for ./strake. A checkout of another commit may lock other Python
-    # packages, which only its own ./strake installs.
-    program = [*python, "cli"] if cwd == setting.root else [str(cwd / "strake")]
+        return [str(cwd / "pants"), "test", f"--report-dir={_PANTS_REPORTS}", *job.row.tests]
+    options = ("--import-mode=importlib", "-p", "no:cacheprovider", "-v", "--tb=short")
+    report = f"--junitxml={directory / 'junit.xml'}"
+    return [*same_python(), "-m", "pytest", *options, report, *job.row.tests]
+
+
+def _strake_arguments(job: Job, setting: Setting, cwd: Path) -> list[str]:
+    """Return the command that runs ./strake with the row's `command` as its arguments."""
+    if _is_in_release_checkout(job, setting, cwd):
+        # That commit may lock other Python packages, which only its own ./strake installs.
+        program = [str(cwd / "strake")]
+    else:
+        program = [*same_python(), "-m", "cli"]
     # `{brand}` becomes the name of the brand's directory, which `--brand` takes, and not its ID.
+    words = [word.replace("{brand}", setting.brand.name) for word in job.row.command]
     # If there is no release, `{release}` is empty and is dropped, so the work tree is tested.
-    words = filled([word.replace("{brand}", setting.brand.name) for word in row.command])
-    return [*program, *filter(None, words)]
+    return [*program, *filter(None, _filled(words, setting))]
+
+
+def _filled(words: Sequence[str], setting: Setting) -> list[str]:
+    """Replace each placeholder with its value, or with nothing if it has none."""
+    return [FIELD.sub(lambda name: setting.fields.get(name[1], ""), word) for word in words]
 
 
 def _environment(job: Job, setting: Setting, cwd: Path, directory: Path) -> dict[str, str]:
     hidden = (*_PRIVATE_VARIABLES, *setting.secrets)
     env = {name: value for name, value in os.environ.items() if name not in hidden}
-    if not job.own:  # A brand's own check may need its cloud, but ours must not reach the bucket.
-        env = {name: value for name, value in env.items() if not name.startswith(_CLOUD_PREFIXES)}
-    # On a product's hotfix branch, this variable makes ./strake work on the old release's tree. A
-    # check needs that only to read the brand's settings, and otherwise uses the tree it runs in.
-    if "{brand}" not in job.row.command or cwd != setting.root:
-        env.pop(HOTFIX_TREE_ENV, None)
-    env |= {"STRAKE_EVIDENCE": str(directory / EVIDENCE), "PYTHONUNBUFFERED": "1"}
     if job.own:
         env.pop("PYTHONPATH", None)
-    elif cwd != setting.root:
+    else:  # A brand's own check may need its cloud, but ours must not reach the bucket.
+        env = {name: value for name, value in env.items() if not name.startswith(_CLOUD_PREFIXES)}
+    in_release_checkout = _is_in_release_checkout(job, setting, cwd)
+    # On a product's hotfix branch, this variable makes ./strake work on the old release's tree. A
+    # check needs that only to read the brand's settings, and otherwise uses the tree it runs in.
+    reads_brand_settings = "{brand}" in job.row.command
+    if in_release_checkout or not reads_brand_settings:
+        env.pop(HOTFIX_TREE_ENV, None)
+    if in_release_checkout:
         env["PANTS_PANTSD"] = "false"  # A daemon would outlive the checkout.
+    env |= {"STRAKE_EVIDENCE": str(directory / EVIDENCE), "PYTHONUNBUFFERED": "1"}
     if setting.subject and not job.tests_source:
         env["STRAKE_SUBJECT"] = str(setting.subject)
     return env

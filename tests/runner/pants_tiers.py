@@ -235,46 +235,71 @@ def _run(command: Sequence[str], environment: Mapping[str, str]) -> int:
     return process.returncode if process.returncode >= 0 else 128 - process.returncode
 
 
-def main(argv: Sequence[str]) -> int:
-    """Run Pants and return its exit status."""
-    lab = mode.choose()
-    environment = {**os.environ, mode.VARIABLE: lab.mode}
-    if lab.mode is Mode.USER_NAMESPACES and not all(map(can_create_cgroups, _daemons())):
-        environment["PANTS_PANTSD"] = "false"  # The tests would run in the daemon's cgroup.
-    pants, (arguments, tier) = argv[:2], without_tier(argv[2:])
-    specs = Specs.parse(arguments)
+def _require_build_files(specs: Specs) -> None:
     if unseen := specs.without_build_file():
         raise StrakeError(
             f"Pants would not run {', '.join(unseen)}: the directory has no BUILD file",
             'create one with the lines python_sources() and python_tests(name="tests")',
         )
-    if "." in specs.trees:
-        prefetch_packages(Path())
-    keep_default_mirror()
+
+
+def _pants_environment(arguments: Sequence[str], tier: Tier, lab: Mode) -> dict[str, str]:
+    environment = {**os.environ, mode.VARIABLE: lab}
+    if lab is Mode.USER_NAMESPACES and not all(map(can_create_cgroups, _daemons())):
+        environment["PANTS_PANTSD"] = "false"  # The tests would run in the daemon's cgroup.
     environment["PANTS_PYTEST_VENV_PROGRAMS"] = str(unit_programs.tree(Path()))
-    if lab.mode is not Mode.MACHINES and runs_labs(table.load(), arguments):
+    if lab is not Mode.MACHINES and runs_labs(table.load(), arguments):
         # Labs mostly wait, so they should run beside the unit tests, and not after them.
         environment["PANTS_PYTEST_VENV_BUILD_FIRST"] = _LAB_TREE
     if tier is Tier.MERGE:
         environment.pop(TIER_VARIABLE, None)
-    if not is_limited(arguments):
-        os.execve(argv[0], [*pants, *arguments], environment)
-    if tier is Tier.CHANGE:
+    elif is_limited(arguments):
         environment[TIER_VARIABLE] = tier
-    checks, cpus = within(table.load(), specs), len(os.sched_getaffinity(0))
+    return environment
+
+
+def _run_tier(
+    pants: Sequence[str],
+    arguments: Sequence[str],
+    environment: Mapping[str, str],
+    tier: Tier,
+    lab: Choice,
+) -> int:
+    """Run only the tests of a tier, say what was left out, and return the exit status."""
+    checks, cpus = within(table.load(), Specs.parse(arguments)), len(os.sched_getaffinity(0))
     for text in filter(None, (announcement(checks, tier, cpus), warning(checks, lab))):
         print(text, file=sys.stderr)
-    others = left_out(checks, lab.mode, tier)
-    filters = [[exclusion(others)] if any(check.tests for check in others) else []]
-    if set(arguments) <= {"test", "--force", "::"}:  # Another filter could leave a part empty.
+    omitted = left_out(checks, lab.mode, tier)
+    # Only a run of the whole tree is split, because another filter could leave a part empty.
+    if set(arguments) <= {"test", "--force", "::"}:
         kvm = not kvm_host_problem(Host())
-        filters = [[option] for option in parts(checks, lab.mode, cpus, kvm=kvm, tier=tier)]
-    commands = [[*pants, *options, *arguments] for options in filters]
-    status, remaining = run_in_turn(commands, environment)
-    print(f"\nThis was the {tier} tier.\n{summary(others, tier)}".rstrip(), file=sys.stderr)
-    if remaining:
+        filters = parts(checks, lab.mode, cpus, kvm=kvm, tier=tier)
+        commands = [[*pants, option, *arguments] for option in filters]
+    elif any(check.tests for check in omitted):
+        commands = [[*pants, exclusion(omitted), *arguments]]
+    else:
+        commands = [[*pants, *arguments]]
+    status, not_started = run_in_turn(commands, environment)
+    print(f"\nThis was the {tier} tier.\n{summary(omitted, tier)}".rstrip(), file=sys.stderr)
+    if not_started:
         print("NOT RUN, because they come last: the tests that boot a machine", file=sys.stderr)
     return status
+
+
+def main(argv: Sequence[str]) -> int:
+    """Run Pants and return its exit status."""
+    lab = mode.choose()
+    pants = argv[:2]  # PYTHON and RUN_PANTS
+    arguments, tier = without_tier(argv[2:])
+    specs = Specs.parse(arguments)
+    _require_build_files(specs)
+    if "." in specs.trees:
+        prefetch_packages(Path())
+    keep_default_mirror()
+    environment = _pants_environment(arguments, tier, lab.mode)
+    if not is_limited(arguments):
+        os.execve(pants[0], [*pants, *arguments], environment)
+    return _run_tier(pants, arguments, environment, tier, lab)
 
 
 if __name__ == "__main__":

@@ -95,14 +95,14 @@ def required(policy: QualificationPolicy, channel: str) -> tuple[Job, ...]:
 
 def named(policy: QualificationPolicy, names: Iterable[str]) -> tuple[Job, ...]:
     """Return checks by name, whether or not a channel requires them. Raises QualifyError."""
-    known = {job.name: job for job in (*map(Job, table.load()), *map(_own_job, policy.own))}
+    jobs = {job.name: job for job in (*map(Job, table.load()), *map(_own_job, policy.own))}
     for name in (wanted := dict.fromkeys(names)):
-        if name not in known:
-            raise _unknown(name, known)
-    return tuple(known[name] for name in wanted)
+        if name not in jobs:
+            raise _unknown(name, jobs)
+    return tuple(jobs[name] for name in wanted)
 
 
-def known(policy: QualificationPolicy, names: Iterable[str]) -> list[str]:
+def defined_names(policy: QualificationPolicy, names: Iterable[str]) -> list[str]:
     """Return those of the names for which this checkout has a check."""
     defined = {row.name for row in table.load()} | {check.name for check in policy.own}
     return [name for name in names if name in defined]
@@ -134,7 +134,7 @@ def _own_job(check: OwnCheck) -> Job:
     return Job(Check(check.name, Tier.BETA, "A check of the brand.", cpu_minutes=minutes), check)
 
 
-def _unknown(name: str, known: Iterable[str], where: str = "") -> QualifyError:
-    near = difflib.get_close_matches(name, list(known), 3)
+def _unknown(name: str, valid_names: Iterable[str], where: str = "") -> QualifyError:
+    near = difflib.get_close_matches(name, list(valid_names), 3)
     hint = f"did you mean {' or '.join(near)}?" if near else f"see {table.FILE}"
     return QualifyError(f"{where}there is no check {name}", hint)

@@ -103,7 +103,7 @@ class _Choice:
             replace(request.keys.keyring, qualification=policy), request.brand
         )
         gate = stricter(published, checkout_rules.get(request.channel))
-        names = [*(check.name for check in gate.checks), *plan.known(policy, failed)]
+        names = [*(check.name for check in gate.checks), *plan.defined_names(policy, failed)]
         required = jobs_for(names, policy, request.brand, gate)
         chosen = jobs_for(self.only, policy, request.brand, gate) if self.only else required
         covered = tuple(dict.fromkeys((*required, *chosen)))

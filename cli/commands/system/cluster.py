@@ -26,7 +26,7 @@ from services.config.ssh_keys import is_public_key
 from services.etcd.client.discovery import Discovery, check_url, has_token
 from services.fleet import addresses
 from services.fleet.cluster.ca import own_ca
-from services.fleet.cluster.ca.issuer import ClusterCa, new_authority
+from services.fleet.cluster.ca.issuer import ClusterCa, new_ca
 from services.fleet.cluster.ca.seed import Bootstrap
 from services.fleet.cluster.flannel.network_config import BACKENDS
 from services.fleet.cluster.setup import creation, env_file, lifetimes
@@ -244,7 +244,7 @@ def _authority(name: str, options: dict[str, Any], now: float) -> ClusterCa:
     it. With --ca-dedicated too, it is the user's CA itself.
     """
     if not options["ca_cert"]:
-        return new_authority(name, now)
+        return new_ca(name, now)
     certificates, key = textfile.read(options["ca_cert"]), textfile.read(options["ca_key"])
     password = ""
     if options["ca_passphrase_file"]:

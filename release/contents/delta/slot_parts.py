@@ -13,6 +13,8 @@ last cluster, the *tail*, is stored beside the inode. A machine makes the new sl
 The second way works only if the machine's compressor gives exactly the bytes of the new slot. So
 each changed file is compressed here with the old release's liblz4, and its clusters are looked up
 in the new slot. A cluster that is not found there stays in the rest.
+
+In this module, an `offset` counts bytes, and a `number` counts blocks.
 """
 
 from __future__ import annotations
@@ -52,9 +54,9 @@ _MAX_OCCURRENCES = 8
 
 @dataclass(frozen=True, slots=True)
 class _LocatedCluster:
-    """A cluster of a file, located at offset `at` in the new slot or in its rebuilt bytes."""
+    """A cluster of a file, located at `offset` in the new slot or in its rebuilt bytes."""
 
-    at: int
+    offset: int
     file: File
     cluster: FileCluster
 
@@ -67,18 +69,21 @@ def parts(
     old_blocks, new_blocks = _blocks(old), _blocks(new)
     # Find the clusters in the new slot. Other blocks are copied if the old slot has them.
     bodies = list(_locate_clusters(files, new_blocks, set(old_blocks)))
-    recompressed = {at for located in bodies for at in _blocks_of(located)}
+    recompressed = {number for located in bodies for number in _blocks_of(located)}
     # For each new block, the number of the old block to copy, or None if it is rebuilt.
     sources = _sources(old_blocks, new_blocks, recompressed)
-    rebuilt = b"".join(block for block, at in zip(new_blocks, sources, strict=True) if at is None)
+    rebuilt = b"".join(
+        block for block, source in zip(new_blocks, sources, strict=True) if source is None
+    )
     # Convert each cluster's offset in the slot to its offset in the rebuilt bytes, by subtracting
     # the bytes that are copied before it. Then search those bytes for the tails.
-    copied_before = [0, *accumulate(BLOCK if at is not None else 0 for at in sources)]
+    copied_before = [0, *accumulate(BLOCK if source is not None else 0 for source in sources)]
     found = [
-        replace(located, at=located.at - copied_before[located.at // BLOCK]) for located in bodies
+        replace(located, offset=located.offset - copied_before[located.offset // BLOCK])
+        for located in bodies
     ]
     found += _locate_tails(files, rebuilt, found)
-    found.sort(key=lambda located: located.at)
+    found.sort(key=lambda located: located.offset)
 
     files_part, rest = _files_part(found, rebuilt, lz4, options.level)
     # The old contents of changed files do not help to patch the rest.
@@ -98,13 +103,13 @@ def _files_part(
     part = Part()
     runs, rest, done = [], bytearray(), 0
     for group in _groups(found):
-        at, file = group[0].at, group[0].file
+        offset, file = group[0].offset, group[0].file
         clusters = tuple(_cluster(located, lz4, level) for located in group)
-        run = Run(at - done, file.base, group[0].cluster.start, clusters)
+        run = Run(offset - done, file.base, group[0].cluster.start, clusters)
         part.patch_of(range(run.start, run.end), file.old, file.new, file.matches, file.code)
         runs.append(run.entry())
-        rest += rebuilt[done:at]
-        done = at + run.length
+        rest += rebuilt[done:offset]
+        done = offset + run.length
     rest += rebuilt[done:]
     part.plan = {"runs": runs}
     return part, bytes(rest)
@@ -120,10 +125,12 @@ def _rest_part(
     """
     copied = set(sources)
     unused = (
-        at for at, block in enumerate(old_blocks) if at not in copied and block not in replaced
+        number
+        for number, block in enumerate(old_blocks)
+        if number not in copied and block not in replaced
     )
     kept = select_patch_base(_ranges(unused), len(rest))
-    base = b"".join(old_blocks[at] for span in kept for at in span)
+    base = b"".join(old_blocks[number] for span in kept for number in span)
     part = Part()
     part.patch(base, rest, growth=len(rest) - len(base))
     gaps_and_lengths, end = [], 0
@@ -148,33 +155,33 @@ def _locate_clusters(
     cheaper.
     """
     places: dict[bytes, list[int]] = {}
-    for at, block in enumerate(blocks):
-        places.setdefault(block, []).append(at)
+    for number, block in enumerate(blocks):
+        places.setdefault(block, []).append(number)
     taken: set[int] = set()
     for file, clusters in files.items():
         body = [(cluster, _blocks(cluster.stored)) for cluster in clusters if not cluster.tail]
         votes = Counter(
-            at - index
+            number - index
             for index, block in enumerate(
                 block for _, cluster_blocks in body for block in cluster_blocks
             )
             if len(places.get(block, ())) <= _MAX_OCCURRENCES
-            for at in places.get(block, ())
-            if at >= index and at not in taken
+            for number in places.get(block, ())
+            if number >= index and number not in taken
         )
         # Without a vote, start past the slot's end, where no cluster can match.
-        at = min(votes, key=lambda at: (-votes[at], at), default=len(blocks))
+        number = min(votes, key=lambda start: (-votes[start], start), default=len(blocks))
         for cluster, cluster_blocks in body:
-            found = _LocatedCluster(at * BLOCK, file, cluster)
-            agrees = b"".join(blocks[at : at + len(cluster_blocks)]).startswith(cluster.stored)
+            found = _LocatedCluster(number * BLOCK, file, cluster)
+            in_slot = b"".join(blocks[number : number + len(cluster_blocks)])
             if (
-                agrees
+                in_slot.startswith(cluster.stored)
                 and taken.isdisjoint(_blocks_of(found))
                 and not old_blocks.issuperset(cluster_blocks)
             ):
                 taken.update(_blocks_of(found))
                 yield found
-            at += len(cluster_blocks)
+            number += len(cluster_blocks)
 
 
 def _locate_tails(
@@ -187,27 +194,27 @@ def _locate_tails(
     """
     taken, found, last = bytearray(len(rebuilt)), [], 0
 
-    def take(at: int, length: int) -> None:
-        taken[at : at + length] = b"\1" * length
+    def take(offset: int, length: int) -> None:
+        taken[offset : offset + length] = b"\1" * length
 
     def free(stored: bytes, start: int) -> int:
         """Return the first offset from `start` on that has `stored` and is not taken, or -1."""
-        at = rebuilt.find(stored, start)
-        while at >= 0 and taken.find(1, at, at + len(stored)) >= 0:
-            at = rebuilt.find(stored, at + 1)
-        return at
+        offset = rebuilt.find(stored, start)
+        while offset >= 0 and taken.find(1, offset, offset + len(stored)) >= 0:
+            offset = rebuilt.find(stored, offset + 1)
+        return offset
 
     for located in bodies:
-        take(located.at, len(located.cluster.stored))
+        take(located.offset, len(located.cluster.stored))
     for file, (*_, cluster) in files.items():
         if cluster.tail and len(cluster.stored) >= _MIN_TAIL_SIZE:
-            at = free(cluster.stored, last)
-            if at < 0:
-                at = free(cluster.stored, 0)
-            if at >= 0:
-                last = at
-                take(at, len(cluster.stored))
-                found.append(_LocatedCluster(at, file, cluster))
+            offset = free(cluster.stored, last)
+            if offset < 0:
+                offset = free(cluster.stored, 0)
+            if offset >= 0:
+                last = offset
+                take(offset, len(cluster.stored))
+                found.append(_LocatedCluster(offset, file, cluster))
     return found
 
 
@@ -225,7 +232,7 @@ def _groups(found: Iterable[_LocatedCluster]) -> list[list[_LocatedCluster]]:
 def _continues(group: Sequence[_LocatedCluster], located: _LocatedCluster) -> bool:
     last = group[-1]
     follows = (
-        located.at == last.at + len(last.cluster.stored)
+        located.offset == last.offset + len(last.cluster.stored)
         and located.cluster.start == last.cluster.end
     )
     return (
@@ -261,11 +268,11 @@ def _sources(
     old: Sequence[bytes], new: Sequence[bytes], recompressed: set[int]
 ) -> list[int | None]:
     """Map each new block to an identical old block or None, preferring consecutive blocks."""
-    places = {block: at for at, block in reversed(list(enumerate(old)))}
+    places = {block: number for number, block in reversed(list(enumerate(old)))}
     found: list[int | None] = []
     last: int | None = None
-    for at, block in enumerate(new):
-        if at in recompressed:
+    for number, block in enumerate(new):
+        if number in recompressed:
             last = None
         elif last is not None and old[last + 1 : last + 2] == [block]:
             last += 1
@@ -283,14 +290,14 @@ def _steps(sources: Iterable[int | None]) -> list[int]:
     blocks and rebuild one, then skip three old blocks and copy one.
     """
     steps, expected = [0, 0, 0], 0
-    for at in sources:
-        if at is None:
+    for source in sources:
+        if source is None:
             steps[-1] += 1
             continue
-        if steps[-1] or at != expected:
-            steps += [at - expected, 0, 0]
+        if steps[-1] or source != expected:
+            steps += [source - expected, 0, 0]
         steps[-2] += 1
-        expected = at + 1
+        expected = source + 1
     return steps
 
 
@@ -307,16 +314,16 @@ def select_patch_base(unused: Sequence[range], rest_size: int) -> list[range]:
 
 
 def _blocks(data: bytes) -> list[bytes]:
-    return [data[at : at + BLOCK] for at in range(0, len(data), BLOCK)]
+    return [data[offset : offset + BLOCK] for offset in range(0, len(data), BLOCK)]
 
 
 def _blocks_of(found: _LocatedCluster) -> range:
-    return range(found.at // BLOCK, -(-(found.at + len(found.cluster.stored)) // BLOCK))
+    return range(found.offset // BLOCK, -(-(found.offset + len(found.cluster.stored)) // BLOCK))
 
 
 def _ranges(numbers: Iterable[int]) -> list[range]:
     found: list[range] = []
-    for at in numbers:
-        start = found.pop().start if found and found[-1].stop == at else at
-        found.append(range(start, at + 1))
+    for number in numbers:
+        start = found.pop().start if found and found[-1].stop == number else number
+        found.append(range(start, number + 1))
     return found

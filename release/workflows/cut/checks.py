@@ -7,7 +7,9 @@ promoted to beta. By that time, the build's other outputs are gone, so a check w
 read only the files of the release.
 
 Checks find a file by its *kind* in the manifest. `image-facts` and `uki-facts` are the JSON files
-in which the build describes the disk image and the unified kernel image (UKI).
+in which the build describes the disk image and the unified kernel image (UKI). The *root slot*
+is the partition image with the root file system. A *TUF root* is unrelated to it: it is the
+metadata that lists the keys which may sign releases.
 """
 
 from __future__ import annotations
@@ -81,19 +83,19 @@ class Candidate(ReleaseFiles):
     """A staged release that is not signed yet.
 
     Attributes:
-        root: the root of the source tree.
-        tree: the tar archive of the variant's root file system.
-        roots: the TUF root metadata from the key ceremony.
+        source_tree: the top directory of the source that the release is built from.
+        rootfs_tar: the tar archive of the variant's root file system.
+        tuf_roots: the TUF root metadata from the key ceremony.
         log: prints a notice that is not an error.
         archives: the tar archives of system extensions that have one, by artifact name.
     """
 
-    root: Path
+    source_tree: Path
     brand: Brand
     version: Version
     channel: str
-    tree: Path
-    roots: Sequence[Metadata[Root]]
+    rootfs_tar: Path
+    tuf_roots: Sequence[Metadata[Root]]
     log: Callable[[str], None]
     archives: Mapping[str, Path] = field(default_factory=dict)
 
@@ -178,7 +180,7 @@ def _sboms(candidate: Candidate) -> Iterator[str]:
     versions = {entry["name"]: entry["versionInfo"] for entry in spdx["packages"]}
     components = {component["name"] for component in cyclonedx["components"]}
     removed = removed_packages(candidate.brand)
-    for package in architectures.image_packages(candidate.root, candidate.variant):
+    for package in architectures.image_packages(candidate.source_tree, candidate.variant):
         if package.name in removed:
             continue
         if versions.get(package.name) != package.version or package.name not in components:
@@ -197,25 +199,25 @@ def _files(candidate: Candidate) -> Iterator[str]:
         )
         for file in spdx["files"]
     }
-    tree = {
+    in_image = {
         file["path"]: file["sha256"] for file in candidate.read_json("files") if "sha256" in file
     }
     different = sorted(
-        path for path in in_sbom.keys() | tree.keys() if in_sbom.get(path) != tree.get(path)
+        path for path in in_sbom.keys() | in_image.keys() if in_sbom.get(path) != in_image.get(path)
     )
     if different:
         yield f"{len(different)} files do not match the SBOM: /{different[0]} …"
 
 
-def _root(candidate: Candidate) -> Iterator[str]:
-    data = candidate.brand.root.read_bytes()
-    name = candidate.brand.root.name
+def _pinned_tuf_root(candidate: Candidate) -> Iterator[str]:
+    pinned_file = candidate.brand.root
+    data, name = pinned_file.read_bytes(), pinned_file.name
     try:
         pinned = Metadata[Root].from_bytes(data).signed
     except RepositoryError as error:
         yield f"{name} is not valid TUF root metadata: {error}"
         return
-    if not any(pinned == root.signed for root in candidate.roots):
+    if not any(pinned == metadata.signed for metadata in candidate.tuf_roots):
         yield f"the brand's pinned root {name} is not one of the roots of the signing keys"
     digests = {file["path"]: file.get("sha256") for file in candidate.read_json("files")}
     if digests.get(PINNED_ROOT) != hashlib.sha256(data).hexdigest():
@@ -225,7 +227,7 @@ def _root(candidate: Candidate) -> Iterator[str]:
 def _modules(candidate: Candidate) -> Iterator[str]:
     if candidate.brand.id != DEFAULT_BRAND:
         return  # A vendor may remove a program, but cannot edit the base's list of modules.
-    for path in modules.unused(candidate.tree, candidate.root):
+    for path in modules.unused(candidate.rootfs_tar, candidate.source_tree):
         yield f"no program in the image imports /{path}: remove it from the image"
 
 
@@ -241,8 +243,8 @@ def _traces(candidate: Candidate) -> Iterator[str]:
         and not variants.plain_kind(artifact.kind).endswith(Kind.SLOT)
         and artifact.name not in candidate.archives
     ]
-    clean = allow_internal_names(candidate.brand.clean, candidate.root)
-    found = find_traces(clean, candidate.tree, artifacts, candidate.archives.values())
+    clean = allow_internal_names(candidate.brand.clean, candidate.source_tree)
+    found = find_traces(clean, candidate.rootfs_tar, artifacts, candidate.archives.values())
     for note in found.notes():
         candidate.log(note)
     yield from map(str, found.traces)
@@ -274,7 +276,7 @@ CHECKS: tuple[Check[Candidate], ...] = (
     Check("elf", "shared libraries resolve and privileges match the policy", _elf),
     Check("bills", "the SBOMs list the kernel and every package, with licences", _sboms),
     Check("files", "the SBOM lists every file of the image with the right digest", _files),
-    Check("root", "the TUF root pinned in the image belongs to the signing keys", _root),
+    Check("root", "the TUF root pinned in the image belongs to the signing keys", _pinned_tuf_root),
     Check("modules", "the image has no unused Python modules", _modules),
     Check("traces", "the image has no traces of another brand that this brand forbids", _traces),
     *DEFERRABLE,

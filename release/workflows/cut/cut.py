@@ -352,14 +352,14 @@ def _check(
     Return the results of the first variant. Raises CutError if a check fails on any of them.
     """
     candidate = Candidate(
-        root=request.root,
+        source_tree=request.root,
         directory=stage.files,
         manifest=manifest,
         brand=request.brand,
         version=manifest.version,
         channel=request.channel,
-        tree=built.output("tree", "root.tar", request.root),
-        roots=request.repository.keys.complete_roots(),
+        rootfs_tar=built.output("tree", "root.tar", request.root),
+        tuf_roots=request.repository.keys.complete_roots(),
         boot_test=effects.boot_test,
         log=effects.log,
         archives=built.extension_archives(request.root),
@@ -371,8 +371,8 @@ def _check(
     verdicts = run_checks(candidate, effects.detail, checks)
     _require_checks_passed(verdicts)
     for variant in request.brand.variants[1:]:
-        tree = built.output(variant.role("tree"), "root.tar", request.root)
-        own = replace(candidate, tree=tree, archives={}, variant=variant)
+        rootfs_tar = built.output(variant.role("tree"), "root.tar", request.root)
+        own = replace(candidate, rootfs_tar=rootfs_tar, archives={}, variant=variant)
         found = run_checks(own, _prefixed(effects.detail, variant.name), checks)
         _require_checks_passed(found, f" ({variant})")
     return verdicts

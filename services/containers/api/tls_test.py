@@ -11,7 +11,7 @@ from services.containers.api.messages import Response
 from services.containers.api.testkit import route, serving
 from services.containers.client import Client, Host, http_transport
 from services.containers.daemon.ca import open_ca
-from services.fleet.cluster.ca.issuer import new_authority
+from services.fleet.cluster.ca.issuer import new_ca
 from services.lib.certificates import pki
 
 
@@ -100,7 +100,7 @@ def test_a_new_ca_also_ends_open_connections(shared, host, ca, tmp_path):
 
 def test_of_a_clusters_certificates_only_the_administrators_is_admitted(shared, host, tmp_path):
     now, key = time.time(), pki.new_key()
-    public, ca = pki.public_key(key), new_authority("prod", now)
+    public, ca = pki.public_key(key), new_ca("prod", now)
     member = ca.issue_member(public, "1" * 32, ["127.0.0.1"], now, 60)
     write(shared[0], "server", ca.certificate, member, key)
     for certificate in (

@@ -9,7 +9,7 @@ The command does the work, and hosts only answer its requests. It goes through t
 4. `plan` compares that with what the hosts run, `relocation` checks the data that the user has to
    copy, and `builds` and `images` bring the hosts the images.
 5. `rollout` makes the changes under a `lease`, notes each move of data in the
-   `record_store`, and undoes everything if a change fails.
+   `record_store`, and has `undo` reverse everything if a change fails.
 6. `result` writes the file with the instances.
 
 `on_hosts` joins steps 2 to 5, and `routes` and `verify_route` are the hosts' side. With `--fleet`,
@@ -19,7 +19,10 @@ The parts, from top to bottom:
 
     on_hosts, on_fleet    deploy to hosts, or to a fleet cluster
     notices               the warnings about a plan
-    rollout               makes the changes, or undoes them
+    rollout               makes the changes
+    undo                  reverses the changes of a rollout that has failed
+    host_calls            the requests that change and check containers
+    overlap               whether two containers need the same endpoint or data, without I/O
     scope                 finds the deployment and its hosts
     relocation            collects the facts about the data of a plan
     plan                  lists the steps, without I/O

@@ -4,7 +4,7 @@ import pytest
 
 from services.containers.api.errors import ApiError, Conflict, Invalid, Unreachable
 from services.containers.client import Host
-from services.containers.deploy import images, rollout
+from services.containers.deploy import images, rollout, undo
 from services.containers.deploy.testkit import FakeHosts, component
 from services.containers.model.names import volume_name
 
@@ -19,6 +19,7 @@ def hosts(monkeypatch):
     fake = FakeHosts()
     monkeypatch.setattr(images, "copy_image", fake.copy_image)
     monkeypatch.setattr(rollout, "copy_volume", fake.copy_volume)
+    monkeypatch.setattr(undo, "copy_volume", fake.copy_volume)
     return fake
 
 

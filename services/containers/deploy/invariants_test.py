@@ -21,7 +21,7 @@ from hypothesis.stateful import (
 
 from services.containers.api.errors import ApiError, Conflict, Invalid, NotFound, Unreachable
 from services.containers.client import Host
-from services.containers.deploy import images, lease, rollout
+from services.containers.deploy import images, lease, rollout, undo
 from services.containers.deploy.testkit import Killed, SerialHosts, component
 
 NAMES = ("one", "two", "three")
@@ -43,6 +43,7 @@ class Deployments(RuleBasedStateMachine):
         self.patch = pytest.MonkeyPatch()
         self.patch.setattr(images, "copy_image", self.hosts.copy_image)
         self.patch.setattr(rollout, "copy_volume", self.hosts.copy_volume)
+        self.patch.setattr(undo, "copy_volume", self.hosts.copy_volume)
         self.patch.setattr(lease, "held", lambda *_: nullcontext())
         self.all = {name: getattr(self.hosts, name) for name in NAMES}
         self.shared_storage = {}

@@ -11,7 +11,7 @@ from services.containers.api.errors import (
     Unreachable,
 )
 from services.containers.client import LOCAL, Host
-from services.containers.deploy import builds, file_format, images, rollout
+from services.containers.deploy import builds, file_format, images, rollout, undo
 from services.containers.deploy.description import Build
 from services.containers.deploy.testkit import FakeHosts, component, image_id
 from services.containers.model.link import parse_links
@@ -26,6 +26,7 @@ def hosts(monkeypatch):
     fake = FakeHosts()
     monkeypatch.setattr(images, "copy_image", fake.copy_image)
     monkeypatch.setattr(rollout, "copy_volume", fake.copy_volume)
+    monkeypatch.setattr(undo, "copy_volume", fake.copy_volume)
     return fake
 
 

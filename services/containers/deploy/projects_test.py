@@ -16,6 +16,7 @@ from services.containers.deploy import (
     rollout,
     source,
     testkit_histories,
+    undo,
 )
 from services.containers.deploy.request import DeployRequest
 from services.containers.deploy.testkit import FakeHosts
@@ -30,6 +31,7 @@ def hosts(monkeypatch):
     fake = FakeHosts()
     monkeypatch.setattr(images, "copy_image", fake.copy_image)
     monkeypatch.setattr(rollout, "copy_volume", fake.copy_volume)
+    monkeypatch.setattr(undo, "copy_volume", fake.copy_volume)
     return fake
 
 

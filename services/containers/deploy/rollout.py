@@ -1,4 +1,4 @@
-"""Carry out a plan's steps, and take the hosts back to where they were if one fails.
+"""Carry out a plan's steps, and note each change in a `Journal`, so that it can be undone.
 
 A step creates, updates, moves or deletes one container on one host. A *component* is an entry of
 the deployment file, such as web for the containers web-1 and web-2. The rules are:
@@ -13,8 +13,7 @@ the deployment file, such as web for the containers web-1 and web-2. The rules a
    data still runs, but is not healthy yet. It may be migrating a database, so nothing is undone.
 
 For example, a plan moves db-1 from host1 to host2, and updates web-1. gear stops db-1, copies its
-volume, starts it on host2, and replaces web-1. If the new web-1 exits, `undo` deletes db-1 on
-host2, copies the volume back with all new writes, and restores db-1 and then web-1.
+volume, starts it on host2, and replaces web-1.
 
 A *release step* is a command that runs once before a new version starts, such as a migration. It
 cannot be undone. It is either a setting of a container, or a component of its own, called a *job*.
@@ -33,8 +32,8 @@ The code uses these names from other modules:
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
 from itertools import groupby
 from typing import Any
 
@@ -45,19 +44,18 @@ from services.containers.client import Client
 from services.containers.deploy import plan
 from services.containers.deploy.data import Transfer
 from services.containers.deploy.description import Description
+from services.containers.deploy.host_calls import HostCalls, quiet
+from services.containers.deploy.overlap import shares_data, takes_endpoint
 from services.containers.deploy.plan import Action, Step
 from services.containers.deploy.record_store import RecordStore
 from services.containers.deploy.relocation import DataPlace, Relocations
 from services.containers.deploy.survey import SurveyedHost, each
-from services.containers.model.container import Container
+from services.containers.deploy.undo import Journal, Place, Undo
 from services.containers.transfer.copy import copy_volume
 from services.lib.errors import StrakeError
 
 _LEVEL_WITH_NO_WAIT = 3
 """The first version of gear's API that can start a container unattended."""
-
-_Place = tuple[SurveyedHost, str]
-"""A machine, and the name of a container or of a volume on it."""
 
 
 @dataclass
@@ -83,19 +81,12 @@ class Rollout:
     """Compares the data that the user has copied to a new place with its original."""
     timeout: int = 0
     """How long to wait for each container, if the user has said so."""
+    _hosts: HostCalls = field(init=False)
+    _journal: Journal = field(default_factory=Journal, init=False)
     _compared: set[tuple[str, DataPlace]] = field(default_factory=set, init=False)
     """The user's copies that `_check_copies` has compared, each as (copy, original)."""
-    _created: list[Step] = field(default_factory=list, init=False)
-    _touched: dict[_Place, None] = field(default_factory=dict, init=False)
-    """The existing containers that may have been changed, in order."""
-    _changed: list[Step] = field(default_factory=list, init=False)
-    """The steps whose new version may run."""
-    _out_of_use: set[_Place] = field(default_factory=set, init=False)
+    _out_of_use: set[Place] = field(default_factory=set, init=False)
     """The existing containers that no longer run their old version."""
-    _copied_volumes: dict[_Place, Transfer] = field(default_factory=dict, init=False)
-    """The volumes that have been copied, by their new host and their name."""
-    _release_steps_begun: set[str] = field(default_factory=set, init=False)
-    """The components whose release step has begun."""
     _creating: dict[SurveyedHost, threading.Lock] = field(default_factory=dict, init=False)
     """A lock for each machine, which is held while a container is created there."""
     _healthy: set[str] = field(default_factory=set, init=False)
@@ -107,11 +98,13 @@ class Rollout:
     """The steps whose containers have not passed their checks yet, awaited or not."""
     _jobs_done: set[str] = field(default_factory=set, init=False)
 
+    def __post_init__(self) -> None:
+        self._hosts = HostCalls(self.client, self.say, self.timeout)
+
     @property
     def has_begun(self) -> bool:
-        return bool(
-            self._changed or self._touched or self._release_steps_begun or self._copied_volumes
-        )
+        done = self._journal
+        return bool(done.changed or done.touched or done.release_steps_begun or done.copied_volumes)
 
     @property
     def never_served(self) -> set[str]:
@@ -120,7 +113,9 @@ class Rollout:
         An unattended container counts as having served, because clients may have reached it.
         """
         served = [
-            step for step in self._changed if step not in self._starting or step in self._unattended
+            step
+            for step in self._journal.changed
+            if step not in self._starting or step in self._unattended
         ]
         return {
             step.name
@@ -152,7 +147,7 @@ class Rollout:
             raise
         except StrakeError:
             # The undo must not stop a container that is still migrating its data.
-            unchecked = [step for step in self._unattended if step in self._changed]
+            unchecked = [step for step in self._unattended if step in self._journal.changed]
             for step in unchecked:
                 try:
                     self._raise_if_slow(Started=[step])
@@ -162,9 +157,9 @@ class Rollout:
             raise
 
     def _raise_if_slow(self, **steps_by_role: Sequence[Step]) -> None:
-        """Check containers as `_verify` does, but raise no other error than `Slow`."""
+        """Check containers as `HostCalls.verify` does, but raise no other error than `Slow`."""
         try:
-            self._verify(**steps_by_role)
+            self._hosts.verify(**steps_by_role)
         except Slow:
             raise
         except StrakeError:
@@ -228,7 +223,7 @@ class Rollout:
                 affected.append(step)
             elif step.container.links or step.name not in self._healthy:
                 others.append(step)
-        return self._verify(Affected=affected, Others=others)
+        return self._hosts.verify(Affected=affected, Others=others)
 
     def delete_leftovers(self) -> list[tuple[Step, StrakeError]]:
         """Delete the containers that are no longer wanted, and return those that failed."""
@@ -238,7 +233,7 @@ class Rollout:
             # Deleting the old copy of a moved container is part of the move, and is not announced.
             if (step.machine, step.name) not in moved:
                 self.say(plan.describe(step.summary()))
-            self._call(step.machine, "DELETE", step.name)
+            self._hosts.call(step.machine, "DELETE", step.name)
 
         leaving = [step for step in self.steps if step.action is Action.DELETE]
         # A client is deleted before what it depends on. `after` includes indirect dependencies, so
@@ -248,62 +243,9 @@ class Rollout:
         return [(outcome.item, outcome.error) for outcome in outcomes if outcome.error]
 
     def undo(self) -> list[StrakeError]:
-        """Restore every host as far as possible, and return what failed.
-
-        First, the new containers are deleted or stopped. Next, each moved volume is copied back,
-        with all that was written to it. Last, the old containers are restored in start order.
-
-        An old container is not restored if its volume could not be copied back, or if a new
-        container that could not be stopped still writes to its data.
-        """
-        errors: list[StrakeError] = []
+        """Restore every host as far as possible, and return what failed."""
         self._end_creations()
-
-        def attempt(function: Callable[..., None], *arguments: object) -> bool:
-            try:
-                function(*arguments)
-            except StrakeError as error:
-                errors.append(error)
-                return False
-            return True
-
-        # This deletes or stops the new containers, and keeps the steps for which that has failed.
-        still_running = [
-            step
-            for step in reversed(self._changed)
-            if (clear := self._undo_action(step)) and not attempt(clear, step)
-        ]
-        # This copies the moved volumes back, and keeps those for which that has failed.
-        stranded_volumes = {
-            (transfer.source, volume)
-            for (target, volume), transfer in self._copied_volumes.items()
-            if transfer.is_tracked
-            and not attempt(self._bring_back, transfer, target, still_running)
-        }
-        for machine, name in self._touched_in_start_order():
-            old = machine.containers[name].container
-            lacks_data = any((machine, volume) in stranded_volumes for volume in old.named_volumes)
-            is_data_in_use = any(
-                _shares_data(step, machine, old) and (step.machine, step.name) != (machine, name)
-                for step in still_running
-            )
-            if not (lacks_data or is_data_in_use):
-                attempt(self._restore, machine, name)
-        for step in self._changed:
-            self._warn_of_writes_to_copies(step)
-        if self._release_steps_begun:
-            self.say("undo: what a release step has done to the data stays")
-        return errors
-
-    def _touched_in_start_order(self) -> list[_Place]:
-        """Return the existing containers that may have changed, dependencies first."""
-        names = (
-            instance.id
-            for component in self.deployed.start_order()
-            for instance in self.deployed.instances_of(component)
-        )
-        order = {name: number for number, name in enumerate(names)}
-        return sorted(self._touched, key=lambda place: order.get(place[1], len(order)))
+        return Undo(self._journal, self._hosts, self.store, self.deployed, self.say).run()
 
     def _end_creations(self) -> None:
         """Let no further container be created, and wait for the threads that are creating one."""
@@ -369,7 +311,7 @@ class Rollout:
                 if step.action is Action.KEEP and step.component in components
                 if _has_check(step)
             ]
-            self._verify(Affected=unchanged)
+            self._hosts.verify(Affected=unchanged)
             self._healthy.update(step.name for step in unchanged)
 
     def _change_component(self, steps: Sequence[Step]) -> None:
@@ -388,26 +330,6 @@ class Rollout:
                 self._change(step)
                 if not (step.action is Action.RELINK or step.is_job or step in self._unattended):
                     self._verify_started([step])
-
-    def _warn_of_writes_to_copies(self, step: Step) -> None:
-        """Say where an undone container may have written to a copy that the user has made.
-
-        For example, the user has copied /srv/a to /srv/b, and db-1 has run on /srv/b. After the
-        undo, db-1 is back on /srv/a, and gear does not copy the new writes there.
-        """
-        old_host = step.source or step.machine
-        old = old_host.containers.get(step.name)
-        old_mounts = old.container.placed_mounts if old else ()
-        old_sources = {mount.path: old_host.resolved_path(mount.source) for mount in old_mounts}
-        for mount in step.upcoming.placed_mounts:
-            # `step.source` is the host that a moving container has left.
-            is_directory_on_other_host = step.source and mount.is_host_path
-            has_other_source = old_sources.get(mount.path, mount.source) != mount.source
-            if not mount.read_only and (is_directory_on_other_host or has_other_source):
-                self.say(
-                    f"warning: what {step.name} has written meanwhile stays in"
-                    f" {mount.source} on {step.host}"
-                )
 
     def _create(self, step: Step) -> None:
         """Create a container, unless that has failed for another one in the meantime."""
@@ -439,20 +361,20 @@ class Rollout:
                 continue
             old = other.before.container
             is_leaving = other.action is Action.DELETE
-            is_outdated = other.action is Action.UPDATE and other not in self._changed
-            if (is_leaving or is_outdated) and _takes_endpoint(step, other.machine, old):
-                self._touched[other.machine, other.name] = None
+            is_outdated = other.action is Action.UPDATE and other not in self._journal.changed
+            if (is_leaving or is_outdated) and takes_endpoint(step, other.machine, old):
+                self._journal.touched[other.machine, other.name] = None
                 self._out_of_use.add((other.machine, other.name))
-                self._call(other.machine, "DELETE", other.name)
-            elif _shares_data(step, other.machine, old):
+                self._hosts.call(other.machine, "DELETE", other.name)
+            elif shares_data(step, other.machine, old):
                 # An old version must not write while a job changes its data.
                 is_migrated = is_outdated and step.action is Action.RUN
-                keeps_sharing = _shares_data(step, other.machine, other.upcoming)
+                keeps_sharing = shares_data(step, other.machine, other.upcoming)
                 if is_leaving or is_migrated or not keeps_sharing:
                     self._stop(other.machine, other.name)
         self._check_copies(step)
         for transfer in step.transfers:
-            if (step.machine, transfer.volume) not in self._copied_volumes:
+            if (step.machine, transfer.volume) not in self._journal.copied_volumes:
                 self._bring(transfer, step.machine)
 
     def _check_copies(self, step: Step) -> None:
@@ -495,7 +417,7 @@ class Rollout:
             )
         except Conflict as error:
             raise Conflict(error.message, "stop that container, and deploy again") from None
-        self._copied_volumes[target, volume] = transfer
+        self._journal.copied_volumes[target, volume] = transfer
         if is_tracked:
             self.store.moved(volume, source, target)
 
@@ -506,24 +428,24 @@ class Rollout:
         self.say(plan.describe(step.summary()))
         body = step.body(exact=self.is_rollback)
         if step.is_job:
-            self._release_steps_begun.add(step.component)
-            self._call(step.machine, "POST", f"{step.name}/run", body)
+            self._journal.release_steps_begun.add(step.component)
+            self._hosts.call(step.machine, "POST", f"{step.name}/run", body)
             self._jobs_done.add(step.name)
             return
         if step.before:
-            self._touched[step.machine, step.name] = None
+            self._journal.touched[step.machine, step.name] = None
             self._out_of_use.add((step.machine, step.name))
         else:
-            self._created.append(step)
-        self._changed.append(step)
+            self._journal.created.append(step)
+        self._journal.changed.append(step)
         if step.action is Action.RELINK:
             links = [link.to_json() for link in step.container.links]
             body = {"Links": [{"Id": step.name, "NetworkLinks": links}]}
-            self.client.request(step.host, "POST", "/containers/links", body, progress=_quiet)
+            self.client.request(step.host, "POST", "/containers/links", body, progress=quiet)
             return
         self._starting.append(step)
         if step.action is Action.RESTART:
-            self._call(step.machine, "POST", f"{step.name}/restart")
+            self._hosts.call(step.machine, "POST", f"{step.name}/restart")
         else:
             self._install(step, body)
 
@@ -537,12 +459,12 @@ class Rollout:
             body["NoWait"] = True
         if step.container.settings.release:
             is_due = step.is_new_version and not (
-                self.is_rollback or step.component in self._release_steps_begun
+                self.is_rollback or step.component in self._journal.release_steps_begun
             )
             body["SkipRelease"] = not is_due
             if is_due:
-                self._release_steps_begun.add(step.component)
-        self._call(step.machine, "PUT", step.name, body)
+                self._journal.release_steps_begun.add(step.component)
+        self._hosts.call(step.machine, "PUT", step.name, body)
         # The host has waited for this health check before it responded, so it is not repeated.
         is_awaited = step.is_new_version and step not in self._unattended
         if is_awaited and step.container.has_health_check and self.wanted.one_host:
@@ -560,20 +482,16 @@ class Rollout:
                 is_mutual = step.name in machine.containers[name].container.after
                 if not is_mutual:
                     self._stop(machine, step.name)
-        self._touched[machine, name] = None
+        self._journal.touched[machine, name] = None
         self._out_of_use.add((machine, name))
         if machine.containers[name].running:
             self.say(f"stop {name} on {machine.host}")
-        self._call(machine, "PUT", f"{name}/stopped")
-
-    def _is_deleted(self, machine: SurveyedHost, name: str) -> bool:
-        listed = self.client.request(machine.host, "GET", "/deployments").data["Containers"]
-        return name not in listed
+        self._hosts.call(machine, "PUT", f"{name}/stopped")
 
     def _verify_started(self, steps: Sequence[Step], **more_roles: Sequence[Step]) -> list[str]:
         """Wait until the containers of these steps are healthy, and return warnings.
 
-        `more_roles` are passed on to `_verify`.
+        `more_roles` are passed on to `HostCalls.verify`.
         """
         still_starting = [step for step in self._starting if step not in steps]
         steps = [step for step in steps if step.name not in self._healthy]
@@ -584,150 +502,10 @@ class Rollout:
             step for step in steps if step.component in needed and step.container.settings.networks
         ]
         started = [step for step in steps if step not in awaited]
-        warnings = self._verify(Started=started, Needed=awaited, **more_roles)
+        warnings = self._hosts.verify(Started=started, Needed=awaited, **more_roles)
         self._starting = still_starting
         self._healthy.update(step.name for step in steps if self.wanted.one_host)
         return warnings
-
-    def _verify(self, **steps_by_role: Sequence[Step]) -> list[str]:
-        """Have the hosts check containers, and return their warnings.
-
-        Each keyword is a role that says how strict the check is. For example, a container in
-        `Started` must not exit, one in `Affected` may restart, and one in `Others` gets at most a
-        warning. `verify_route` lists all roles.
-        """
-
-        def verify(machine: SurveyedHost) -> list[str]:
-            body = {
-                role: names
-                for role, steps in steps_by_role.items()
-                if (names := [step.name for step in steps if step.machine is machine])
-            }
-            path = "/deployments/verify"
-            found = self.client.request(machine.host, "POST", path, body, query=self._query).data
-            return [
-                f"{name} on {machine.host}: {problem}" for name in found for problem in found[name]
-            ]
-
-        machines = dict.fromkeys(step.machine for steps in steps_by_role.values() for step in steps)
-        return [warning for found in each(self.client, machines, verify) for warning in found]
-
-    @property
-    def _query(self) -> dict[str, str]:
-        return {"timeout": str(self.timeout)} if self.timeout else {}
-
-    def _undo_action(self, step: Step) -> Callable[[Step], None] | None:
-        """Return the function that gets a step's new container out of the way, or None.
-
-        The container is deleted if this run has created it, or if it has a port, an address or a
-        name that another old container needs back. It is stopped if it uses data that must go back.
-        Otherwise, nothing is needed, because `_restore` replaces it with its old version.
-        """
-        if step in self._created or any(
-            _takes_endpoint(step, machine, machine.containers[name].container)
-            for machine, name in self._touched
-            if name != step.name
-        ):
-            return self._remove
-        return self._stop_new if self._has_taken_data(step) else None
-
-    def _has_taken_data(self, step: Step) -> bool:
-        """Return whether a changed container uses data that must go back to another one.
-
-        There are two cases:
-
-        - The container mounts a volume that this run has copied to its host.
-        - The container has gained a writable mount that another container had before this run
-          stopped or changed that other container. For example, /srv/db has gone from old-1 to db-1.
-        """
-        if any(
-            (step.machine, volume) in self._copied_volumes for volume in step.upcoming.named_volumes
-        ):
-            return True
-        had = step.before.container.mounts if step.before and step.before.running else ()
-        gained = [mount for mount in step.upcoming.mounts if not any(map(mount.shares_writes, had))]
-        return any(
-            mount.shares_writes(other_mount)
-            for machine, name in self._touched
-            if (machine, name) != (step.machine, step.name)
-            for other_mount in machine.containers[name].container.mounts
-            for mount in gained
-        )
-
-    def _remove(self, step: Step) -> None:
-        """Delete a new container. Its volumes stay, because a client may have written to them."""
-        self.say(f"undo: delete {step.name} on {step.host}")
-        self._call(step.machine, "DELETE", step.name)
-
-    def _stop_new(self, step: Step) -> None:
-        self._call(step.machine, "PUT", f"{step.name}/stopped")
-
-    def _bring_back(
-        self, transfer: Transfer, target: SurveyedHost, running: Sequence[Step]
-    ) -> None:
-        """Copy a moved volume back. `running` are the steps that could not be stopped."""
-        volume, source, _ = transfer
-        self.say(f"undo: copy the volume {volume} back from {target.host} to {source.host}")
-        try:
-            if any(
-                step.machine is target and volume in step.upcoming.named_volumes for step in running
-            ):
-                raise Conflict("its container there could not be stopped")
-            copy_volume(self.client, target.host, source.host, volume, replace=True)
-            self.store.moved(volume, target, source)
-        except StrakeError as error:
-            fact = f"the current data of {volume} is on {target.host}"
-            raise ApiError(
-                f"{fact}, so nothing uses it on {source.host}: {error.message}"
-            ) from error
-
-    def _restore(self, machine: SurveyedHost, name: str) -> None:
-        """Install a container again as it was before this run."""
-        # `running` says whether the container ran, and `container.started` whether it was meant to.
-        container, variables, running, history, _ = machine.containers[name]
-        was_replaced = any((step.machine, step.name) == (machine, name) for step in self._changed)
-        self.say(f"undo: restore {name} on {machine.host}")
-        unmounted = machine.unmounted.intersection(
-            mount.source for mount in container.placed_mounts
-        )
-        if unmounted:
-            reason = f"the disk of {min(unmounted)} is not mounted"
-            self.say(f"warning: {name} stays stopped until `gear start {name}`: {reason}")
-            container = replace(container, started=False)
-        if not (running and container.started) and not self._is_deleted(machine, name):
-            self._call(machine, "PUT", f"{name}/stopped")
-        body = plan.request(container, variables, exact=True)
-        body["Started"] = running and container.started
-        if unmounted:
-            body["AllowEmpty"] = True
-        # Suppose that version 2 had replaced version 1, and this run's version 3 has failed.
-        # Installing version 2 again would make `gear rollback` return to 3. `History` makes it
-        # return to 1, as before this run. An older gear reports no history.
-        if history:
-            body |= {"History": history, "SkipRelease": True}
-        elif was_replaced:
-            self.say(
-                f"warning: gear on {machine.host} is older, so `gear rollback {name}` may now start"
-                " the version of this run"
-            )
-        self.client.request(machine.host, "PUT", f"/container/{name}", body, progress=_quiet)
-        # The container was meant to run, but was down before this run. It is started again, and is
-        # not required to become healthy.
-        if container.started and not running:
-            self._call(machine, "PUT", f"{name}/started")
-        if running and container.started:
-            self._verify(Affected=[Step(Action.KEEP, machine, container)])
-
-    def _call(self, machine: SurveyedHost, method: str, path: str, body: Any = None) -> None:
-        def forward(line: str) -> None:
-            """Pass on warnings and the output of release steps. The rollout reports the rest."""
-            if line.startswith("warning: "):
-                self.say(f"warning: {machine.host}: {line.removeprefix('warning: ')}")
-            elif line.startswith(f"{path.partition('/')[0]} | "):
-                self.say(line)
-
-        route = f"/container/{path}"
-        self.client.request(machine.host, method, route, body, query=self._query, progress=forward)
 
 
 def _is_first_start(step: Step) -> bool:
@@ -737,35 +515,3 @@ def _is_first_start(step: Step) -> bool:
 def _has_check(step: Step) -> bool:
     """Return whether the step's installed container runs, and has a health check."""
     return bool(step.before and step.before.running and step.before.container.has_health_check)
-
-
-def _takes_endpoint(step: Step, machine: SurveyedHost, other: Container) -> bool:
-    """Return whether a step needs a port, an address or a name that `other` has on `machine`.
-
-    `other` keeps those even while it is stopped, so it has to be deleted first.
-    """
-    has_port = any(taken.collides(port) for taken in other.ports for port in step.container.ports)
-    has_address = any(
-        not set(network.addresses).isdisjoint(attachment.addresses)
-        for network in step.container.settings.networks
-        if (attachment := other.attachment(network.name))
-    )
-    has_name = step.container.given_name == other.given_name != ""
-    return machine is step.machine and (has_port or has_address or has_name)
-
-
-def _shares_data(step: Step, machine: SurveyedHost, other: Container) -> bool:
-    """Return whether a step's container can write to the same files as `other` on `machine`.
-
-    A volume is shared only on the same machine. A directory such as /srv/db counts on any machine,
-    because it may be on shared storage such as NFS.
-    """
-    return any(
-        mount.shares_writes(other_mount) and (mount.is_host_path or machine is step.machine)
-        for mount in {*step.upcoming.mounts, *step.upcoming.placed_mounts}
-        for other_mount in {*other.mounts, *other.placed_mounts}
-    )
-
-
-def _quiet(line: str) -> None:
-    """Drop a host's progress line."""

@@ -27,7 +27,7 @@ from unittest.mock import patch
 
 from services.containers.api.errors import ApiError, Conflict, NotFound
 from services.containers.client import Host
-from services.containers.deploy import images, lease, on_hosts, rollout
+from services.containers.deploy import images, lease, on_hosts, rollout, undo
 from services.containers.deploy.compose import project
 from services.containers.deploy.description import Description
 from services.containers.deploy.local_files import LocalFiles
@@ -68,6 +68,7 @@ def search(seeds: range, steps: int) -> Counter[str]:
         with (
             patch.object(images, "copy_image", history.hosts.copy_image),
             patch.object(rollout, "copy_volume", history.hosts.copy_volume),
+            patch.object(undo, "copy_volume", history.hosts.copy_volume),
             patch.object(lease, "held", lambda *_: nullcontext()),
         ):
             history.run("deploy", history.place, "")

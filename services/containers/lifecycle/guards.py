@@ -95,17 +95,18 @@ def dropped_volumes(old: Container, new: Container, existing: Collection[str]) -
     Args:
         existing: the volumes and directories that have files.
     """
-    paths = {mount.source: mount.path for mount in new.mounts}
+    new_paths = {mount.source: mount.path for mount in new.mounts}
     for mount in old.mounts:
         if mount.read_only or mount.source not in existing:
             continue
-        if mount.source not in paths:
+        if mount.source not in new_paths:
             yield (
                 f"{new.name} no longer mounts {mount.source}, which keeps the data of {mount.path};"
                 f" to use it again, add the volume {mount.source}:{mount.path}"
             )
         elif (mount.path, mount.source) not in {(kept.path, kept.source) for kept in new.mounts}:
-            yield f"{new.name} now has {mount.source} at {paths[mount.source]}, not {mount.path}"
+            new_path = new_paths[mount.source]
+            yield f"{new.name} now has {mount.source} at {new_path}, not {mount.path}"
 
 
 def outdated_volumes(container: Container, existing: Collection[str]) -> Iterator[str]:
@@ -116,6 +117,16 @@ def outdated_volumes(container: Container, existing: Collection[str]) -> Iterato
 
 def surprises(before: Record | None, new: Container, image: local_images.Image) -> Iterator[str]:
     """Warn of settings that are valid, but probably not what was meant."""
+    yield from _swapped_ports(new, image)
+    yield from _internal_networks(new)
+    if before:
+        yield from _rejected_image(before, new)
+    yield from _ineffective_limits(new)
+    if before:
+        yield from _image_left_by_rollback(before, new)
+
+
+def _swapped_ports(new: Container, image: local_images.Image) -> Iterator[str]:
     for port in new.ports:
         exposed = image.exposed_ports if port.protocol == "tcp" else ()
         if port.external in exposed and port.internal not in exposed:
@@ -123,32 +134,40 @@ def surprises(before: Record | None, new: Container, image: local_images.Image) 
                 f"the image exposes port {port.external}, but not {port.internal}; ports are"
                 f" written INTERNAL:EXTERNAL, so you may mean {port.external}:{port.internal}"
             )
-    internal_networks = [
-        joined_network
-        for joined_network in new.settings.networks
-        if network.is_internal(joined_network.name) or joined_network.internal
-    ]
-    for name in (
-        joined_network.name for joined_network in internal_networks if not joined_network.internal
-    ):
+
+
+def _internal_networks(new: Container) -> Iterator[str]:
+    """Warn of networks that are internal against the settings, and of ports that they cut off."""
+    networks = new.settings.networks
+    internal = [each for each in networks if network.is_internal(each.name) or each.internal]
+    for name in (each.name for each in internal if not each.internal):
         yield (
             f"the network {name} was created as internal, so it leads nowhere else; to change that,"
             f" stop its containers and run `sudo podman network rm {name}`"
         )
-    if new.ports and internal_networks and len(internal_networks) == len(new.settings.networks):
+    if new.ports and internal and len(internal) == len(networks):
         yield f"{new.name} has only internal networks, so its published ports do not work"
-    is_new_image = before and before.container.image_id != new.image_id
+
+
+def _rejected_image(before: Record, new: Container) -> Iterator[str]:
+    is_new_image = before.container.image_id != new.image_id
     if is_new_image and read(paths.rejected_image(new.name)) == new.image_id:
         yield f"{new.image} is now {new.image_id[:12]}, with which an update has failed"
+
+
+def _ineffective_limits(new: Container) -> Iterator[str]:
     if new.settings.memory and new.slice != UNLIMITED_SLICE:
         limit = systemd.memory_limit(f"{new.slice}.slice")
         if 0 < limit < new.settings.memory:
             yield f"the slice {new.slice} limits all its containers to {exact_size(limit)}"
     if (new.settings.memory or new.settings.cpus) and not new.has_controllers:
         yield "this host lacks the cgroup controllers for memory and CPU, so limits have no effect"
+
+
+def _image_left_by_rollback(before: Record, new: Container) -> Iterator[str]:
     # After a rollback, the tag may still name the image that the user has rolled back from.
     # Installing the same tag again would then bring that image back.
-    if before and before.previous and new.image == before.container.image:
+    if before.previous and new.image == before.container.image:
         is_back = before.previous.image_id == new.image_id != before.container.image_id
         if is_back:
             yield (

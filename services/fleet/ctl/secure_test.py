@@ -2,7 +2,7 @@ from subprocess import CompletedProcess
 
 import pytest
 
-from services.fleet.cluster.ca.issuer import new_authority
+from services.fleet.cluster.ca.issuer import new_ca
 from services.fleet.cluster.secure.facts import ClusterFacts, SecuringError
 from services.fleet.cluster.setup import creation
 from services.fleet.ctl import secure
@@ -13,7 +13,7 @@ NOW = 1_800_000_000
 
 def create(tmp_path, **options):
     plan = creation.Plan(tmp_path / "prod", **{"members": ("10.0.0.1",), **options})
-    creation.write(plan.directory, creation.render(plan, new_authority("prod", NOW), NOW)[0])
+    creation.write(plan.directory, creation.render(plan, new_ca("prod", NOW), NOW)[0])
     return plan
 
 

@@ -25,7 +25,7 @@ from services.fleet.api.server import listen, serve
 from services.fleet.api.worker_routes import WorkerRoutes
 from services.fleet.client.members import MemberClient, MemberError
 from services.fleet.cluster.ca import permissions
-from services.fleet.cluster.ca.issuer import new_authority
+from services.fleet.cluster.ca.issuer import new_ca
 from services.fleet.daemon import serving
 from services.fleet.daemon.worker import WorkerApi, commit_as_worker
 from services.fleet.metrics import Metrics
@@ -50,7 +50,7 @@ class Lab:
     """A member's API, and clients for it."""
 
     def __init__(self, directory):
-        self.directory, self.authority = directory, new_authority("test", time.time() - 100)
+        self.directory, self.authority = directory, new_ca("test", time.time() - 100)
         self.key, self.store, self.users = pki.new_key(), MemoryStore(), Users()
         self.registry, self.access = Registry(self.store), Access()
         self.roles = {"root": Role.ADMIN, "user:view": Role.VIEWER, WORKER: Role.VIEWER}
@@ -189,7 +189,7 @@ def test_both_sides_follow_a_new_ca(run):
     async def test(lab):
         client = lab.client("root")
         assert await client.call("GET", "units") == {}
-        lab.authority = new_authority("test", time.time())
+        lab.authority = new_ca("test", time.time())
         lab.paths("member")
         with pytest.raises(StoreError, match="certificate verify failed"):
             await client.call("GET", "units")

@@ -16,7 +16,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
-from services.fleet.cluster.ca.issuer import new_authority
+from services.fleet.cluster.ca.issuer import new_ca
 from services.fleet.cluster.setup import creation
 from services.lib.errors import StrakeError
 from services.lib.machine.identity import PATHS
@@ -74,7 +74,7 @@ class Site:
         plan = creation.Plan(
             Path(CREDENTIALS), hosts, metadata={"client": "yes"}, grants=(GRANTED_PREFIX,)
         )
-        files, _ = creation.render(plan, new_authority(plan.name, time.time()), time.time())
+        files, _ = creation.render(plan, new_ca(plan.name, time.time()), time.time())
         self.first_config = files[plan.member_file]
         self.members = self.boot(self.first_config, members)
         self.client = lab.start("client", config=(files[plan.worker_file] + _TIMING).encode())

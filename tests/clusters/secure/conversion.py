@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from services.fleet.cluster.ca.issuer import new_authority
+from services.fleet.cluster.ca.issuer import new_ca
 from services.fleet.cluster.setup import creation
 from tests.clusters import cluster
 from tests.harness.scenario import expect, expect_in
@@ -103,7 +103,7 @@ def _deliver_credentials(directory: Path, members: Sequence[System], target: Sys
     """Create the files that `./strake cluster init prod` would, in /root/prod on `target`."""
     addresses = tuple(system.address for system in members)
     plan, now = creation.Plan(directory / "prod", addresses, grants=("/app/",)), time.time()
-    creation.write(plan.directory, creation.render(plan, new_authority("prod", now), now)[0])
+    creation.write(plan.directory, creation.render(plan, new_ca("prod", now), now)[0])
     with tarfile.open(fileobj=(archive := io.BytesIO()), mode="w") as tar:
         tar.add(plan.directory, "prod")
     target.run("tar -x -C /root", stdin=archive.getvalue())

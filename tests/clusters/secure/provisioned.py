@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from services.fleet.cluster.ca.issuer import new_authority
+from services.fleet.cluster.ca.issuer import new_ca
 from services.fleet.cluster.setup import creation
 from services.lib.machine.identity import DEFAULT_LIFETIME_S
 from tests.clusters.cluster import POWER_OFF, names
@@ -83,7 +83,7 @@ def start(
         backend=backend,
     )
     now = time.time()
-    files, _ = creation.render(plan, new_authority(plan.name, now), now)
+    files, _ = creation.render(plan, new_ca(plan.name, now), now)
     hosts, fleet = names(members + workers), f"  fleet: {{agent-ttl: {agent_ttl}s}}\n"
     member_config = files[plan.member_file] + fleet + _SLOW_ETCD
     worker_config = files[plan.worker_file] + fleet

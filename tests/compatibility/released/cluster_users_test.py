@@ -3,7 +3,7 @@ import json
 import pytest
 import yaml
 
-from services.fleet.cluster.ca.issuer import new_authority
+from services.fleet.cluster.ca.issuer import new_ca
 from services.fleet.cluster.ca.seed import MemberSeed
 from services.lib.certificates import pki
 from tests.compatibility.released.cluster_users import listed_at, renewed_certificates
@@ -14,7 +14,7 @@ DAY = 86400
 
 @pytest.fixture
 def authority():
-    return new_authority("sample", RECORDED)
+    return new_ca("sample", RECORDED)
 
 
 @pytest.fixture

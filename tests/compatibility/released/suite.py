@@ -36,6 +36,12 @@ Check = tuple[Path, Callable[[Path], str]]
 Result = tuple[Path, str | StrakeError]
 """A sample, and its summary or its error."""
 
+_OLD_CODE_COMMIT = "3e2dd32"
+"""The released commit whose code `old_agent` and `old_publisher` run.
+
+Their programs (`*.py.in`) are written for this commit's modules, so they get no other sample.
+"""
+
 
 def program_checks(samples: Path) -> list[Check]:
     """Return the checks that write into the tree, and so must not run during a build."""
@@ -91,7 +97,7 @@ def lab_checks(samples: Path, new_lab: Callable[[], AbstractContextManager[Lab]]
 
 def agent_checks(samples: Path) -> list[Check]:
     """Return the checks that run a released update agent on a simulated disk. They take minutes."""
-    found = _find(samples, "3e2dd32/oci-export.tar.xz")
+    found = _find(samples, f"{_OLD_CODE_COMMIT}/oci-export.tar.xz")
     exports: list[Check] = [(sample, partial(old_agent.check, sample)) for sample in found]
     exports += [(sample, partial(old_publisher.check, sample)) for sample in found]
     commits = architectures.COMMITS

@@ -6,7 +6,7 @@ import pytest
 
 from services.containers.api.errors import Conflict, Invalid
 from services.containers.client import Host
-from services.containers.deploy import file_format, images, on_hosts, rollout, source
+from services.containers.deploy import file_format, images, on_hosts, rollout, source, undo
 from services.containers.deploy.compose import document, project
 from services.containers.deploy.local_files import LocalFiles, with_copies
 from services.containers.deploy.request import DeployRequest
@@ -104,6 +104,7 @@ def test_a_project_runs_on_one_host_and_moves_as_a_whole(read, monkeypatch):
     hosts = FakeHosts()
     monkeypatch.setattr(images, "copy_image", hosts.copy_image)
     monkeypatch.setattr(rollout, "copy_volume", hosts.copy_volume)
+    monkeypatch.setattr(undo, "copy_volume", hosts.copy_volume)
     order = DeployRequest(read(SHOP).description, "compose", [Host("one"), Host("two")])
     for _ in range(2):
         on_hosts.deploy(hosts, order, print)

@@ -18,7 +18,7 @@ from services.fleet.cluster.ca import (
     records,
     token,
 )
-from services.fleet.cluster.ca.issuer import new_authority
+from services.fleet.cluster.ca.issuer import new_ca
 from services.fleet.cluster.ca.joining import JoinError
 from services.fleet.cluster.ca.testkit import MEMBER_ID
 from services.fleet.registry import Change, Registry
@@ -70,7 +70,7 @@ def test_revoked_expired_and_wrong_tokens_are_refused_and_not_logged(cluster, ca
 
 
 def test_the_secret_is_not_sent_to_a_server_without_the_pinned_ca(cluster, monkeypatch):
-    other, sent = new_authority("other", time.time()), []
+    other, sent = new_ca("other", time.time()), []
     foreign = replace(token.parse(cluster.token()), ca_fingerprint=other.fingerprint).encode()
     encode = wire.encode_request
     monkeypatch.setattr(wire, "encode_request", lambda *a: sent.append(a[1]) or encode(*a))

@@ -7,7 +7,7 @@ import pytest
 
 from services.fleet.cluster.ca import bootstrap, grants, permissions, records
 from services.fleet.cluster.ca.etcd_auth import EtcdAuth
-from services.fleet.cluster.ca.issuer import new_authority
+from services.fleet.cluster.ca.issuer import new_ca
 from services.fleet.cluster.ca.testkit import MEMBER_ID, eventually
 from services.fleet.registry import Change
 from services.fleet.registry.gateway import GatewayStore
@@ -71,7 +71,7 @@ def test_a_member_registers_again_if_etcd_has_lost_it(cluster):
 
 
 def test_members_keep_their_ca_when_etcd_is_restored_from_before_a_rotation(cluster):
-    trust, old = cluster.state().trust, new_authority("old", time.time())
+    trust, old = cluster.state().trust, new_ca("old", time.time())
     cluster.edit(records.TRUST, trust, bundle=old.certificate, issuer=old.fingerprint)
     cluster.run(boot(cluster))
     assert cluster.state().trust.bundle == trust.bundle == cluster.paths.ca.read_text()

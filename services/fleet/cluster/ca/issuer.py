@@ -94,7 +94,7 @@ class ClusterCa:
         return issued + self.chain
 
 
-def new_authority(cluster: str, now: float) -> ClusterCa:
+def new_ca(cluster: str, now: float) -> ClusterCa:
     """Return a new self-signed CA. Its subject is unique, so that two CAs can share a bundle."""
     name, key = f"{cluster[:40]} cluster CA {secrets.token_hex(4)}", pki.new_key()
     return ClusterCa(self_sign(name, pki.load_key(key), now), key)

@@ -6,7 +6,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
 from services.fleet.cluster.ca import own_ca
-from services.fleet.cluster.ca.issuer import BACKDATE_S, ClusterCa, new_authority
+from services.fleet.cluster.ca.issuer import BACKDATE_S, ClusterCa, new_ca
 from services.fleet.cluster.setup.testkit import MACHINE, MEMBERS, foreign_ca, handshake
 from services.lib.certificates import pki
 from services.lib.certificates.pki import PkiError
@@ -30,14 +30,14 @@ def client(authority):
 
 @pytest.mark.parametrize("host", ["192.0.2.1", "2001:db8::1", "one.example"])
 def test_member_is_valid_only_for_its_hosts(tmp_path, host):
-    ca = ClusterCa.decode(new_authority("prod", NOW).encode())
+    ca = ClusterCa.decode(new_ca("prod", NOW).encode())
     handshake(tmp_path, ca.certificate, server(ca, [host]), client(ca), host)
     with pytest.raises(ssl.SSLError, match="mismatch"):
         handshake(tmp_path, ca.certificate, server(ca, [host]), client(ca), "192.0.2.9")
 
 
 def test_worker_cannot_be_a_server(tmp_path):
-    ca = new_authority("prod", NOW)
+    ca = new_ca("prod", NOW)
     worker = ca.issue_worker(PUBLIC, MACHINE, NOW, 600) + KEY
     handshake(tmp_path, ca.certificate, server(ca), worker)
     with pytest.raises(ssl.SSLError, match="purpose"):
@@ -45,14 +45,14 @@ def test_worker_cannot_be_a_server(tmp_path):
 
 
 def test_two_cas_share_a_bundle(tmp_path):
-    old, new = new_authority("prod", NOW), new_authority("prod", NOW)
+    old, new = new_ca("prod", NOW), new_ca("prod", NOW)
     handshake(tmp_path, old.certificate + new.certificate, server(new), client(old))
     with pytest.raises(ssl.SSLError):
         handshake(tmp_path, new.certificate, server(new), client(old))
 
 
 def test_validity_is_backdated_and_ends_with_the_ca():
-    ca = new_authority("p" * 63, NOW)
+    ca = new_ca("p" * 63, NOW)
     short = pki.describe(ca.issue_worker(PUBLIC, MACHINE, NOW, 60))
     assert (short.not_before, short.not_after) == (int(NOW) - BACKDATE_S, int(NOW) + 60)
     long = pki.describe(ca.issue_worker(PUBLIC, MACHINE, NOW, 1e12))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from cryptography import x509
 
-from services.fleet.cluster.ca.issuer import ClusterCa, cross_sign, new_authority, self_sign
+from services.fleet.cluster.ca.issuer import ClusterCa, cross_sign, new_ca, self_sign
 from services.lib.certificates import pki
 from services.lib.certificates.pki import PkiError
 
@@ -56,7 +56,7 @@ def adopt(
         anchor = self_sign(owners_ca.subject, private, now, key_id)
         intermediate = owners_ca.issuer != owners_ca.subject
         return ClusterCa(anchor, pki.encode_key(private), above if intermediate else "")
-    new = new_authority(cluster, now)
+    new = new_ca(cluster, now)
     cross_signed = cross_sign(new.certificate, owners_ca, private, now)
     return ClusterCa(new.certificate, new.key, cross_signed + above)
 

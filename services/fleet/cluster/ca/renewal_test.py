@@ -7,7 +7,7 @@ import pytest
 
 from services.fleet.cluster.ca import certificate, certificates, joining, records, renewal
 from services.fleet.cluster.ca.certificate import Certificate
-from services.fleet.cluster.ca.issuer import new_authority
+from services.fleet.cluster.ca.issuer import new_ca
 from services.fleet.cluster.ca.signer import Signer, SigningError
 from services.fleet.cluster.ca.testkit import MEMBER_ID, eventually
 from services.fleet.registry import Change
@@ -36,12 +36,12 @@ def test_the_time_of_renewal():
 
 
 def test_certificates_are_read_as_cryptography_reads_them():
-    authority = new_authority("prod", 2.4e9)  # Times from 2050 on have another encoding.
+    authority = new_ca("prod", 2.4e9)  # Times from 2050 on have another encoding.
     issued = authority.issue_user(pki.public_key(pki.new_key()), "user:a", 2.4e9, 3e8)
     ours, theirs = certificate.read(issued), pki.describe(issued)
     assert (ours.starts, ours.expires) == (theirs.not_before, theirs.not_after)
     assert ours.common_name == "user:a"
-    bundle = new_authority("prod", 0).certificate + authority.certificate
+    bundle = new_ca("prod", 0).certificate + authority.certificate
     assert ours.issuer_in(bundle) == authority.fingerprint
     for junk in "", "-----BEGIN CERTIFICATE-----\nMAA=\n-----END CERTIFICATE-----":
         with pytest.raises(ValueError, match="not a certificate"):

@@ -1,7 +1,7 @@
 import time
 
 from services.fleet.cluster.ca import certificate, leader, records, rotation, signing, token
-from services.fleet.cluster.ca.issuer import cross_sign, new_authority
+from services.fleet.cluster.ca.issuer import cross_sign, new_ca
 from services.fleet.cluster.ca.records import Enrollment, Status, Trust
 from services.fleet.cluster.ca.seed import MemberSeed
 from services.fleet.cluster.ca.testkit import MEMBER_ID, eventually
@@ -88,7 +88,7 @@ def test_the_owners_ca_is_not_dropped_silently(cluster, tmp_path):
 
 
 def test_a_retired_ca_cannot_name_a_successor():
-    old, new, forged = (new_authority(name, time.time()) for name in "abc")
+    old, new, forged = (new_ca(name, time.time()) for name in "abc")
 
     def endorse(by, ca):
         issuer = pki.load_certificates(by.certificate)[0]
@@ -101,7 +101,7 @@ def test_a_retired_ca_cannot_name_a_successor():
 
 
 def test_only_the_clusters_cas_are_replaced_in_a_file():
-    old, new, other = (new_authority(name, time.time()) for name in "abc")
+    old, new, other = (new_ca(name, time.time()) for name in "abc")
     trust = Trust(new.certificate, retired=(old.fingerprint,))
     both = other.certificate + old.certificate
     assert credentials.updated_cas(both, trust) == other.certificate + new.certificate

@@ -20,7 +20,7 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import serialization
 
 from services.fleet.cluster.ca import certificates, token
-from services.fleet.cluster.ca.issuer import ClusterCa, cross_sign, new_authority
+from services.fleet.cluster.ca.issuer import ClusterCa, cross_sign, new_ca
 from services.lib import files
 from services.lib.certificates import pki
 from services.lib.errors import StrakeError
@@ -60,7 +60,7 @@ def prepare_rotation(directory: str, cluster: str, given: str) -> dict[str, str]
     endorsed     the new CA's certificate signed by the old CA, for clients that miss the rotation
     """
     old, now = _authority(directory), time.time()
-    new = ClusterCa.decode(given) if given else new_authority(cluster, now)
+    new = ClusterCa.decode(given) if given else new_ca(cluster, now)
     (old_certificate,) = pki.load_certificates(old.certificate)
     (certificate,) = pki.load_certificates(new.certificate)
     if certificate.subject == old_certificate.subject or new.key == old.key:

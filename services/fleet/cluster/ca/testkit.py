@@ -34,7 +34,7 @@ from services.fleet.cluster.ca import certificates, joining, records, signing, t
 from services.fleet.cluster.ca.credentials import Credentials
 from services.fleet.cluster.ca.etcd_auth import EtcdAuth
 from services.fleet.cluster.ca.feature import WorkerFeature
-from services.fleet.cluster.ca.issuer import ClusterCa, new_authority
+from services.fleet.cluster.ca.issuer import ClusterCa, new_ca
 from services.fleet.cluster.ca.member_feature import MemberFeature
 from services.fleet.cluster.ca.renewal import Renewal
 from services.fleet.cluster.ca.signer import Job, Signer
@@ -108,7 +108,7 @@ class SecureCluster:
         self._more_routes = more_routes
         self.directory, self._cleanup, self.admin = directory, cleanup, directory / "prod"
         self._loop, self.paths = asyncio.new_event_loop(), Paths(directory / "member")
-        authority, now = new_authority("prod", time.time()), time.time()
+        authority, now = new_ca("prod", time.time()), time.time()
         plan = creation.Plan(self.admin, (LOOPBACK,), metadata={"role": "web"}, grants=("/seed/",))
         contents, self.bootstrap = creation.render(plan, authority, now)
         creation.write(self.admin, contents)

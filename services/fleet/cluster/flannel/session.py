@@ -93,26 +93,27 @@ async def run(
     # the key of its lease. That does not apply if the options have their own credentials or prefix:
     # the owner has then set up etcd's permissions, and each machine writes its own lease.
     is_owners_setup = _has_credentials(options) or options.etcd_prefix.rstrip("/") != PREFIX
-    # `secure` is the machine's identity if members allocate the subnets, and otherwise None.
-    secure = None if is_owners_setup else identity
+    members_allocate = identity is not None and not is_owners_setup
     async with AsyncExitStack() as stack:
         while (lock := try_lock(PATHS.owner_lock)) is None:
             await asyncio.sleep(_LOCK_RETRY_S)
         stack.callback(os.close, lock)
-        if shared and secure and config == etcd_config(Options(), identity):
+        if shared and members_allocate and config == etcd_config(Options(), identity):
             etcd = shared
         else:
             etcd = stack.enter_context(closing(GatewayClient(config)))
-        is_member = secure is not None and secure.is_member
-        subnets = Subnets(etcd, options.etcd_prefix, EtcdAuth(etcd) if is_member else None)
+        is_member = identity is not None and identity.is_member
+        grants_access = members_allocate and is_member
+        asks_member = members_allocate and not is_member
+        subnets = Subnets(etcd, options.etcd_prefix, EtcdAuth(etcd) if grants_access else None)
         local = Local(machine_id, options, member_addresses(identity), PATHS, say)
         acquire: Callable[[Claim], Awaitable[Acquired]] = subnets.acquire
-        if secure and not is_member:
-            acquire = partial(_ask_member, MemberClient(secure.paths, etcd))
+        if identity and asks_member:
+            acquire = partial(_ask_member, MemberClient(identity.paths, etcd))
         controller = Controller(machine_id, options, subnets, acquire, local, PATHS, say)
         # A worker asks a member once in each boot, even if its lease is current, so that the member
         # gives it write access to the lease's key.
-        controller.must_claim = bool(secure) and not (is_member or PATHS.granted.exists())
+        controller.must_claim = asks_member and not PATHS.granted.exists()
         stack.enter_context(monitor.watching(controller.wake))
         if options.healthz_port:
             stack.callback((await serve_health(options.healthz_ip, options.healthz_port)).close)

@@ -181,29 +181,17 @@ class Monitor:
             self._posted = posting
 
     async def check(self, fresh: bool = False) -> Report:
-        """Examine the cluster. With `fresh`, nothing is taken from an earlier check.
+        """Examine the cluster.
 
-        `fresh` is set when a person asks. On a worker's periodic check it is not, and the worker
-        surveys etcd only if it cannot use a member's report or the registry, or doubts its clock.
+        `fresh` is set when a person asks. Nothing is then taken from an earlier check.
         """
         report, identity = Report(), self._host.identity
         if not self._is_worker:
-            await self._survey(report, fresh)
-            if diagnosis.has_quorum(report.members):
-                await self._read_registry(report)
-            if self._conflicts:
-                unhealthy = (m.host for m in report.members if m.state is not State.HEALTHY)
-                report.problems += await self._conflicts.probe(unhealthy)
+            await self._check_as_member(report, fresh)
         elif fresh:
-            await until_first_error(self._survey(report, fresh), self._ask_member(report, "health"))
-            if diagnosis.has_quorum(report.members):
-                await self._read_registry(report)
+            await self._check_fully_as_worker(report)
         else:
-            has_answer, has_registry = await until_first_error(
-                self._ask_member(report, "problems"), self._read_registry(report)
-            )
-            if report.doubts_clock or not (has_answer and has_registry):
-                await self._survey(report, fresh)
+            await self._check_cheaply_as_worker(report)
         if identity:
             report.problems += _of_certificates(identity, report.facts)
         # A machine with a wrong clock reports `own-clock`, and tells the others, who list it as
@@ -213,6 +201,34 @@ class Monitor:
             [found for found in report.problems if (found.kind, found.subject) != own_notice]
         )
         return report
+
+    async def _check_as_member(self, report: Report, fresh: bool) -> None:
+        """Examine etcd and the registry directly. Each machine of an open cluster does so too."""
+        await self._survey(report, fresh)
+        if diagnosis.has_quorum(report.members):
+            await self._read_registry(report)
+        if self._conflicts:
+            unhealthy = (m.host for m in report.members if m.state is not State.HEALTHY)
+            report.problems += await self._conflicts.probe(unhealthy)
+
+    async def _check_fully_as_worker(self, report: Report) -> None:
+        """Survey etcd while a member makes a fresh check too, and then read the registry."""
+        await until_first_error(
+            self._survey(report, fresh=True), self._ask_member(report, "health")
+        )
+        if diagnosis.has_quorum(report.members):
+            await self._read_registry(report)
+
+    async def _check_cheaply_as_worker(self, report: Report) -> None:
+        """Take the problems that a member already knows, and read the registry.
+
+        etcd is surveyed only if one of the two fails, or if this machine doubts its clock.
+        """
+        has_answer, has_registry = await until_first_error(
+            self._ask_member(report, "problems"), self._read_registry(report)
+        )
+        if report.doubts_clock or not (has_answer and has_registry):
+            await self._survey(report, fresh=False)
 
     async def _survey(self, report: Report, fresh: bool) -> None:
         report.members = await self._surveyor.survey(self._host.etcd.servers, fresh)

@@ -5,13 +5,13 @@ from dataclasses import asdict, replace
 
 import pytest
 
-from services.fleet.cluster.ca.issuer import new_authority
+from services.fleet.cluster.ca.issuer import new_ca
 from services.fleet.cluster.ca.seed import MemberSeed
 from services.fleet.cluster.secure.facts import ClusterFacts, MachineFacts, SecuringError
 from services.fleet.cluster.secure.procedure import Procedure
 
 MEMBERS, WORKERS = ("10.0.0.1", "10.0.0.2", "10.0.0.3"), ("10.0.0.4", "10.0.0.5")
-AUTHORITY = new_authority("prod", 1_800_000_000)
+AUTHORITY = new_ca("prod", 1_800_000_000)
 SEED = MemberSeed("prod", MEMBERS, AUTHORITY.encode(), AUTHORITY.certificate)
 READ_ONLY = {"describe-machine", "describe-cluster", "await-etcd", "audit"}
 

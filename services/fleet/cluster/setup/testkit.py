@@ -21,7 +21,7 @@ from cryptography.hazmat.primitives.asymmetric import ed25519
 
 from services.fleet import interfaces
 from services.fleet.cluster.ca import certificates
-from services.fleet.cluster.ca.issuer import new_authority
+from services.fleet.cluster.ca.issuer import new_ca
 from services.fleet.cluster.ca.seed import MemberSeed
 from services.fleet.cluster.setup.etcd_api import (
     LOOPBACK,
@@ -38,7 +38,7 @@ MEMBERS = ("192.0.2.1", "192.0.2.2", "192.0.2.3")
 
 
 def member_seed(**fields: Any) -> MemberSeed:
-    authority = new_authority("prod", time.time())
+    authority = new_ca("prod", time.time())
     ca = {"authority": authority.encode(), "bundle": authority.certificate}
     return MemberSeed(**{"name": "prod", "members": MEMBERS, **ca, **fields})
 
