@@ -21,7 +21,7 @@ from services.update import settings
 from services.update.agent import server_state
 from services.update.agent.engine import Engine, Environment
 from services.update.agent.installer import ThisMachine
-from services.update.agent.reboot import GRACE
+from services.update.agent.reboot_schedule import MIN_REBOOT_DELAY
 from services.update.agent.server_link import ServerAccess
 from services.update.errors import UnsupportedError, UpdateServerError
 from services.update.install.attempt import Repository
@@ -305,7 +305,7 @@ def test_the_server_can_only_shorten_the_interval(world, asked, least):
 
 def test_frequent_checks_do_not_keep_restarting_the_reboot_timer(world):
     world.check(replace(OFFER, poll_interval_s=5))
-    assert world.next_check > 2 * GRACE.total_seconds()
+    assert world.next_check > 2 * MIN_REBOOT_DELAY.total_seconds()
 
 
 def test_retry_after_is_obeyed(world):

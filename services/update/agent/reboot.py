@@ -31,23 +31,17 @@ from services.update import settings
 from services.update.agent import hooks, reboot_approval, reboot_notice, reboot_schedule
 from services.update.agent.reboot_notice import NOTICE
 from services.update.agent.reboot_schedule import (
-    GRACE,
+    MIN_REBOOT_DELAY,
     SERVICE,
     hooks_time,
-    need,
     next_reboot,
     off_reason,
+    pending_reboot,
 )
 from services.update.agent.reboot_timing import Timing
 from services.update.agent.schedule import INTERVAL
 from services.update.errors import UpdateError
-from services.update.locksmith import (
-    discovery,
-    locks,
-    notices,
-    preparation,
-    reboot_record,
-)
+from services.update.locksmith import discovery, locks, notices, preparation, reboot_record
 from services.update.locksmith.errors import LockError, RebootPostponedError
 from services.update.locksmith.release import RETRY
 from services.update.machine import boot, status
@@ -163,18 +157,18 @@ def _postpone(error: StrakeError) -> None:
 def _attempt() -> int:
     """Reboot if it is time, or else schedule the reboot. Return the exit status."""
     config, now, state = settings.load(), utc_now(), status.load()
-    pending = need(state)  # The staged update or the requested reboot, if there is one.
+    pending = pending_reboot(state)  # The staged update or the requested reboot, if there is one.
     if pending is None or config.strategy is Strategy.OFF:
         print(off_reason(config) if pending else "no update is staged")
         reboot_schedule.REQUESTED.unlink(missing_ok=True)
         notices.clear(notices.POSTPONED)
         return 0
-    if (hold := reboot_approval.hold(config, state)) is not None:
-        raise reboot_approval.HeldError(hold.text)
+    if (objection := reboot_approval.last_objection(config, state)) is not None:
+        raise reboot_approval.HeldError(objection.text)
     at = next_reboot(config, now, pending.since)
     if at == now:
         perform_reboot(config, pending.version)
-    elif at is not None and at - now <= GRACE:
+    elif at is not None and at - now <= MIN_REBOOT_DELAY:
         # The reboot is due within seconds. A timer could fire while this service is still running,
         # and would then have no effect, so systemd is asked to run the service again.
         return RETRY
@@ -188,7 +182,7 @@ def _check_again(before: Settings, version: str) -> None:
 
     `before` has the settings with which the reboot was planned, and its lock was chosen.
     """
-    config, now, pending = settings.load(), utc_now(), need(status.load())
+    config, now, pending = settings.load(), utc_now(), pending_reboot(status.load())
     if config.strategy is Strategy.OFF:
         raise RebootPostponedError(off_reason(config))
     if pending is None or pending.version != version:

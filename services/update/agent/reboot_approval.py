@@ -32,7 +32,7 @@ class HeldError(UpdateError):
     """
 
 
-def hold(config: Settings, state: State) -> omaha.Reason | None:
+def last_objection(config: Settings, state: State) -> omaha.Reason | None:
     """Return the update server's objection to the reboot as of the last check, or None."""
     return server_state.load().hold(state) if _is_needed(config, state) else None
 
@@ -51,7 +51,7 @@ def obtain(config: Settings, state: State) -> None:
         (objection,) = json.loads(proc.run(argv).text)["data"]
     except StrakeError as error:
         # The agent did not answer. If the server objected at the last check, that still stands.
-        if (reason := hold(config, state)) is not None:
+        if (reason := last_objection(config, state)) is not None:
             raise HeldError(reason.text) from error
         raise RebootPostponedError(f"the update server was not asked: {error.message}") from error
     # The agent answers with the server's reason, or with "" if the reboot may go ahead.

@@ -27,7 +27,7 @@ from services.update.settings import Settings, Strategy
 SERVICE = "update-reboot.service"
 _TIMER = "update-reboot.timer"
 
-GRACE = datetime.timedelta(seconds=10)
+MIN_REBOOT_DELAY = datetime.timedelta(seconds=10)
 """Minimum delay before the reboot, so that the client receives the result of the update."""
 
 REQUESTED = Path("/run/strake/reboot-requested")
@@ -44,7 +44,7 @@ class RebootReason(NamedTuple):
     since: datetime.datetime
 
 
-def need(state: State) -> RebootReason | None:
+def pending_reboot(state: State) -> RebootReason | None:
     """Return the reason to reboot, if there is one."""
     if version := status.resting_status(state, boot_id()).version:
         return RebootReason(version, state.history[-1].time)
@@ -66,10 +66,10 @@ def next_reboot(
 
 def report(config: Settings, state: State, now: datetime.datetime) -> Report:
     """Describe the pending reboot and the reboot lock, for `strakectl status`."""
-    pending = need(state)
+    pending = pending_reboot(state)
     at = None
     # `held` means that the update server has not allowed the reboot yet.
-    held = reboot_approval.hold(config, state) is not None
+    held = reboot_approval.last_objection(config, state) is not None
     # If two reboots in a row have not started the staged version, for example because the firmware
     # prefers another disk, the machine stops rebooting for that version.
     is_given_up = pending is not None and pending.version and state.reboot_is_futile
@@ -119,7 +119,7 @@ def own_wait() -> str:
     return "the reboot is left to the owner"
 
 
-def schedule(delay: datetime.timedelta = GRACE) -> None:
+def schedule(delay: datetime.timedelta = MIN_REBOOT_DELAY) -> None:
     """Schedule the reboot according to the settings, replacing any earlier schedule.
 
     Raises:
@@ -127,7 +127,7 @@ def schedule(delay: datetime.timedelta = GRACE) -> None:
     """
     now, config = utc_now(), settings.load()
     try:
-        pending = need(status.load())
+        pending = pending_reboot(status.load())
     except status.StateError:
         pending = None
     at = next_reboot(config, now + delay, pending.since if pending else None)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 
 from services.lib.errors import StrakeError
@@ -41,9 +41,9 @@ def prepare(host: ExtensionHost) -> frozenset[str]:
         print(f"<3>the extensions cannot be rearranged: {error}", file=sys.stderr)
     for note in inventory.lists.notes:
         print(f"<4>{note}", file=sys.stderr)
-    lost = (
-        _lost(inventory, other) if other and other < inventory.running and host.on_trial() else ()
-    )
+    lost: Iterable[str] = ()
+    if other and other < inventory.running and host.is_boot_counted():
+        lost = _lost(inventory, other)
     (run / "lost").write_text("".join(f"{line}\n" for line in lost))
     return inventory.managed
 

@@ -114,7 +114,7 @@ class ExtensionHost:
         link = f"/etc/systemd/system/sysinit.target.wants/systemd-{kind.name}.service"
         return self.path(link).is_symlink()
 
-    def on_trial(self) -> bool:
+    def is_boot_counted(self) -> bool:
         """Return whether the boot loader counted this boot, so that a failure rolls back."""
         variables = self.path("/sys/firmware/efi/efivars").glob("LoaderBootCountPath-*")
         return any(variables) or self.path("/run/strake/boot-count").exists()

@@ -312,7 +312,7 @@ class _Job:
         version, downloader = self._offer.version, self._downloader
         self._report_progress(Operation.UPDATE_AVAILABLE)
         verity = downloader.fetch_uki()
-        require_bootable(self._machine, downloader.kernel, version)
+        require_bootable(self._machine, downloader.uki_path, version)
         release = slots.SlotRelease(
             version,
             verity.partition,
@@ -336,7 +336,7 @@ class _Job:
             if isinstance(step, slots.InstallUki):
                 self._report_progress(Operation.FINALIZING)
             self._machine.apply(
-                step, downloader.kernel, lambda device: downloader.write(verity, device)
+                step, downloader.uki_path, lambda device: downloader.write(verity, device)
             )
         self._report_progress(Operation.UPDATED_NEED_REBOOT)
         return Outcome(

@@ -30,7 +30,7 @@ from services.update.machine.space import require_space
 from services.update.machine.status import Operation
 from services.update.machine.write_behind import CacheLimiter, OffsetWriter, drop_cache
 
-_KERNEL, _DELTA, _BLOCKS = "kernel.efi", "difference", "blocks"
+_UKI, _DELTA, _BLOCKS = "kernel.efi", "difference", "blocks"
 
 ReportProgress = Callable[[Operation, float], None]
 
@@ -52,7 +52,7 @@ class Downloader:
     Call `fetch_uki`, `fetch_slot` and `write` in that order. Only `write` changes the slot.
 
     Attributes:
-        kernel: the path of the release's UKI, valid once `fetch_uki` has returned.
+        uki_path: the path of the release's UKI, valid once `fetch_uki` has returned.
     """
 
     def __init__(
@@ -65,7 +65,7 @@ class Downloader:
         report: ReportProgress,
         flavor: str = flavors.DEFAULT,
     ) -> None:
-        self.kernel = work / _KERNEL
+        self.uki_path = work / _UKI
         self._counter = ranges.ByteCounter()
         self._percent: int | None = None
         self._machine = machine
@@ -95,10 +95,10 @@ class Downloader:
         """Copy, rebuild or download the UKI, and return the dm-verity parameters in it."""
         installed = self._installed_uki()
         if installed is not None:
-            shutil.copyfile(installed, self.kernel)
+            shutil.copyfile(installed, self.uki_path)
         elif not self._rebuild_uki_from_delta():
-            self._fetch(self._target(self._offer.uki), self.kernel)
-        with self.kernel.open("rb") as image:
+            self._fetch(self._target(self._offer.uki), self.uki_path)
+        with self.uki_path.open("rb") as image:
             line = uki.command_line(image)
         if version_of(line) != self._offer.version:
             raise IntegrityError(f"the UKI of {self._offer.version} has version {version_of(line)}")
@@ -151,9 +151,9 @@ class Downloader:
         path = self._work / _DELTA
         self._fetch(found.target, path)
         try:
-            with self.kernel.open("w+b") as image:
+            with self.uki_path.open("w+b") as image:
                 delta.write_uki(path, old, image)
-            if files.sha256(self.kernel) != self._offer.uki.sha256:
+            if files.sha256(self.uki_path) != self._offer.uki.sha256:
                 raise IntegrityError("the rebuilt UKI does not match the signed release")
         except UpdateError as error:
             self._log_delta_failure(error)
@@ -285,7 +285,7 @@ class Downloader:
 
 def clear(work: Path) -> None:
     """Delete the downloaded files, once they are no longer needed."""
-    for name in (_KERNEL, _DELTA, _BLOCKS):
+    for name in (_UKI, _DELTA, _BLOCKS):
         (work / name).unlink(missing_ok=True)
 
 

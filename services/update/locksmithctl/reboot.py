@@ -46,7 +46,7 @@ def reboot_now(call: Invocation) -> Result:
         elif _is_held_by_hand(target):
             print("The lock was taken by hand, and stays held until unlock", file=sys.stderr)
             needed = None
-    pending = reboot_schedule.need(agent_status.load())
+    pending = reboot_schedule.pending_reboot(agent_status.load())
     version = pending.version if pending else ""
     if not any(hooks.hooks(hooks.DRAIN)):
         preparation.check_inhibitors(LockError)

@@ -33,7 +33,7 @@ from services.update_server.model.settings import MAX_PERIOD
 from services.update_server.policy import lifecycle
 from services.update_server.store import (
     audit,
-    evidence,
+    canaries,
     machines,
     participants,
     samples,
@@ -199,7 +199,7 @@ async def _forget(db: Database, group: tuple[str, str], now: float, since: float
         kept = machine.left_version != ""
         if locked and (rollout := locked.rollout):
             kept |= machine.id.in_([trial.pilot for trial in rollout.barriers if not trial.passed])
-            kept |= evidence.is_canary(rollout)
+            kept |= canaries.is_canary(rollout)
             if rollout.percent < 100:
                 kept |= (machine.version == rollout.version) & machine.updated_at.is_not(None)
         found = await machines.lock_unseen(conn, group, [State.GONE], since, _CHUNK, ~kept)

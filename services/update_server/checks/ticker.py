@@ -39,10 +39,17 @@ from services.update_server.checks.transaction import (
 from services.update_server.context import Server
 from services.update_server.errors import UnavailableError
 from services.update_server.model import Group, Rollout, RolloutState, State
-from services.update_server.policy import clock, evidence, lifecycle, stalls, widening
-from services.update_server.policy import rollouts as rules
-from services.update_server.policy.decision import GroupState, fallbacks
-from services.update_server.policy.evidence import Count, GroupCount, Snapshot
+from services.update_server.policy import (
+    clock,
+    following,
+    lifecycle,
+    machine_counts,
+    stalls,
+    widening,
+)
+from services.update_server.policy.decision import fallbacks
+from services.update_server.policy.group_state import GroupState
+from services.update_server.policy.machine_counts import Count, GroupCount, Snapshot
 from services.update_server.store import groups, machines, rollouts, rows, samples
 from services.update_server.store.catalog import Catalogs
 from services.update_server.store.evidence import snapshot
@@ -171,15 +178,15 @@ class Ticker:
         # Count the machines of each rollout that is unfinished, or that some machine still needs.
         counted = []
         for candidate in filter(None, (*unlocked.earlier.values(), rollout)):
-            whole = evidence.of_group(candidate, counts)
-            if candidate.state in _COUNTED or evidence.is_wanted(candidate, whole):
+            whole = machine_counts.of_group(candidate, counts)
+            if candidate.state in _COUNTED or machine_counts.is_wanted(candidate, whole):
                 counted.append((whole, await self._snapshot(unlocked, candidate, whole)))
         has_updating_machines = any(count.state in lifecycle.MAY_FALL_SILENT for count in counts)
         silent_since = self._silent_since(group) if has_updating_machines else None
         before = unlocked.rollout, dict(unlocked.earlier)
         self._advance(unlocked, counted, counts, self._clock(), since)
         has_changed = (unlocked.rollout, unlocked.earlier) != before
-        if not (has_changed or silent_since or rules.version_to_follow(catalog, group)):
+        if not (has_changed or silent_since or following.version_to_follow(catalog, group)):
             return
         async with self._db.write() as conn:
             locked = await lock_group(conn, self._catalogs, key, self._clock)
@@ -228,7 +235,7 @@ class Ticker:
                 state.put(widening.tick(state, rollout, whole, found, now, since))
         if current := state.rollout:
             own = (found for _, found in counted if found.rollout.id == current.id)
-            whole, found = evidence.of_group(current, counts), next(own, Snapshot(current))
+            whole, found = machine_counts.of_group(current, counts), next(own, Snapshot(current))
             state.rollout = stalls.watch(state, current, whole, found, now)
 
     async def _snapshot(self, state: GroupState, rollout: Rollout, whole: GroupCount) -> Snapshot:
@@ -289,6 +296,6 @@ def _wanted_earlier(state: GroupState, counts: list[Count]) -> set[str]:
     """Return the versions of the earlier rollouts that some machine could still get."""
     present = [count for count in counts if count.state != State.GONE]
     # `EXEMPT` are the reasons of machines that no rollout is meant for, such as pinned ones.
-    running = {count.version for count in present if count.reason not in evidence.EXEMPT}
+    running = {count.version for count in present if count.reason not in machine_counts.EXEMPT}
     wanted = {version for current in running for version in fallbacks(state, current)}
     return wanted & set(state.group.earlier)

@@ -33,7 +33,9 @@ from services.update_server.checks.admission import Admission
 from services.update_server.model import Event, Group, MachineRecord, Participant, Report, Rollout
 from services.update_server.model.files import ServedFiles
 from services.update_server.policy import lifecycle
-from services.update_server.policy.decision import Decision, GroupState, fallbacks, poll_interval
+from services.update_server.policy.change import Change
+from services.update_server.policy.decision import Decision, fallbacks, poll_interval
+from services.update_server.policy.group_state import GroupState
 from services.update_server.store import (
     audit,
     groups,
@@ -161,7 +163,7 @@ async def save_group(conn: AsyncConnection, locked: LockedGroup, now: float) -> 
         await groups.add_grants(conn, state.group, downloads, reboots, now)
 
 
-async def save_timelines(conn: AsyncConnection, changes: Sequence[lifecycle.Change]) -> None:
+async def save_timelines(conn: AsyncConnection, changes: Sequence[Change]) -> None:
     """Store the new events, and put the alarms into the audit log, which triggers webhooks."""
     await machines.add_events(conn, (event for change in changes for event in change.events))
     for change in changes:
@@ -201,7 +203,7 @@ class Batch:
         self._machines: dict[tuple[str, str], MachineRecord] = {}
         """The machines as the requests so far have left them."""
         self._event_ids: set[tuple[str, str, str]] = set()
-        self._changes: list[lifecycle.Change] = []
+        self._changes: list[Change] = []
         self._strays: dict[strays.Problem, list[tuple[Report, str]]] = {}
         """The requests that name an unknown group or share an ID, each with an explanation."""
 

@@ -7,7 +7,7 @@ from services.lib.release.version import parse_version
 from services.lib.trust import Blob, Offer
 from services.update.install.choice import in_rollout
 from services.update_server.model import EventKind, Plan, Stage, State, TimeWindow
-from services.update_server.policy import rollouts, shares
+from services.update_server.policy import following, rollouts, shares
 from services.update_server.policy.testkit import NEW, NEWEST, OLD, World
 
 IDS = [f"{number:032x}" for number in range(10_000)]
@@ -88,7 +88,7 @@ def test_the_highest_version():
 def test_a_release_without_a_rollout_is_named():
     world = World(follow=False)
     world.sign(NEWEST)
-    assert rollouts.version_to_follow(world.state.catalog, world.state.group) is None
+    assert following.version_to_follow(world.state.catalog, world.state.group) is None
     assert world.check("a", NEW) == "no-rollout"
 
 

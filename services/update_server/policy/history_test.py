@@ -7,12 +7,13 @@ import pytest
 
 from services.update_server.policy import (
     decision,
-    evidence,
     obstacles,
     replacement,
     rollouts,
+    stage_parts,
     stages,
     stalls,
+    thresholds,
 )
 from services.update_server.policy.testkit_fleet import live_through
 from services.update_server.policy.testkit_history import RULES, History, search
@@ -42,7 +43,7 @@ def test_a_canary_with_a_full_disk_does_not_hold_up_daily_releases():
 @pytest.mark.parametrize(
     ("rule", "module", "name", "fault"),
     [
-        ("evidence", evidence, "part_of", lambda *_, **__: evidence.Part.PROOF),
+        ("evidence", stage_parts, "part_of", lambda *_, **__: stage_parts.Part.PROOF),
         ("variant", stages, "take_place", lambda rollout, *_: rollout),
         ("canaries", rollouts, "lacks_canaries", lambda _: False),
         ("idle time", obstacles, "restriction", lambda *_: None),
@@ -66,8 +67,8 @@ def test_the_search_finds_a_fault_that_is_put_back(monkeypatch, rule, module, na
     ("rule", "module", "name", "fault"),
     [
         ("arrives", replacement, "_still_useful", lambda *_: ()),
-        ("arrives", evidence, "_part_before_update", lambda *_: evidence.Part.EXPECTED),
-        ("no stop", rollouts, "excess", lambda rollout: "failed" if rollout.failed else ""),
+        ("arrives", stage_parts, "_part_before_update", lambda *_: stage_parts.Part.EXPECTED),
+        ("no stop", thresholds, "excess", lambda rollout: "failed" if rollout.failed else ""),
         ("says so", stalls, "watch", lambda _, rollout, *__: rollout),
     ],
     ids=["each release starts again", "fixed members", "errors stop", "no alarm"],

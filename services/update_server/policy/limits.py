@@ -1,6 +1,6 @@
 """What a group's limits and time windows still allow.
 
-The module `decision` calls the `*_wait` functions when a machine checks for an update. Each returns
+The module `pacing` calls the `*_wait` functions when a machine checks for an update. Each returns
 a `Wait`, the reason why the machine may not go on yet, or None if nothing stands in its way.
 
 An operator can limit how many machines update at once, in all and in each *zone*, such as a rack.

@@ -15,7 +15,7 @@ from typing import NamedTuple
 from services.update_server.model import Evidence, Rollout
 from services.update_server.policy import architecture, halts
 from services.update_server.policy.catalog import above
-from services.update_server.policy.decision import GroupState
+from services.update_server.policy.group_state import GroupState
 
 REPAIR_REPOSITORY = "see the server's log, and check the repository with `./strake verify`"
 

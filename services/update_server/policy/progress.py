@@ -44,10 +44,10 @@ from services.update_server.model import (
     State,
 )
 from services.update_server.model.settings import DEFAULT_INTERVAL
-from services.update_server.policy import evidence, limits, obstacles, rollouts, stages
+from services.update_server.policy import holds, limits, obstacles, rollouts, stages
 from services.update_server.policy.catalog import above
-from services.update_server.policy.decision import GroupState
-from services.update_server.policy.evidence import DAY, GroupCount
+from services.update_server.policy.group_state import GroupState
+from services.update_server.policy.machine_counts import DAY, GroupCount, is_enough
 from services.update_server.policy.obstacles import Obstacle
 from services.update_server.policy.waits import moment
 
@@ -204,7 +204,7 @@ def blocker(
     if is_all_tried and whole.silent:
         text = f"waiting for {counted(whole.silent, 'machine')} that stopped reporting"
         return Obstacle(text, _look_at(names))
-    if is_all_tried and whole.failed and not evidence.is_enough(rollout, whole.updated, whole):
+    if is_all_tried and whole.failed and not is_enough(rollout, whole.updated, whole):
         text = f"too few updates succeeded: {counted(whole.failed, 'machine')} failed"
         return Obstacle(text, f"{_look_at(names)}; `rollout reset --retry` tries again now")
     # If all machines were installed with the version, no update can prove the stage.
@@ -230,7 +230,7 @@ def _held_up(rollout: Rollout, names: str) -> Iterator[Obstacle]:
         f"{_look_at(names)}; the rollout goes on when they work again, or after `instance delete`"
         " for retired ones, or after `rollout reset`"
     )
-    for hold in rollouts.held(rollout):
+    for hold in holds.reasons(rollout):
         yield Obstacle(f"on hold: {hold}", hint)
     for variant, found in rollout.evidence.items():
         if found.stuck:

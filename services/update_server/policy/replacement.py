@@ -26,14 +26,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from services.update_server.errors import ConflictError, InvalidError
-from services.update_server.model import (
-    Group,
-    Halt,
-    Rollout,
-    RolloutState,
-    version_key,
-)
-from services.update_server.policy import halts, rollouts
+from services.update_server.model import Group, Halt, Rollout, RolloutState, version_key
+from services.update_server.policy import following, halts, rollouts
 from services.update_server.policy.catalog import Catalog, above
 
 _MAX_COMPLETE = 50
@@ -58,7 +52,7 @@ def retire(
         # pause, and is then halted from the moment of its creation. For example, 401.0.0 goes on
         # behind 402.0.0, which is paused and then withdrawn. The channel returns to 401.0.0, whose
         # new rollout starts paused. That pause was meant for 402.0.0, so 401.0.0 still goes on.
-        is_automatic = rollout.created_by == rollouts.AUTOMATIC
+        is_automatic = rollout.created_by == following.AUTOMATIC
         is_inherited = is_automatic and rollout.halted_at == rollout.created_at
         if not is_inherited:
             versions.discard(version)
@@ -96,7 +90,7 @@ def adopt(catalog: Catalog, group: Group, rollout: Rollout) -> Group:
     # An automatic rollout normally gets the group's `next_plan`. If it has another, the channel has
     # returned to an earlier version, and the rollout resumes the plan that this version had.
     # Neither that old plan nor a downgrade's plan may become the plan of the next rollouts.
-    is_continued = rollout.created_by == rollouts.AUTOMATIC and rollout.plan != group.next_plan
+    is_continued = rollout.created_by == following.AUTOMATIC and rollout.plan != group.next_plan
     return replace(
         group,
         rollout_id=rollout.id,
@@ -177,7 +171,7 @@ def steered(group: Group, old: Rollout, new: Rollout) -> Group:
     cancellation adds one. An approval does not lift the halt if the rollout has a `note`, which
     says why its version was stopped before. That takes a reset.
     """
-    approved = new.approved_by != old.approved_by and new.created_by != rollouts.AUTOMATIC
+    approved = new.approved_by != old.approved_by and new.created_by != following.AUTOMATIC
     if new.resets != old.resets or (approved and not new.note):
         return halts.lift(group, new.version)
     return rollouts.remember(group, new, new.halted_at or 0.0)

@@ -1,4 +1,4 @@
-"""What operators and failures do to a rollout. Each function returns the new record.
+"""What operators and rollbacks do to a rollout. Each function returns the new record.
 
 A rollout takes one version to a group of machines. Its *plan* has either stages, such as 10 %, 50 %
 and 100 %, or a steadily growing *ramp*. A first stage of 0 % has only the named *canaries*. A stage
@@ -23,7 +23,7 @@ Three things keep machines from getting the version after failures:
 - A stop or a cancellation also *halts* the version in the group, which outlasts the rollout.
 
 For example, a machine rolls back 402.0.0. `brake` stops the rollout, and `remember` halts the
-version. If the channel later returns to 402.0.0, `follow` creates a rollout that is stopped too.
+version. If the channel later returns to 402.0.0, `under_halt` stops its new rollout too.
 
 An operator's pause also outlasts a rollout. If a paused rollout is superseded, its state is no
 longer `PAUSED`, so `was_paused` records the pause.
@@ -34,27 +34,21 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
-from services.lib.text.plural import counted
 from services.update_server.errors import ConflictError, InvalidError
-from services.update_server.model import Evidence, Group, Plan, Rollout, RolloutState, VariantStage
-from services.update_server.policy import halts, stages
+from services.update_server.model import (
+    Evidence,
+    Group,
+    Plan,
+    Rollout,
+    RolloutState,
+    VariantStage,
+    version_key,
+)
+from services.update_server.policy import halts, stages, thresholds
 from services.update_server.policy.catalog import Catalog, above
 
-AUTOMATIC = "server"
-"""The author of the rollouts that a group starts by itself."""
-
-_DEFAULT_STOP_FAILURES = 3
-_DEFAULT_STOP_PERCENT = 5
 SERVING = (RolloutState.RUNNING, RolloutState.FINISHED)
 """The states in which machines get the version."""
-_INHERITED = (
-    *("granted", "succeeded", "failed", "rolled_back", "silent", "had_members", "retry_before"),
-    *("brake_granted", "brake_failed", "brake_rolled_back", "resets", "failed_barriers"),
-    "variants",
-)
-"""The counts that a new rollout takes over from an earlier one of the same version."""
-_PROGRESS = ("stage", "percent", "skipped", "cleared", "barriers")
-"""The fields that it also takes over if it continues where the earlier rollout was."""
 _CURRENT = (*SERVING, RolloutState.PENDING, RolloutState.PAUSED, RolloutState.STOPPED)
 
 
@@ -99,84 +93,6 @@ def require_version(catalog: Catalog, group: Group, version: str) -> None:
             f"{group.policy.max_version}",
             "raise or remove the group's highest version first",
         )
-
-
-def version_to_follow(catalog: Catalog, group: Group) -> str | None:
-    """Return the channel's version if a group that follows it has not acted on that version yet."""
-    head = catalog.head(group.channel, group.policy.max_version)
-    return head if group.policy.follow and head != group.followed else None
-
-
-def follow(
-    group: Group, previous: Rollout | None, version: str, now: float, earlier: Rollout | None = None
-) -> Rollout:
-    """Return the rollout that a group starts by itself when its channel moves to `version`.
-
-    `previous` is the group's current rollout, and `earlier` is its last rollout of the same
-    version, if there was one. The new rollout is paused if either of them is. It takes over the
-    counts of `earlier`, and its progress as `_continued` describes. If the version is halted, the
-    new rollout is stopped or cancelled at once.
-    """
-    paused = previous is not None and is_paused(previous)
-    paused = paused or (earlier is not None and earlier.was_paused)
-    rollout = new(group, version, group.next_plan, AUTOMATIC, now, paused=paused)
-    if previous and previous.state is RolloutState.RUNNING and previous.stalled_at is None:
-        # The time of the last progress is kept. Otherwise, each new release would restart the wait
-        # after which a stall is reported, and frequent releases would hide that nothing moves.
-        rollout = replace(rollout, moved_at=previous.moved_at or now)
-    if previous and not (previous.percent or previous.succeeded or rollout.percent):
-        # Both rollouts are in the canaries' stage of 0 %, and no canary has updated. The time that
-        # the stage has waited is kept. Otherwise, each release would give the canaries another day
-        # before other machines may stand in for them.
-        waits = {
-            name: VariantStage(since=stage_state.since)
-            for name, stage_state in previous.by_variant.items()
-        }
-        rollout = replace(rollout, by_variant=waits)
-    if earlier:
-        rollout = replace(rollout, **{name: getattr(earlier, name) for name in _INHERITED})
-        rollout = _continued(group, rollout, earlier)
-    return under_halt(group, rollout, now)
-
-
-def _continued(group: Group, rollout: Rollout, earlier: Rollout) -> Rollout:
-    """Let a new automatic rollout continue an `earlier` one of the same version.
-
-    For example, 401.0.0 was at 10 % when 402.0.0 replaced it, and 402.0.0 is then withdrawn. The
-    new rollout of 401.0.0 has the old plan, and goes on at 10 %. Only the stage's soak starts
-    again.
-
-    The progress is taken over in two cases:
-
-    - The new rollout is an upgrade, and the earlier one is still giving the version to the machines
-      that its replacement has not reached. `group.earlier` lists such versions.
-    - The earlier rollout had not reached 100 %, and both are upgrades or both are downgrades.
-
-    Otherwise, the new rollout starts from the beginning.
-    """
-    is_still_serving = rollout.version in group.earlier and not rollout.plan.downgrade
-    was_under_way = earlier.percent < 100 and earlier.plan.downgrade == rollout.plan.downgrade
-    plan = replace(earlier.plan, downgrade=rollout.plan.downgrade)
-    if is_still_serving or was_under_way:
-        progress = {name: getattr(earlier, name) for name in _PROGRESS}
-        # The thresholds that an operator chose for a downgrade do not apply to an upgrade.
-        if earlier.plan.downgrade and not plan.downgrade:
-            plan = replace(plan, stop_after_failures=None, stop_above_percent=None)
-        by_variant = {
-            variant: replace(
-                stage_state, since=None, elapsed=stage_state.elapsed if plan.ramp else 0
-            )
-            for variant, stage_state in earlier.by_variant.items()
-        }
-        elapsed = earlier.elapsed if plan.ramp else 0
-        return replace(rollout, **progress, plan=plan, elapsed=elapsed, by_variant=by_variant)
-    # A group whose policy has no plan reuses that of its last rollout. Suppose that 401.0.0 went
-    # out in stages, and an operator then sent 402.0.0 to all machines at once. A new rollout of
-    # 401.0.0 would inherit "all at once", which nobody chose for it, so it gets its old plan.
-    inherits_all_at_once = rollout.percent >= 100 and not group.policy.plan
-    if inherits_all_at_once and not earlier.plan.downgrade:
-        return replace(rollout, plan=plan, percent=stages.first_percent(plan))
-    return rollout
 
 
 def is_paused(rollout: Rollout) -> bool:
@@ -224,10 +140,10 @@ def remember(group: Group, rollout: Rollout, now: float, *, current: bool = True
       A replaced rollout never enters the stopped state, so its rollbacks are compared here.
     """
     if rollout.state in (RolloutState.STOPPED, RolloutState.CANCELLED):
-        return halts.add(group, rollout, rollout.note or excess(rollout), now)
+        return halts.add(group, rollout, rollout.note or thresholds.excess(rollout), now)
     if rollout.state is RolloutState.PAUSED and rollout.note:
         return halts.add(group, rollout, rollout.note, now)
-    note = "" if current else excess(rollout)
+    note = "" if current else thresholds.excess(rollout)
     return halts.add(group, rollout, note, now) if note else group
 
 
@@ -418,7 +334,7 @@ def brake(rollout: Rollout, now: float) -> Rollout:
     A rollout that is stopped or paused already keeps its state, and only gets the `note` with the
     reason. So a paused rollout is still paused after an operator has reset it.
     """
-    if not (note := excess(rollout)):
+    if not (note := thresholds.excess(rollout)):
         return rollout
     if rollout.state in SERVING:
         return replace(rollout, state=RolloutState.STOPPED, note=note, halted_at=now, ended_at=None)
@@ -447,58 +363,6 @@ def has_passed(rollout: Rollout, variant: str) -> bool:
     return found is not None and not found.stuck and found.confirmed >= max(found.needed, 1)
 
 
-def held(rollout: Rollout) -> list[str]:
-    """Return why some variants are on hold."""
-    return [stage_state.hold for stage_state in rollout.by_variant.values() if stage_state.hold]
-
-
-def has_default_rules(plan: Plan) -> bool:
-    """Return whether a plan sets no threshold of its own."""
-    return plan.stop_after_failures is None and plan.stop_above_percent is None
-
-
-def excess(rollout: Rollout) -> str:
-    """Return why a rollout has to stop, or "" if it need not.
-
-    Without a rollback, it never stops. If the plan sets no threshold, one rollback is enough.
-    Otherwise, rollbacks and errors together are compared with the threshold, and silent machines
-    are left out. A variant with three or more rollbacks is also compared on its own: 3 of 3 arm64
-    updates exceed a threshold of 5 %, even if 1000 other updates have succeeded.
-    """
-    plan, rollbacks = rollout.plan, rollout.brake_rolled_back
-    if not rollbacks:
-        return ""
-    if has_default_rules(plan):
-        return f"{counted(rollbacks, 'machine')} rolled back"
-    failures = max(rollout.brake_failed - rollout.silent, rollbacks)
-    notes = [over_threshold(plan, failures, rollout.brake_granted, "update")]
-    for variant, tally in rollout.variants.items():
-        if tally.rolled_back >= _DEFAULT_STOP_FAILURES:
-            notes.append(
-                over_threshold(plan, tally.rolled_back, tally.granted, f"{variant} update")
-            )
-    return next(filter(None, notes), "")
-
-
-def over_threshold(plan: Plan, failed: int, granted: int, noun: str, verb: str = "failed") -> str:
-    """Return a sentence about failures that reach a plan's threshold, or "" if they do not.
-
-    If the plan sets no threshold, it takes at least three failures that are more than 5 %. That
-    default is for putting a variant on hold: `excess` stops such a rollout at the first rollback.
-    """
-    total = max(granted, failed)
-    share = 100 * failed / total if total else 0
-    summary = f"{failed} of {counted(total, noun)} {verb}"
-    if has_default_rules(plan):
-        if failed >= _DEFAULT_STOP_FAILURES and share > _DEFAULT_STOP_PERCENT:
-            return f"{summary}, which is more than {_DEFAULT_STOP_PERCENT}%"
-    elif plan.stop_after_failures is not None and failed >= plan.stop_after_failures:
-        return summary
-    elif plan.stop_above_percent is not None and share > plan.stop_above_percent:
-        return f"{summary}, which is more than {plan.stop_above_percent:g}%"
-    return ""
-
-
 def _require(rollout: Rollout, done: str, states: Iterable[RolloutState]) -> None:
     if rollout.state in states:
         return
@@ -512,3 +376,9 @@ def _require(rollout: Rollout, done: str, states: Iterable[RolloutState]) -> Non
         f"rollout {rollout.id} is {rollout.state} and cannot be {done}",
         hints.get(rollout.state, ""),
     )
+
+
+def needs(rollout: Rollout, running: str) -> bool:
+    """Return whether a rollout would change the version of a machine that runs `running`."""
+    running_key, rollout_key = version_key(running), version_key(rollout.version)
+    return running_key < rollout_key or (rollout.plan.downgrade and running_key > rollout_key)

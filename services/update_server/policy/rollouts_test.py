@@ -4,7 +4,7 @@ import pytest
 
 from services.update_server.errors import ConflictError
 from services.update_server.model import EventKind, Plan, Ramp, RolloutState, Stage
-from services.update_server.policy import evidence, rollouts, widening
+from services.update_server.policy import following, holds, machine_counts, rollouts, widening
 from services.update_server.policy.testkit import NEW, NEWEST, World
 
 IDS = [f"m{number}" for number in range(300)]
@@ -128,10 +128,10 @@ def test_errors_that_reach_a_threshold_hold_a_rollout_until_a_retry_works(plan, 
     assert {world.check(each) for each in IDS[:granted]} == {NEW}
     fail(world, IDS[: stops_at - 1])
     world.wait(10)
-    assert not rollouts.held(world.rollout)
+    assert not holds.reasons(world.rollout)
     fail(world, [IDS[stops_at]])
     world.wait(10)
-    assert rollouts.held(world.rollout)[0].startswith(f"{stops_at} of {granted} updates failed")
+    assert holds.reasons(world.rollout)[0].startswith(f"{stops_at} of {granted} updates failed")
     assert world.check("late") == "unproven"
     world.set(retry_after=0)
     assert world.update([IDS[stops_at]])
@@ -180,8 +180,8 @@ def test_approval_needs_a_second_person_and_has_no_way_around():
 def test_an_automatic_rollout_inherits_the_stages_and_the_pause_but_no_downgrade():
     world = World(STAGED)
     world.start(NEW, Plan(downgrade=True))
-    following = rollouts.follow(world.state.group, rollouts.pause(world.rollout, 1), NEWEST, 2)
-    assert (following.plan, following.state) == (STAGED, RolloutState.PAUSED)
+    next_rollout = following.follow(world.state.group, rollouts.pause(world.rollout, 1), NEWEST, 2)
+    assert (next_rollout.plan, next_rollout.state) == (STAGED, RolloutState.PAUSED)
 
 
 def test_the_time_left_follows_the_pace_and_the_limits():
@@ -219,7 +219,7 @@ def test_no_part_of_an_outage_is_soak():
     world.wait(10)
     world.wait(40, step=40)
     assert world.rollout.elapsed == 0
-    counts = evidence.GroupCount(), world.snapshot(world.rollout)
+    counts = machine_counts.GroupCount(), world.snapshot(world.rollout)
     now = world.now + 20
     assert widening.tick(world.state, world.rollout, *counts, now, now - 1).elapsed == 1
 
@@ -228,4 +228,4 @@ def test_a_pause_returns_with_its_version():
     world = World()
     earlier = rollouts.supersede(rollouts.pause(world.rollout, 1), 2)
     world.start(NEWEST)
-    assert rollouts.follow(world.state.group, world.rollout, NEW, 3, earlier).state == "paused"
+    assert following.follow(world.state.group, world.rollout, NEW, 3, earlier).state == "paused"

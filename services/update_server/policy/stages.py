@@ -8,8 +8,6 @@ after the stage's soak time.
 1. The machines of the share, and the named canaries, take the places first.
 2. If one of them does not update, its place goes to a *substitute*: any other machine that asks.
 3. A machine keeps its place while it updates. After an error, it needs a free place to try again.
-4. An update barrier is a release that cannot be skipped. If no stage has tested it, it goes to one
-   machine first, which the records call its `pilot`.
 
 For example, a 25 % stage has web-2 and web-5. The disk of web-2 is full, so web-7 updates in its
 place. When web-2 asks again, both places are taken, and it waits for the next stage.
@@ -32,19 +30,16 @@ from dataclasses import replace
 
 from services.update_server.model import (
     UNDER_WAY,
-    BarrierTrial,
     MachineRecord,
     Participant,
     Plan,
     Ramp,
-    Reason,
     Rollout,
     Stage,
     State,
     VariantStage,
 )
 from services.update_server.policy import architecture, shares
-from services.update_server.policy.waits import Wait
 
 MAX_VARIANTS = 32
 """The most variants that a rollout tracks. Machines can send any text as their architecture."""
@@ -199,53 +194,3 @@ def _with_stage(rollout: Rollout, machine: MachineRecord, stage_state: VariantSt
     by_variant = rollout.by_variant | {architecture.counted_as(machine.variant): stage_state}
     is_counted = stage_state.percent < 100 and len(by_variant) <= MAX_VARIANTS
     return replace(rollout, by_variant=by_variant) if is_counted else rollout
-
-
-def hold_wait(rollout: Rollout, machine: MachineRecord, record: Participant | None) -> Wait | None:
-    """Return a wait if a machine's variant is on hold, because too many of its updates have failed.
-
-    A hold keeps out the machines that have not been granted the version. Updates that are under way
-    wait only if the hold `holds_reboots`. A machine that has failed never waits for the hold,
-    because its success on another attempt is what ends the hold.
-    """
-    stage_state = of_machine(rollout, machine)
-    has_failed = record and record.failure
-    may_finish_update = record and not stage_state.holds_reboots
-    if not stage_state.hold or has_failed or may_finish_update:
-        return None
-    return Wait(Reason.UNPROVEN, f"the rollout of {rollout.version} is on hold: {stage_state.hold}")
-
-
-def barrier_wait(rollout: Rollout, machine: MachineRecord, barrier: str) -> Wait | None:
-    """Return a wait if another machine of the variant is testing an update barrier (rule 4).
-
-    Nobody waits while the rollout is in its first stage, after an operator has ended all waits, or
-    once a tester has passed. The tester itself does not wait, and neither does the machine that is
-    about to become the tester.
-    """
-    trials = _trials(rollout, machine, barrier)
-    if rollout.cleared is None or any(t.passed or t.pilot == machine.id for t in trials):
-        return None
-    # This machine becomes the tester if there is none yet, or if the only one has gone missing.
-    if len(trials) < 2 and all(trial.missing for trial in trials):
-        return None
-    variant = architecture.counted_as(machine.variant)
-    return Wait(Reason.UNPROVEN, f"another {variant} machine tries the barrier {barrier} first")
-
-
-def try_barrier(rollout: Rollout, machine: MachineRecord, barrier: str) -> Rollout:
-    """Return a rollout in which a machine that is granted a barrier has become its tester.
-
-    Nothing changes if the variant has a tester already. A second tester is added only if the first
-    has gone missing, and never a third.
-    """
-    trials = _trials(rollout, machine, barrier)
-    if len(trials) >= 2 or any(not t.missing or t.pilot == machine.id for t in trials):
-        return rollout
-    trial = BarrierTrial(barrier, architecture.counted_as(machine.variant), machine.id)
-    return replace(rollout, barriers=(*rollout.barriers, trial))
-
-
-def _trials(rollout: Rollout, machine: MachineRecord, barrier: str) -> list[BarrierTrial]:
-    key = barrier, architecture.counted_as(machine.variant)
-    return [trial for trial in rollout.barriers if (trial.version, trial.variant) == key]

@@ -33,10 +33,23 @@ from services.update_server.model import (
     RolloutState,
     State,
 )
-from services.update_server.policy import evidence, limits, progress, rollouts
-from services.update_server.policy.decision import GroupState
-from services.update_server.policy.evidence import DAY, HOUR, RESERVED_FOR, GroupCount, Snapshot
-from services.update_server.policy.lifecycle import UNEXPLAINED_WAIT
+from services.update_server.policy import (
+    holds,
+    limits,
+    machine_counts,
+    progress,
+    rollouts,
+    thresholds,
+)
+from services.update_server.policy.group_state import GroupState
+from services.update_server.policy.machine_counts import (
+    DAY,
+    HOUR,
+    RESERVED_FOR,
+    GroupCount,
+    Snapshot,
+)
+from services.update_server.policy.reported_events import UNEXPLAINED_WAIT
 from services.update_server.policy.waits import moment
 
 _WINDOW_GRACE = 6 * HOUR
@@ -80,8 +93,8 @@ def _is_held_up(rollout: Rollout, still_for: float) -> bool:
     which does not get the hour to end by itself.
     """
     has_silence = any(own.holds_reboots for own in rollout.by_variant.values())
-    may_end = rollouts.has_default_rules(rollout.plan) and not has_silence and still_for < HOUR
-    return bool(rollouts.held(rollout)) and not may_end
+    may_end = thresholds.has_default_rules(rollout.plan) and not has_silence and still_for < HOUR
+    return bool(holds.reasons(rollout)) and not may_end
 
 
 def _has_work(rollout: Rollout, whole: GroupCount) -> bool:
@@ -107,7 +120,7 @@ def _only_waits(state: GroupState, rollout: Rollout, whole: GroupCount, snapshot
     """
     if not snapshot.reboot_waits or not all(map(_is_own_window, snapshot.reboot_waits)):
         return False
-    can_succeed = evidence.is_enough(rollout, whole.members - whole.failed, whole)
+    can_succeed = machine_counts.is_enough(rollout, whole.members - whole.failed, whole)
     return (can_succeed or rollout.percent < 100) and not progress.blocker(state, rollout, whole)
 
 
@@ -152,7 +165,7 @@ def explain(
     until the update has succeeded or failed.
     """
     is_granted = machine.granted_for == rollout.version
-    is_overdue = machine.last_seen < evidence.overdue_before(state.group.policy, now)
+    is_overdue = machine.last_seen < machine_counts.overdue_before(state.group.policy, now)
     if is_overdue or machine.state in (State.SILENT, State.GONE):
         text = f"not seen since {moment(machine.last_seen)}"
         if state.catalog.runs(machine.version, rollout.version):

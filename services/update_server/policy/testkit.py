@@ -41,8 +41,9 @@ from services.update_server.model import (
 from services.update_server.model.files import ServedFiles
 from services.update_server.policy import (
     architecture,
-    evidence,
+    following,
     lifecycle,
+    machine_counts,
     progress,
     replacement,
     rollouts,
@@ -52,7 +53,19 @@ from services.update_server.policy import (
     widening,
 )
 from services.update_server.policy.catalog import Catalog
-from services.update_server.policy.decision import Decision, GroupState, needs, poll_interval
+from services.update_server.policy.change import Change
+from services.update_server.policy.decision import Decision, poll_interval
+from services.update_server.policy.group_state import GroupState
+from services.update_server.policy.machine_counts import (
+    DAY,
+    HOUR,
+    Alike,
+    Count,
+    GroupCount,
+    Snapshot,
+    overdue_before,
+)
+from services.update_server.policy.rollouts import needs
 
 MONDAY_NOON = 1_798_459_200.0
 """2026-12-28 12:00 UTC."""
@@ -112,13 +125,13 @@ class World:
     def follow(self) -> None:
         """Start a rollout if the channel has moved, as the server does."""
         state = self.state
-        if (version := rollouts.version_to_follow(state.catalog, state.group)) is None:
+        if (version := following.version_to_follow(state.catalog, state.group)) is None:
             return
         if replacement.outlasts(state.group, self.rollout, version):
             state.group = replacement.adopt(state.catalog, state.group, self.rollout)
         else:
             earlier = state.earlier.get(version)
-            self._replace(rollouts.follow(state.group, self.rollout, version, self.now, earlier))
+            self._replace(following.follow(state.group, self.rollout, version, self.now, earlier))
 
     def _replace(self, rollout: Rollout) -> None:
         """Make `rollout` the group's current one, and keep the previous one as an earlier one."""
@@ -187,7 +200,7 @@ class World:
         group = self.state.group
         self.state.group = replace(group, policy=replace(group.policy, **policy))
 
-    def send(self, machine: str, version: str = OLD, **facts: Any) -> lifecycle.Change:
+    def send(self, machine: str, version: str = OLD, **facts: Any) -> Change:
         report = Report("os", "g", machine, version, **facts)
         change = lifecycle.handle(self.state, self.machines.get(machine), report, self.now)
         self.machines[machine] = change.machine
@@ -229,21 +242,21 @@ class World:
             earlier = [state.earlier[v] for v in state.group.earlier if v != self.rollout.version]
             for rollout in (*earlier, self.rollout):
                 whole = self._whole(rollout)
-                if rollout.ended_at is None or evidence.is_wanted(rollout, whole):
+                if rollout.ended_at is None or machine_counts.is_wanted(rollout, whole):
                     found = self.snapshot(rollout)
                     state.put(widening.tick(state, rollout, whole, found, self.now, since))
-            waits = evidence.Snapshot(self.rollout, reboot_waits=self._reboot_waits(self.rollout))
+            waits = Snapshot(self.rollout, reboot_waits=self._reboot_waits(self.rollout))
             self.rollout = stalls.watch(state, self.rollout, whole, waits, self.now)
 
     def progress(self, awaited: Sequence[AwaitedMachine] = ()) -> Progress:
         whole = self._whole(self.rollout)
         return progress.describe(self.state, self.rollout, whole, awaited, self.now)
 
-    def _whole(self, rollout: Rollout) -> evidence.GroupCount:
-        counts = (evidence.Count(m.state, m.version, m.reason, 1) for m in self.machines.values())
-        return evidence.of_group(rollout, counts)
+    def _whole(self, rollout: Rollout) -> GroupCount:
+        counts = (Count(m.state, m.version, m.reason, 1) for m in self.machines.values())
+        return machine_counts.of_group(rollout, counts)
 
-    def snapshot(self, rollout: Rollout) -> evidence.Snapshot:
+    def snapshot(self, rollout: Rollout) -> Snapshot:
         """Count as `store.evidence` does in SQL. A test compares the two."""
         records = {
             name: record
@@ -251,9 +264,9 @@ class World:
             if goal == rollout.version
         }
         waits = self._reboot_waits(rollout)
-        if not evidence.needs_complete_count(rollout, self._whole(rollout)):
+        if not machine_counts.needs_complete_count(rollout, self._whole(rollout)):
             names = [name for name, record in records.items() if record.failure]
-            return evidence.Snapshot(
+            return Snapshot(
                 rollout, self._count(rollout, names), is_complete=False, reboot_waits=waits
             )
         unmatched = tuple(
@@ -261,7 +274,7 @@ class World:
             for canary in rollout.plan.canaries
             if not any(shares.is_selected(machine, canary) for machine in self.machines.values())
         )
-        return evidence.Snapshot(
+        return Snapshot(
             rollout,
             self._count(rollout, {*self.machines, *records}),
             unmatched,
@@ -275,17 +288,17 @@ class World:
         for machine in self.machines.values():
             if machine.state not in UNDER_WAY or not needs(rollout, machine.version):
                 continue
-            if machine.reason == Reason.MACHINE and machine.last_seen >= self.now - evidence.DAY:
+            if machine.reason == Reason.MACHINE and machine.last_seen >= self.now - DAY:
                 waits.add(machine.reason_text)
-            elif machine.state in BUSY and machine.changed_at >= self.now - evidence.HOUR:
+            elif machine.state in BUSY and machine.changed_at >= self.now - HOUR:
                 waits.add("")
         return frozenset(waits)
 
-    def _count(self, rollout: Rollout, names: Collection[str]) -> list[evidence.Alike]:
+    def _count(self, rollout: Rollout, names: Collection[str]) -> list[Alike]:
         found = Counter(self._facts(rollout, name) for name in sorted(names))
         return [alike._replace(machines=machines) for alike, machines in found.items()]
 
-    def _facts(self, rollout: Rollout, name: str) -> evidence.Alike:
+    def _facts(self, rollout: Rollout, name: str) -> Alike:
         """Return the facts about one machine that decide its part in a stage.
 
         The machine may have been deleted, or may have no record in the rollout. A blank one then
@@ -313,13 +326,13 @@ class World:
         is_of_this_round = record.resets == rollout.resets
         age = self.now - record.changed_at
         completed_soaks = [
-            soak for soak in evidence.soaks(rollout) if ran is not None and soak <= ran
+            soak for soak in machine_counts.soaks(rollout) if ran is not None and soak <= ran
         ]
         # An update barrier's `pilot` is the one machine that tests it for the others.
         tests_barrier = is_known and any(
             barrier.pilot == name and not barrier.passed for barrier in rollout.barriers
         )
-        return evidence.Alike(
+        return Alike(
             architecture.counted_as(machine.variant),
             machine.state,
             machine.version,
@@ -335,8 +348,8 @@ class World:
             granted=(machine.granted_by, machine.granted_for) == ("g", rollout.version),
             installed=machine.installed_in is not None,
             ran=max(completed_soaks, default=-1.0),
-            overdue=machine.last_seen < evidence.overdue_before(self.state.group.policy, self.now),
-            age=max((step for step in evidence.AGES if step <= age), default=0),
+            overdue=machine.last_seen < overdue_before(self.state.group.policy, self.now),
+            age=max((step for step in machine_counts.AGES if step <= age), default=0),
             tester=name if tests_barrier else "",
             machines=1,
         )

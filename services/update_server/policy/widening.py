@@ -41,13 +41,17 @@ from services.update_server.model import (
 from services.update_server.policy import (
     architecture,
     evidence,
+    holds,
     limits,
     obstacles,
     rollouts,
+    stage_parts,
     stages,
 )
-from services.update_server.policy.decision import GroupState
-from services.update_server.policy.evidence import Alike, GroupCount, Part, Snapshot, Verdict
+from services.update_server.policy.evidence import Verdict
+from services.update_server.policy.group_state import GroupState
+from services.update_server.policy.machine_counts import Alike, GroupCount, Snapshot
+from services.update_server.policy.stage_parts import Part
 
 MAX_TICK = 30
 """A longer time between two ticks is an outage, which is no part of a soak or a ramp."""
@@ -155,7 +159,7 @@ def _with_holds(rollout: Rollout, machines: dict[str, list[Alike]]) -> Rollout:
     variants = dict.fromkeys([*rollout.by_variant, *(rollout.cleared or ()), *largest_first])
     by_variant = {}
     for variant in list(variants)[: stages.MAX_VARIANTS]:
-        hold, holds_reboots = evidence.hold(rollout, variant, machines.get(variant, []))
+        hold, holds_reboots = holds.judge(rollout, variant, machines.get(variant, []))
         stage_state = stages.of_variant(rollout, variant)
         by_variant[variant] = replace(stage_state, hold=hold, holds_reboots=holds_reboots)
     return replace(rollout, by_variant=by_variant)
@@ -291,7 +295,7 @@ def _barriers(
         if trial.passed:
             trials.append(trial)
         elif (tester := testers.get(trial.pilot)) and tester.variant == trial.variant:
-            part = evidence.part_of(rollout, tester, soak, waited=tester.age)
+            part = stage_parts.part_of(rollout, tester, soak, waited=tester.age)
             is_passed = part is Part.PROOF and now - state.steady_since >= soak
             # With one of these parts, the machine is not on its way through the barrier any more.
             has_given_up = part in (Part.EXPECTED, Part.SPARE, Part.UNABLE, Part.EXEMPT)
@@ -302,7 +306,7 @@ def _barriers(
 
 def _finish(rollout: Rollout, whole: GroupCount, now: float) -> Rollout:
     """Finish a rollout at 100 % once all machines have tried, and enough have succeeded."""
-    if rollout.state is not RolloutState.RUNNING or rollout.percent < 100 or rollouts.held(rollout):
+    if rollout.state is not RolloutState.RUNNING or rollout.percent < 100 or holds.reasons(rollout):
         return rollout
     has_machines = bool(whole.versions)
     all_tried = not rollout.stuck and has_machines and whole.updated + whole.failed >= whole.members

@@ -11,6 +11,7 @@ The parts, from top to bottom:
     orders           what operators do to a single machine
     rollouts         applies the policy to a rollout, and stores the result
     evidence         the queries that count a rollout's evidence
+    canaries         matches a plan's canaries with machines, in SQL
     participants     what each machine has contributed to a group's rollouts
     copy             copies all rows between two databases of one schema, each of which is SQLite
                      or PostgreSQL

@@ -22,7 +22,6 @@ Each condition here mirrors a rule of `policy` in SQL, and uses its terms:
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from typing import Any
 
@@ -40,11 +39,10 @@ from services.update_server.model import (
     State,
     same_version,
 )
-from services.update_server.model.settings import REPORTED_LABELS
-from services.update_server.policy import evidence as rules
-from services.update_server.policy import shares, stages
-from services.update_server.policy.decision import GroupState, needs
-from services.update_server.store import machines, participants, schema
+from services.update_server.policy import machine_counts, shares, stages
+from services.update_server.policy.group_state import GroupState
+from services.update_server.policy.rollouts import needs
+from services.update_server.store import canaries, machines, participants, schema
 from services.update_server.store.database import sha256
 
 _machine = schema.machines.c
@@ -53,21 +51,25 @@ _SAME_MACHINE = (_machine.app_id == _record.app_id) & (_machine.id == _record.ma
 _Condition = sa.ColumnElement[bool]
 
 
-async def of_group(conn: AsyncConnection, rollout: Rollout) -> rules.GroupCount:
+async def of_group(conn: AsyncConnection, rollout: Rollout) -> machine_counts.GroupCount:
     """Count all machines of a rollout's group, without reading them."""
-    return rules.of_group(rollout, await machines.counts(conn, rollout.app_id, rollout.group_id))
+    return machine_counts.of_group(
+        rollout, await machines.counts(conn, rollout.app_id, rollout.group_id)
+    )
 
 
 async def snapshot(
     conn: AsyncConnection, state: GroupState, rollout: Rollout, now: float
-) -> rules.Snapshot:
+) -> machine_counts.Snapshot:
     """Count a rollout's machines.
 
     While some machines may still wait for proofs, all machines are counted, and the count is
     *complete*. After that, only failures can affect the rollout, so only failed machines are read.
     """
     counts = await machines.counts(conn, rollout.app_id, rollout.group_id)
-    is_complete = rules.needs_complete_count(rollout, rules.of_group(rollout, counts))
+    is_complete = machine_counts.needs_complete_count(
+        rollout, machine_counts.of_group(rollout, counts)
+    )
     facts = sa.select(*_facts(conn, state, rollout, counts, now))
     recorded = facts.select_from(schema.participants.outerjoin(schema.machines, _SAME_MACHINE))
     recorded = recorded.where(participants.in_rollout(rollout))
@@ -81,13 +83,13 @@ async def snapshot(
         rows = recorded.where(_record.failure > "").subquery()
     found = await conn.execute(sa.select(rows, sa.func.count()).group_by(*rows.c))
     names = await unmatched(conn, rollout) if is_complete else ()
-    alike = [rules.Alike._make(row) for row in found]
+    alike = [machine_counts.Alike._make(row) for row in found]
     waits = await _reboot_waits(conn, rollout, counts, now)
-    return rules.Snapshot(rollout, alike, names, is_complete, waits)
+    return machine_counts.Snapshot(rollout, alike, names, is_complete, waits)
 
 
 async def _reboot_waits(
-    conn: AsyncConnection, rollout: Rollout, counts: Sequence[rules.Count], now: float
+    conn: AsyncConnection, rollout: Rollout, counts: Sequence[machine_counts.Count], now: float
 ) -> frozenset[str]:
     """Return the reasons that machines seen within a day give for putting off their reboot.
 
@@ -97,8 +99,12 @@ async def _reboot_waits(
     older = {c.version for c in counts if c.state in UNDER_WAY and needs(rollout, c.version)}
     if not older:
         return frozenset()
-    puts_off = (_machine.reason == Reason.MACHINE.value) & (_machine.last_seen >= now - rules.DAY)
-    has_begun = _machine.state.in_(sorted(BUSY)) & (_machine.changed_at >= now - rules.HOUR)
+    puts_off = (_machine.reason == Reason.MACHINE.value) & (
+        _machine.last_seen >= now - machine_counts.DAY
+    )
+    has_begun = _machine.state.in_(sorted(BUSY)) & (
+        _machine.changed_at >= now - machine_counts.HOUR
+    )
     texts = sa.select(sa.case((puts_off, _machine.reason_text), else_="")).where(
         _in_group(rollout),
         _machine.version.in_(sorted(older)),
@@ -110,11 +116,11 @@ async def _reboot_waits(
 
 async def unmatched(conn: AsyncConnection, rollout: Rollout) -> tuple[str, ...]:
     """Return the entries of the canaries that match no machine of the group."""
-    if not (canaries := rollout.plan.canaries):
+    if not (entries := rollout.plan.canaries):
         return ()
     known = sa.exists().where(_in_group(rollout))
-    found = await conn.execute(sa.select(*(known.where(_selected(name)) for name in canaries)))
-    return tuple(name for name, matches in zip(canaries, found.one(), strict=True) if not matches)
+    found = await conn.execute(sa.select(*(known.where(canaries.matches(e)) for e in entries)))
+    return tuple(entry for entry, matches in zip(entries, found.one(), strict=True) if not matches)
 
 
 async def awaited(
@@ -122,62 +128,70 @@ async def awaited(
 ) -> list[MachineRecord]:
     """Return up to `most` machines that a rollout waits for, to name them in its progress.
 
-    They are all of one kind, the first in the following order that has any machine.
-
-    If the rollout is stuck, or a variant is on hold:
-
-    1. The machines that need the version and have a strike. If the rollout is stuck, also the
-       overdue ones that have installed the version or run it.
-    2. Any overdue machine that needs the version.
-
-    Otherwise:
-
-    1. The machines that need the version, and have a grant or are let in by the stage.
-    2. Overdue machines that have updated, if some updated machines are not proofs yet.
-    3. Any overdue machine that needs the version.
+    They are all of one kind: the first that has any machine, among the kinds of `_blocking_kinds`
+    or `_pending_kinds`. If none has, they are the overdue machines that need the version.
     """
     counts = await machines.counts(conn, rollout.app_id, rollout.group_id)
     older = sorted({count.version for count in counts if needs(rollout, count.version)})
-    needs_version = _machine.version.in_(older) & _machine.reason.not_in(rules.EXEMPT)
-    overdue = _machine.last_seen < rules.overdue_before(state.group.policy, now)
-    is_present = _machine.state != State.GONE.value
-    # With either of these reasons, the server has told the machine to wait for other machines.
-    has_place: _Condition = _machine.reason.not_in((Reason.STAGE, Reason.UNPROVEN))
-    if rollout.percent < 100 or rollout.evidence:
-        has_place &= _in_share(conn, rollout, _counted_as(_machine.variant))
-    is_granted = needs_version & _granted(rollout)
+    needs_version = _machine.version.in_(older) & _machine.reason.not_in(machine_counts.EXEMPT)
+    overdue = _machine.last_seen < machine_counts.overdue_before(state.group.policy, now)
     has_vanished = _has_updated(rollout, counts) & overdue
     if rollout.stuck or any(own.hold for own in rollout.by_variant.values()):
-        has_strike = sa.exists().where(
-            _SAME_MACHINE,
-            participants.in_rollout(rollout),
-            _record.resets == rollout.resets,
-            _record.strike.in_(sorted(FAILURES)),
-        )
-        is_cause = needs_version & has_strike
-        may_run = (is_granted & overdue & _machine.installed_in.is_not(None)) | has_vanished
-        kinds = [is_cause | may_run if rollout.stuck else is_cause]
+        kinds = _blocking_kinds(rollout, needs_version, overdue, has_vanished)
     else:
-        kinds = [(is_granted | (needs_version & has_place)) & is_present]
-        if any(found.updated > found.proofs for found in rollout.evidence.values()):
-            kinds.append(has_vanished)
+        kinds = _pending_kinds(conn, rollout, needs_version, has_vanished)
+    order = (sa.case((_granted(rollout), 0), else_=1), _machine.alias, _machine.id)
     for kind in (*kinds, needs_version & overdue):
-        order = (sa.case((_granted(rollout), 0), else_=1), _machine.alias, _machine.id)
         if found := await machines.find(conn, _in_group(rollout) & kind, order, most):
             return found
     return []
 
 
-def is_canary(rollout: Rollout) -> _Condition:
-    """Return the condition of `shares.is_canary`."""
-    return sa.or_(sa.false(), *map(_selected, rollout.plan.canaries))
+def _blocking_kinds(
+    rollout: Rollout, needs_version: _Condition, overdue: _Condition, has_vanished: _Condition
+) -> list[_Condition]:
+    """Return the one kind of machines for which a rollout is stuck, or a variant is on hold.
+
+    These machines need the version and have a strike. If the rollout is stuck, the kind also has
+    the overdue ones that have installed the version or run it.
+    """
+    has_strike = sa.exists().where(
+        _SAME_MACHINE,
+        participants.in_rollout(rollout),
+        _record.resets == rollout.resets,
+        _record.strike.in_(sorted(FAILURES)),
+    )
+    has_failed = needs_version & has_strike
+    if not rollout.stuck:
+        return [has_failed]
+    has_installed = needs_version & _granted(rollout) & _machine.installed_in.is_not(None)
+    return [has_failed | (has_installed & overdue) | has_vanished]
+
+
+def _pending_kinds(
+    conn: AsyncConnection, rollout: Rollout, needs_version: _Condition, has_vanished: _Condition
+) -> list[_Condition]:
+    """Return the kinds of machines that a rollout waits for when nothing blocks it.
+
+    1. The machines that need the version, and have a grant or are let in by the stage.
+    2. Overdue machines that have updated, if some updated machines are not proofs yet.
+    """
+    # With either of these reasons, the server has told the machine to wait for other machines.
+    has_place: _Condition = _machine.reason.not_in((Reason.STAGE, Reason.UNPROVEN))
+    if rollout.percent < 100 or rollout.evidence:
+        has_place &= _in_share(conn, rollout, _counted_as(_machine.variant))
+    is_present = _machine.state != State.GONE.value
+    kinds: list[_Condition] = [needs_version & (_granted(rollout) | has_place) & is_present]
+    if any(found.updated > found.proofs for found in rollout.evidence.values()):
+        kinds.append(has_vanished)
+    return kinds
 
 
 def _facts(
     conn: AsyncConnection,
     state: GroupState,
     rollout: Rollout,
-    counts: Sequence[rules.Count],
+    counts: Sequence[machine_counts.Count],
     now: float,
 ) -> list[sa.ColumnElement[Any]]:
     """Return the fields of an `Alike` for a machine and its record.
@@ -211,7 +225,7 @@ def _facts(
         sa.func.coalesce(_machine.reason, "").label("reason"),
         flag("in_group", _in_group(rollout)),
         flag("in_share", _in_group(rollout), _in_share(conn, rollout, variant)),
-        flag("is_canary", _in_group(rollout), is_canary(rollout)),
+        flag("is_canary", _in_group(rollout), canaries.is_canary(rollout)),
         flag("has_record", _record.machine_id.is_not(None)),
         flag("succeeded", _record.succeeded),
         sa.func.coalesce(_record.failure, "").label("failure"),
@@ -219,9 +233,11 @@ def _facts(
         flag("forgiven", ~is_of_this_round | is_deleted),
         flag("granted", _granted(rollout)),
         flag("installed", _machine.installed_in.is_not(None)),
-        longest(ran, rules.soaks(rollout), -1).label("ran"),
-        flag("overdue", _machine.last_seen < rules.overdue_before(state.group.policy, now)),
-        longest(now - _record.changed_at, rules.AGES, 0).label("age"),
+        longest(ran, machine_counts.soaks(rollout), -1).label("ran"),
+        flag(
+            "overdue", _machine.last_seen < machine_counts.overdue_before(state.group.policy, now)
+        ),
+        longest(now - _record.changed_at, machine_counts.AGES, 0).label("age"),
         sa.case((_machine.id.in_(testers), _machine.id), else_="").label("tester"),
     ]
 
@@ -234,7 +250,7 @@ def _granted(rollout: Rollout) -> _Condition:
     return (_machine.granted_by == rollout.group_id) & (_machine.granted_for == rollout.version)
 
 
-def _has_updated(rollout: Rollout, counts: Sequence[rules.Count]) -> _Condition:
+def _has_updated(rollout: Rollout, counts: Sequence[machine_counts.Count]) -> _Condition:
     """Return the condition that a machine runs the version, and came to it by an update."""
     # Machines can report one version in several ways, such as 1.2.3 and 1.2.3+build5.
     spellings = {c.version for c in counts if same_version(c.version, rollout.version)}
@@ -271,36 +287,4 @@ def _in_share(
     known = sorted({*rollout.by_variant, *(rollout.cleared or ())})
     own = (sa.and_(variant == name, ranked(name)) for name in known)
     # All variants that the rollout does not know yet have the same share, which "" stands for.
-    return sa.or_(sa.and_(variant.not_in(known), ranked("")), *own, is_canary(rollout))
-
-
-def _selected(canary: str) -> sa.ColumnElement[bool]:
-    """Return the condition that a canary's pattern matches a machine's ID, alias or label."""
-
-    def like(text: sa.ColumnElement[str], pattern: str) -> sa.ColumnElement[bool]:
-        """Match a pattern in which `*` is the only wildcard. SQL's `%` and `_` are escaped."""
-        return text.ilike(re.sub(r"[%_!]", r"!\g<0>", pattern).replace("*", "%"), escape="!")
-
-    key, is_label, value = canary.partition("=")
-    if not is_label:
-        return like(_machine.id, canary) | like(_machine.alias, canary)
-    if key.lower() in REPORTED_LABELS:
-        return like(_machine[key.lower()], value)
-    # `labels` is a text such as "rack=3,role=web". Commas are added around it, so that the first
-    # and the last pair have a comma on both sides too.
-    labels = "," + _machine.labels + ","
-    may_match = like(labels, f"*,{canary},*")
-    if "*" not in canary:
-        return may_match
-    # LIKE is fast, but its wildcard runs on into the next label: `role=*web` would match
-    # "role=db,tier=web". A regular expression therefore checks the rows that LIKE finds.
-    return may_match & sa.func.lower(labels).regexp_match(_within_one_label(canary.lower()))
-
-
-def _within_one_label(pattern: str) -> str:
-    """Return a regular expression that finds `pattern` between two commas, in either database."""
-    first, *middle, last = map(re.escape, pattern.split("*"))
-    # Each star but the last ends at the first occurrence of the text after it. So nothing is tried
-    # twice, however many stars there are.
-    steps = "".join(f"(?:(?!{text})[^,])*{text}" for text in middle if text)
-    return f",{first}{steps}[^,]*{last},"
+    return sa.or_(sa.and_(variant.not_in(known), ranked("")), *own, canaries.is_canary(rollout))

@@ -18,7 +18,7 @@ from sqlalchemy.ext.asyncio import AsyncConnection
 
 from services.lib.machine.zincati import node_id
 from services.update_server.model import BUSY, Event, MachineRecord, State
-from services.update_server.policy.evidence import Count
+from services.update_server.policy.machine_counts import Count
 from services.update_server.store.database import insert
 from services.update_server.store.prepared import Prepared, Rows, one_of
 from services.update_server.store.schema import events, groups, machines, tallies

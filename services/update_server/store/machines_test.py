@@ -15,7 +15,7 @@ from services.update_server.model import (
     State,
 )
 from services.update_server.policy import rollouts, shares
-from services.update_server.policy.decision import GroupState
+from services.update_server.policy.group_state import GroupState
 from services.update_server.store import catalog, evidence, machines, rows, samples, schema
 from services.update_server.store.database import Database
 from services.update_server.store.testkit import on_sqlite

@@ -13,7 +13,7 @@ from services.update_server.errors import ConflictError, InvalidError, NotFoundE
 from services.update_server.model import Event, EventKind, MachineRecord
 from services.update_server.model.settings import format_labels, parse_labels, require_interval
 from services.update_server.policy import architecture
-from services.update_server.policy.lifecycle import Change
+from services.update_server.policy.change import Change
 from services.update_server.policy.rollouts import require_version
 from services.update_server.store import catalog, groups, machines, participants, rollouts
 

@@ -18,11 +18,11 @@ from sqlalchemy.ext.asyncio import AsyncConnection
 from services.update_server.errors import ConflictError, NotFoundError
 from services.update_server.model import Group, Plan, Progress, Rollout, RolloutState
 from services.update_server.model.files import ServedFiles
+from services.update_server.policy import following, replacement, stalls
 from services.update_server.policy import progress as progress_rules
-from services.update_server.policy import replacement, stalls
 from services.update_server.policy import rollouts as rules
-from services.update_server.policy.decision import GroupState
-from services.update_server.policy.evidence import GroupCount
+from services.update_server.policy.group_state import GroupState
+from services.update_server.policy.machine_counts import GroupCount
 from services.update_server.store import (
     audit,
     catalog,
@@ -109,14 +109,14 @@ async def follow(conn: AsyncConnection, state: GroupState, now: float) -> None:
     downgrade and 402.0.0 is halted, as it is after a downgrade from that version. If the group has
     had a rollout of 402.0.0 before, the new rollout takes over its counts.
     """
-    version = rules.version_to_follow(state.catalog, state.group)
+    version = following.version_to_follow(state.catalog, state.group)
     if version is None:
         return
     if state.rollout and replacement.outlasts(state.group, state.rollout, version):
         await _set_group(conn, state, replacement.adopt(state.catalog, state.group, state.rollout))
         return
     earlier = (await latest_of(conn, state.group, [version])).get(version)
-    rollout = rules.follow(state.group, state.rollout, version, now, earlier)
+    rollout = following.follow(state.group, state.rollout, version, now, earlier)
     if earlier is None:
         await participants.clear(conn, rollout)
     await _record(conn, "rollout.created", await _start(conn, state, rollout, now))

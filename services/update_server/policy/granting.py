@@ -1,0 +1,116 @@
+"""Apply the decision of an update check. A decision with a package *grants* the update.
+
+A machine's *goal* (`granted_for`) is the version of the rollout, and its `target` is the version
+that it was last granted. They differ if an update barrier, which cannot be skipped, is in between.
+`installed_in` is the ID of the boot in which it installed the target, or None. An update is
+*staged* if it is installed, and awaits the reboot. `BUSY` machines count towards the group's
+limits: each holds one of its *slots*. Only Strake's agent sends `report.channel`.
+
+`state` is the machine's group, and `change.machine` is the record that the functions modify.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from services.update_server.model import (
+    BUSY,
+    FAILURES,
+    Event,
+    EventKind,
+    MachineRecord,
+    Participant,
+    Reason,
+    Report,
+    State,
+)
+from services.update_server.policy import barrier_trials, outcomes, stages, tally
+from services.update_server.policy.change import Change
+from services.update_server.policy.decision import Decision
+from services.update_server.policy.group_state import GroupState
+from services.update_server.policy.pacing import yields_slot
+from services.update_server.policy.waits import Wait
+
+_AFTER_FAILURE = {Reason.FAILED: State.FAILED, Reason.ROLLED_BACK: State.ROLLED_BACK}
+
+
+def apply_decision(state: GroupState, change: Change, decision: Decision, report: Report) -> None:
+    """Give the machine the state and the reason to wait that follow from its check."""
+    machine, wait = change.machine, decision.wait
+    if decision.package:
+        # A machine that has put off its reboot for too long is held, and frees its slot for others.
+        yields = decision.staged and yields_slot(state.group, machine, report, change.now)
+        if yields and not wait:
+            change.enter(State.HELD)
+            change.explain(Wait(Reason.MACHINE, report.wait_reason))
+            return
+        _grant(state, change, decision, decision.package.version)
+        if decision.staged and not wait:
+            # Strake's agent repeats its reason in every check. Other clients report a deferral only
+            # once, as an event, so for them the state has to last.
+            is_still_deferred = machine.state is State.DEFERRED and not report.channel
+            defers_reboot = report.wait_reason or is_still_deferred
+            change.enter(State.DEFERRED if defers_reboot else State.INSTALLED)
+            if defers_reboot:
+                wait = Wait(Reason.MACHINE, report.wait_reason or machine.reason_text)
+    elif wait:
+        change.enter(_waiting_state(state, machine, wait, staged=decision.staged))
+    if wait and wait.reason not in (machine.reason, Reason.UP_TO_DATE):
+        change.log(Event(EventKind.WAITING, detail=wait.text))
+    change.explain(wait)
+
+
+def _grant(state: GroupState, change: Change, decision: Decision, version: str) -> None:
+    """Grant a version, or renew its grant, and count that in the stage and the group's limits.
+
+    Each check during an update renews the grant. The download is counted at the first grant. The
+    reboot is counted at the first decision without a wait, which sets `cleared`. A decision with
+    both a package and a wait means "install, but do not reboot".
+    """
+    machine = change.machine
+    is_renewal = machine.target == version and (machine.state in BUSY or decision.staged)
+    if rollout := state.rollout_of(decision.goal):
+        record = state.participants.get((decision.goal, machine.id))
+        rollout = stages.take_place(rollout, machine, record)
+        # If the version is a barrier that no earlier rollout has brought to all machines of this
+        # kind, the machine may become the one that tests the barrier for the others.
+        if version != decision.goal and not state.is_proven(version, machine):
+            rollout = barrier_trials.add_tester(rollout, machine, version)
+        state.put(rollout)
+
+    def take_part(record: Participant) -> Participant:
+        return replace(tally.heard_from(record), member=True)
+
+    outcomes.count(state, change, decision.goal, take_part)
+    machine.granted_by, machine.granted_for = state.group.id, decision.goal
+    if decision.staged and machine.installed_in is None:
+        machine.installed_in = machine.boot_id
+    if not is_renewal:
+        machine.target, machine.cleared = version, False
+        machine.installed_in = machine.boot_id if decision.staged else None
+        if not decision.staged:
+            state.usage.downloads += 1
+        change.log(Event(EventKind.GRANTED, target=version))
+        change.enter(State.GRANTED)
+    if decision.wait is None:
+        if is_renewal and (not machine.cleared or machine.state not in BUSY):
+            change.log(Event(EventKind.REBOOT_ALLOWED, target=version))
+        if not machine.cleared:
+            state.usage.reboots += 1
+        machine.cleared = True
+    elif decision.staged:
+        change.enter(State.HELD)
+
+
+def _waiting_state(state: GroupState, machine: MachineRecord, wait: Wait, *, staged: bool) -> State:
+    """Return the state of a machine that gets no package. A recent outcome stays visible."""
+    if wait.reason in _AFTER_FAILURE:
+        return _AFTER_FAILURE[wait.reason]
+    version = state.rollout.version if state.rollout else None
+    if machine.state is State.COMPLETE and version in (None, machine.version):
+        return State.COMPLETE
+    if wait.reason is Reason.UP_TO_DATE:
+        return State.COMPLETE if machine.state is State.COMPLETE else State.IDLE
+    if machine.state in FAILURES and machine.target == version:
+        return machine.state
+    return State.HELD if staged else State.WAITING

@@ -1,0 +1,72 @@
+"""Put a variant *on hold* while too many of its updates have failed.
+
+A *variant* is a flavor of x86-64, or another architecture. While it is on hold, no further machine
+of it gets the release. The hold ends by itself when the failed machines work again.
+
+A machine's `record` is its outcome in the rollout, or None if it was never granted the version. Its
+`strike` is its worst failure since the rollout's last reset. An `Alike` stands for all machines
+with the same facts, and `stage_state` is how far one variant has come.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+
+from services.update_server.model import (
+    MachineRecord,
+    Participant,
+    Reason,
+    Rollout,
+    State,
+    VariantTally,
+)
+from services.update_server.policy import stages, thresholds
+from services.update_server.policy.machine_counts import HOUR, Alike, awaits_update, total
+from services.update_server.policy.waits import Wait
+
+
+def judge(rollout: Rollout, variant: str, machines: Sequence[Alike]) -> tuple[str, bool]:
+    """Return why a variant is on hold, or "", and whether silent machines are a cause.
+
+    Only failures that can still go away start a hold: machines that fell silent during their update
+    and are still silent, and machines that had an error and still need the version. If there is
+    such a failure, the rollbacks are added, and the sum is compared with the plan's threshold.
+    """
+    failed = [alike for alike in machines if not alike.succeeded and not alike.forgiven]
+    silent = total(alike for alike in failed if alike.strike == State.SILENT and alike.is_silent)
+    # If the plan sets no threshold, a default applies, and an error counts only for an hour. So a
+    # few full disks do not keep everyone waiting. Otherwise, errors count until machines recover.
+    errors_count_for = HOUR if thresholds.has_default_rules(rollout.plan) else math.inf
+    recent = [
+        alike for alike in failed if alike.strike == State.FAILED and alike.age < errors_count_for
+    ]
+    errors = total(alike for alike in recent if awaits_update(rollout, alike))
+    if not silent and not errors:
+        return "", False
+    tally = rollout.variants.get(variant, VariantTally())
+    noun = f"{variant} update" if len(rollout.variants) > 1 else "update"
+    verb = "failed" if errors or tally.rolled_back else "ended in silence"
+    failures = silent + errors + tally.rolled_back
+    text = thresholds.over_threshold(rollout.plan, failures, tally.granted, noun, verb)
+    return text, bool(text and silent)
+
+
+def wait(rollout: Rollout, machine: MachineRecord, record: Participant | None) -> Wait | None:
+    """Return a wait if a machine's variant is on hold, because too many of its updates have failed.
+
+    A hold keeps out the machines that have not been granted the version. Updates that are under way
+    wait only if the hold `holds_reboots`. A machine that has failed never waits for the hold,
+    because its success on another attempt is what ends the hold.
+    """
+    stage_state = stages.of_machine(rollout, machine)
+    has_failed = record and record.failure
+    may_finish_update = record and not stage_state.holds_reboots
+    if not stage_state.hold or has_failed or may_finish_update:
+        return None
+    return Wait(Reason.UNPROVEN, f"the rollout of {rollout.version} is on hold: {stage_state.hold}")
+
+
+def reasons(rollout: Rollout) -> list[str]:
+    """Return why some variants are on hold."""
+    return [stage_state.hold for stage_state in rollout.by_variant.values() if stage_state.hold]

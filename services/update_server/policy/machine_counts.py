@@ -1,0 +1,215 @@
+"""The counts of a group's machines by which a rollout is judged.
+
+Machines are not loaded one by one. The database counts those with the same facts together:
+
+- A `Count` has only a state, a version and a *reason*, which is why the machines have not updated
+  yet. `of_group` adds these up to a `GroupCount`, which is called `whole`.
+- An `Alike` has all the facts that matter for a stage. A `Snapshot` is made of these.
+
+A *variant* is a flavor of x86-64, or another architecture. A *grant* is the server's permission for
+a machine to update. A *proof* is an updated machine that was heard from after the stage's soak
+time. An *update barrier* is a release that cannot be skipped.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from services.update_server.model import (
+    FAILURES,
+    UNDER_WAY,
+    Policy,
+    Reason,
+    Rollout,
+    State,
+    same_version,
+)
+from services.update_server.model.settings import DEFAULT_INTERVAL
+from services.update_server.policy import stages
+from services.update_server.policy.catalog import above
+from services.update_server.policy.rollouts import needs
+
+HOUR = 3600
+DAY = 24 * HOUR
+RESERVED_FOR = 8 * DAY
+"""How long a machine keeps its place without updating. That is longer than any weekly window."""
+AGES = (HOUR, DAY, RESERVED_FOR)
+EXEMPT = (Reason.OEM, Reason.PINNED, Reason.ARCHITECTURE)
+"""The reasons of the machines that a rollout is not meant for."""
+
+
+class Count(NamedTuple):
+    """The number of machines with one state, version and reason."""
+
+    state: str
+    version: str
+    reason: str
+    machines: int
+
+
+@dataclass(frozen=True, slots=True)
+class GroupCount:
+    """A whole group: `members` have or need the version, and some have `updated` or `failed`.
+
+    Attributes:
+        reasons: the machines that need the version, by their reason to wait.
+        versions: all machines that are not gone, by version.
+        silent: those of the `failed` machines that have only stopped reporting.
+    """
+
+    members: int = 0
+    updated: int = 0
+    failed: int = 0
+    reasons: Counter[str] = field(default_factory=Counter)
+    versions: Counter[str] = field(default_factory=Counter)
+    silent: int = 0
+
+
+class Alike(NamedTuple):
+    """The number of machines that are alike for a rollout. A deleted one has the state `gone`.
+
+    Attributes:
+        has_record: whether the rollout has counted them before. `succeeded` and `failure` are their
+            outcome in it, and `strike` is their worst failure since its last reset.
+        forgiven: whether an operator has since reset the rollout, or deleted the machines.
+        granted: whether their last grant was this group's, on the way to the rollout's version.
+        installed: whether they have installed their last update, and not been seen to boot it.
+        ran: how long they are known to have run the version after updating to it, rounded down to
+            one of the plan's `soaks`. With soaks of 0 and 3600, 5000 seconds give 3600. It is -1 if
+            they have not updated to the version.
+        overdue: whether they have missed a check.
+        age: how long their records have not changed, rounded down to one of `AGES`, or to 0.
+        tester: the ID of a machine that tests an update barrier, or empty.
+    """
+
+    variant: str
+    state: str
+    version: str
+    reason: str
+    in_group: bool
+    in_share: bool
+    is_canary: bool
+    has_record: bool
+    succeeded: bool
+    failure: str
+    strike: str
+    forgiven: bool
+    granted: bool
+    installed: bool
+    ran: float
+    overdue: bool
+    age: float
+    tester: str
+    machines: int
+
+    @property
+    def has_updated(self) -> bool:
+        """Whether the machines have updated to the rollout's version."""
+        return self.ran >= 0
+
+    @property
+    def is_silent(self) -> bool:
+        """Whether the machines are not heard from at present."""
+        return self.overdue or self.state in (State.SILENT, State.GONE)
+
+    @property
+    def is_updating(self) -> bool:
+        """Whether they are on their way to the rollout's version.
+
+        The way from 400.0.0 to 402.0.0 may lead through the update barrier 401.0.0. A machine that
+        has completed the update to 401.0.0 has not `succeeded` yet, and is still on its way.
+        """
+        is_past_barrier = self.state == State.COMPLETE and not self.succeeded
+        has_place = self.granted and self.has_record
+        return has_place and (self.state in UNDER_WAY or is_past_barrier) and not self.is_silent
+
+
+@dataclass(frozen=True, slots=True)
+class Snapshot:
+    """A count of a group's machines, and the state of the rollout just before it.
+
+    Attributes:
+        machines: all machines if `is_complete`, and otherwise only those that have failed.
+        unmatched: the entries of the plan's canaries that match no machine.
+        reboot_waits: the distinct reasons that machines give for putting off their reboot, if they
+            were seen within a day. It includes "" if some other machine has taken a step of its
+            update within the last hour.
+    """
+
+    rollout: Rollout
+    machines: Sequence[Alike] = ()
+    unmatched: tuple[str, ...] = ()
+    is_complete: bool = True
+    reboot_waits: frozenset[str] = frozenset()
+
+
+def overdue_before(policy: Policy, now: float) -> float:
+    """Return a time such that a machine that was last seen before it has missed a check.
+
+    The machine must be late by a third of its interval, and silent for the group's timeout.
+    """
+    interval = policy.interval or DEFAULT_INTERVAL
+    return now - max(policy.silence_timeout, interval * 4 / 3)
+
+
+def soaks(rollout: Rollout) -> list[float]:
+    """Return the soak times of a rollout's plan, with 0, in ascending order."""
+    plan = rollout.plan
+    return sorted({0.0, stages.settings(plan, 0).soak, *(stage.soak for stage in plan.stages)})
+
+
+def of_group(rollout: Rollout, counts: Iterable[Count]) -> GroupCount:
+    """Count the machines that have or need a rollout's version."""
+    members = updated = failed = silent = 0
+    versions: Counter[str] = Counter()
+    reasons: Counter[str] = Counter()
+    for count in counts:
+        if count.state == State.GONE:
+            continue
+        versions[count.version] += count.machines
+        if same_version(count.version, rollout.version):
+            members += count.machines
+            updated += count.machines
+        elif needs(rollout, count.version):
+            reasons[count.reason] += count.machines
+            if count.reason not in EXEMPT:
+                members += count.machines
+                failed += count.machines if count.state in FAILURES else 0
+                silent += count.machines if count.state == State.SILENT else 0
+    return GroupCount(members, updated, failed, reasons, versions, silent)
+
+
+def needs_complete_count(rollout: Rollout, whole: GroupCount) -> bool:
+    """Return whether the rollout has to count all machines, and not only those that have failed.
+
+    Proofs matter only while they can let further machines update. That is so until every variant
+    has reached 100 %, and no machine is told any more to wait for a stage or for its variant.
+    """
+    is_waiting = whole.reasons[Reason.STAGE] or whole.reasons[Reason.UNPROVEN]
+    is_behind = any(stage_state.percent < 100 for stage_state in rollout.by_variant.values())
+    return rollout.percent < 100 or is_behind or bool(is_waiting)
+
+
+def is_enough(rollout: Rollout, machines: int, whole: GroupCount) -> bool:
+    """Return whether a group has succeeded if so many of its machines have the version."""
+    success_percent = stages.settings(rollout.plan, rollout.stage).success_percent
+    return machines > 0 and 100 * machines >= success_percent * whole.members
+
+
+def is_wanted(rollout: Rollout, whole: GroupCount) -> bool:
+    """Return whether a finished or replaced rollout still has a machine that needs its version."""
+    has_older_machines = any(above(rollout.version, running) for running in whole.versions)
+    return (has_older_machines or rollout.plan.downgrade) and whole.members > whole.updated
+
+
+def awaits_update(rollout: Rollout, alike: Alike) -> bool:
+    """Return whether the rollout has yet to update some machines."""
+    is_present = alike.in_group and alike.state != State.GONE
+    return is_present and alike.reason not in EXEMPT and needs(rollout, alike.version)
+
+
+def total(some: Iterable[Alike]) -> int:
+    return sum(alike.machines for alike in some)
