@@ -543,19 +543,22 @@ async def test_the_database_and_the_policy_agree_on_the_canaries(site):
     assert await site.send("idx1") == NEW
 
 
-@on_both
 @pytest.mark.parametrize("canary", ["role=*web", "ROLE=*w**e*", "r*.*=x-web"])
-async def test_a_star_in_a_canary_stays_within_one_label(site, canary):
-    await site.create(plan=Plan((Stage(0, soak=0), Stage(100)), canaries=(canary,)))
-    assert [await site.send(name) for name in "ab"] == ["stage", "stage"]
-    await site.do(orders.set_labels, site.app, "a", {"role": "db", "tier.1": "x-web"})
-    await site.wait(60)
-    assert (await status(site)).status.endswith(f"these canaries: {canary}")
-    assert await site.send("a") == "stage"
-    await site.do(orders.set_labels, site.app, "b", {"role": "X-web", "role.2": "X-web"})
-    await site.wait(60)
-    assert "these canaries" not in (await status(site)).status
-    assert await site.send("b") == NEW
+def test_a_star_in_a_canary_stays_within_one_label(replicas, canary):
+    @on_both
+    async def check(site):
+        await site.create(plan=Plan((Stage(0, soak=0), Stage(100)), canaries=(canary,)))
+        assert [await site.send(name) for name in "ab"] == ["stage", "stage"]
+        await site.do(orders.set_labels, site.app, "a", {"role": "db", "tier.1": "x-web"})
+        await site.wait(60)
+        assert (await status(site)).status.endswith(f"these canaries: {canary}")
+        assert await site.send("a") == "stage"
+        await site.do(orders.set_labels, site.app, "b", {"role": "X-web", "role.2": "X-web"})
+        await site.wait(60)
+        assert "these canaries" not in (await status(site)).status
+        assert await site.send("b") == NEW
+
+    check(replicas)
 
 
 @on_both
