@@ -3,7 +3,7 @@ from pathlib import Path
 
 import pytest
 
-from cli.reference import commands, figures, settings
+from cli.reference import commands, figures, releases, routes, settings
 from cli.reference.markdown import GenerateError
 from services.update.settings import update_conf
 from tests.bench import results
@@ -54,6 +54,20 @@ def test_a_new_key_of_brand_toml_needs_a_description(monkeypatch):
     monkeypatch.setattr(brand, "read_brand", read_more)
     with pytest.raises(GenerateError, match=r"urls\.forum of brand\.toml has no description"):
         settings.brand_toml(ROOT)
+
+
+def test_a_new_route_needs_a_description(tmp_path):
+    (tmp_path / "services/fleet").mkdir(parents=True)
+    source = 'def show(): ...\nRoute("GET", "new", Role.VIEWER, show)'
+    (tmp_path / "services/fleet/new.py").write_text(source)
+    with pytest.raises(GenerateError, match="GET new has no description"):
+        routes.routes(tmp_path)
+
+
+def test_a_new_kind_of_file_needs_a_description(monkeypatch):
+    monkeypatch.delitem(releases._PURPOSES, "loader")
+    with pytest.raises(GenerateError, match="loader has no description"):
+        releases.artifact_list(ROOT)
 
 
 def test_a_recorded_result_replaces_its_run_and_reaches_the_pages(tmp_path):

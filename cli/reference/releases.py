@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
-from cli.reference.markdown import code, page, sentence, table
+from cli.reference.markdown import GenerateError, code, page, sentence, table
 from release.contents import artifacts
 from release.workflows.cut.checks import CHECKS
 from services.lib.release import flavors
@@ -70,6 +70,8 @@ _PURPOSES = {
     "sysext-cyclonedx": "The extension's SBOM, as CycloneDX",
     "toolbox-spdx": "The toolbox's SBOM, as SPDX",
     "toolbox-cyclonedx": "The toolbox's SBOM, as CycloneDX",
+    "qcow2-arm64": "OpenStack, QEMU, libvirt",
+    "iso-arm64": "A live CD or USB stick that runs from memory, for installation or repair (UEFI)",
     "manual": "This manual, if [brand.toml](brand-toml.md) has `manual = true`",
     "wheel": "The services and the `strake` command, in pure Python",
     "wheel-compiled": "The same with compiled modules, for a faster etcd",
@@ -138,7 +140,9 @@ def artifact_list(root: Path) -> str:
 
     def purpose(kind: str) -> str:
         plain_kind = kind.removeprefix("metal-").removesuffix("-arm64")
-        return about.get(kind) or _PURPOSES.get(plain_kind, "")
+        if found := _PURPOSES.get(kind) or about.get(plain_kind) or _PURPOSES.get(plain_kind):
+            return found
+        raise GenerateError(f"the kind of file {kind} has no description")
 
     def listed(specs: list[artifacts.ArtifactSpec]) -> str:
         rows = (
@@ -169,6 +173,7 @@ def artifact_list(root: Path) -> str:
         "A brand that adds arm64 also has these files.",
         listed([spec for spec in arm64 if spec not in usual]),
         "## Python packages",
-        "They contain the unbranded source tree, so only releases of the default brand have them.",
+        "They contain the unbranded source tree, so only releases of the default brand have them."
+        " `./strake package` builds them, so they have no build target.",
         listed([spec for spec in usual if spec.address == artifacts.PACKAGES]),
     )

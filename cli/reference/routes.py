@@ -1,12 +1,15 @@
 """The manual's page of REST routes, for `./strake docs generate`.
 
 It covers the update server, gear (the container service) and fleet (the cluster scheduler).
+A route's purpose is the first paragraph of its handler's docstring.
 """
 
 from __future__ import annotations
 
 import ast
 import importlib
+import inspect
+import pkgutil
 from collections.abc import Iterator
 from operator import attrgetter
 from pathlib import Path
@@ -41,7 +44,7 @@ def routes(root: Path) -> str:
         "gear runs containers as systemd services on one host. In a path, `{id}` is the name of a"
         " container, a set of environment variables or a Git repository."
         " [gear's API](gear-api.md) describes the requests and responses.",
-        table(("Path", "Methods"), _gear()),
+        table(("Route", "Purpose"), _gear()),
         "## fleet",
         "fleet runs systemd units across a cluster. A path without a leading slash is below"
         " `/fleet/v1/`, and `*` stands for one segment, such as a unit's name. So"
@@ -49,7 +52,7 @@ def routes(root: Path) -> str:
         "The table gives the lowest role that may call each route. From lowest to highest, the"
         " roles are `viewer`, `operator` and `admin`. A route with `none` needs no role."
         " [The fleet reference](fleet.md) describes the requests.",
-        table(("Route", "Role"), _fleet(root)),
+        table(("Route", "Role", "Purpose"), _fleet(root)),
     )
 
 
@@ -63,14 +66,21 @@ def _update_server() -> Iterator[tuple[str, str]]:
             yield code(f"{method.upper()} {path}"), summary
 
 
+def _purpose(route: str, docstring: str | None) -> str:
+    if not docstring:
+        raise GenerateError(f"{route} has no description", "give its handler a docstring")
+    return docstring.split("\n\n")[0]
+
+
 def _gear() -> Iterator[tuple[str, str]]:
-    for path in dict.fromkeys(route.path for route in GEAR_ROUTES):
-        yield code(path), ", ".join(route.method for route in GEAR_ROUTES if route.path == path)
+    for route in GEAR_ROUTES:
+        name = f"{route.method} {route.path}"
+        yield code(name), _purpose(name, route.load().__doc__)
 
 
-def _fleet(root: Path) -> list[tuple[str, str]]:
+def _fleet(root: Path) -> list[tuple[str, str, str]]:
     """Read the routes from the source, because only a running fleetd constructs them."""
-    found: dict[tuple[str, str], str] = {}
+    found: dict[tuple[str, str], tuple[str, str, str]] = {}
     for file in sorted((root / _FLEET).rglob("*.py")):
         text = file.read_text("utf-8")
         # Skip tests, and the modules without roles, in which `Route` may be a network route.
@@ -78,15 +88,57 @@ def _fleet(root: Path) -> list[tuple[str, str]]:
             continue
         nodes = list(ast.walk(ast.parse(text)))
         module = ".".join(file.relative_to(root).with_suffix("").parts)
-        for method, path, role in _routes_in(module, nodes):
-            found[path, ast.literal_eval(method)] = ast.unparse(role).removeprefix("Role.").lower()
+        for method, path, role, handler in _routes_in(module, nodes):
+            name = f"{ast.literal_eval(method)} {path}"
+            found[path, name] = (
+                code(name),
+                ast.unparse(role).removeprefix("Role.").lower(),
+                _purpose(name, _docstring(handler, nodes)),
+            )
     if not found:
         raise GenerateError(f"there is no route in {_FLEET}")
-    return [(code(f"{method} {path}"), role) for (path, method), role in sorted(found.items())]
+    return [row for _, row in sorted(found.items())]
 
 
-def _routes_in(module: str, nodes: list[ast.AST]) -> Iterator[tuple[ast.expr, str, ast.expr]]:
-    """Yield the method, path and role of each `Route(...)`. Raises GenerateError.
+def _docstring(handler: ast.expr, nodes: list[ast.AST]) -> str | None:
+    """Return the docstring of a handler, or None if it has none or cannot be found.
+
+    `nodes` are all syntax nodes of the module that names the handler.
+    """
+    functions: dict[str, str | None] = {}
+    values: dict[str, ast.expr] = {}
+    imports: dict[str, str] = {}
+    for node in nodes:
+        match node:
+            case ast.FunctionDef() | ast.AsyncFunctionDef():
+                functions[node.name] = ast.get_docstring(node)
+            case ast.Assign([ast.Tuple(targets)], ast.Tuple(items)):
+                values.update(zip(map(ast.unparse, targets), items, strict=False))
+            case ast.Assign([ast.Name(name)], value):
+                values[name] = value
+            case ast.ImportFrom(package, aliases):
+                imports |= {it.asname or it.name: f"{package}.{it.name}" for it in aliases}
+    match handler:
+        case ast.Call(ast.Name("partial"), [function, *_]):
+            return _docstring(function, nodes)
+        case ast.Name(name) if name in values:
+            return _docstring(values[name], nodes)
+        case ast.Name(name) | ast.Attribute(ast.Name("self"), name):
+            return functions.get(name)
+        case ast.Attribute(ast.Name(owner), name):
+            # The owner is an imported module, or a variable with an instance of an imported class.
+            made = values.get(owner)
+            source = ast.unparse(made.func) if isinstance(made, ast.Call) else owner
+            first, *rest = source.split(".")
+            if first in imports:
+                return inspect.getdoc(pkgutil.resolve_name(".".join((imports[first], *rest, name))))
+    return None
+
+
+def _routes_in(
+    module: str, nodes: list[ast.AST]
+) -> Iterator[tuple[ast.expr, str, ast.expr, ast.expr]]:
+    """Yield the method, path, role and handler of each `Route(...)`. Raises GenerateError.
 
     `nodes` are all syntax nodes of `module`. The cases below are these four ways to write a path:
 
@@ -102,17 +154,17 @@ def _routes_in(module: str, nodes: list[ast.AST]) -> Iterator[tuple[ast.expr, st
         if not isinstance(node, ast.Call) or ast.unparse(node.func) != "Route":
             continue
         match node.args:
-            case [method, ast.Constant(str(path)), role, _]:
-                yield method, path, role
-            case [method, ast.Attribute() as constant, role, _]:
+            case [method, ast.Constant(str(path)), role, handler]:
+                yield method, path, role, handler
+            case [method, ast.Attribute() as constant, role, handler]:
                 read = attrgetter(ast.unparse(constant))
-                yield method, read(importlib.import_module(module)), role
-            case [method, ast.Name(variable), role, _] if variable in loops:
+                yield method, read(importlib.import_module(module)), role, handler
+            case [method, ast.Name(variable), role, handler] if variable in loops:
                 for path in ast.literal_eval(loops[variable]):
-                    yield method, path, role
+                    yield method, path, role, handler
             case [_, ast.JoinedStr([ast.Constant(str(prefix)), _]), _, _] if rows := _rows(nodes):
-                for method, suffix, role, _ in rows:
-                    yield method, prefix + ast.literal_eval(suffix), role
+                for method, suffix, role, handler in rows:
+                    yield method, prefix + ast.literal_eval(suffix), role, handler
             case _:
                 raise GenerateError(
                     f"{module}, line {node.lineno}: cannot read this route",

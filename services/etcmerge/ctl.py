@@ -42,7 +42,9 @@ def _parser() -> argparse.ArgumentParser:
         description="List the files that are modified (M), added (A) or deleted (D), or that lack "
         "changes of the release (C). With paths, show the differences.",
     )
-    diff.add_argument("paths", nargs="*", metavar="PATH", type=_etc_path)
+    diff.add_argument(
+        "paths", nargs="*", metavar="PATH", type=_etc_path, help="files in /etc to compare"
+    )
     diff.add_argument("--json", action="store_true", help="print the list as JSON")
     diff.set_defaults(action=_diff)
     for name, action, summary in (
@@ -50,7 +52,9 @@ def _parser() -> argparse.ArgumentParser:
         ("keep", _keep, "resolve conflicts by keeping your version of the files"),
     ):
         command = commands.add_parser(name, help=summary, description=f"{summary.capitalize()}.")
-        command.add_argument("paths", nargs="+", metavar="PATH", type=_etc_path)
+        command.add_argument(
+            "paths", nargs="+", metavar="PATH", type=_etc_path, help="files in /etc"
+        )
         command.set_defaults(action=action)
     commands.choices["restore"].add_argument(
         "--from",
@@ -58,8 +62,12 @@ def _parser() -> argparse.ArgumentParser:
         metavar="SNAPSHOT",
         help=f"use an earlier version of yours: `previous`, {ctl_history.SELECTOR_HELP}",
     )
-    log = commands.add_parser("log", help="list the snapshots, or those with versions of a file")
-    log.add_argument("path", nargs="?", metavar="PATH", type=_etc_path)
+    log = commands.add_parser(
+        "log",
+        help="list the snapshots, or those with versions of a file",
+        description="List the snapshots, or those with versions of a file.",
+    )
+    log.add_argument("path", nargs="?", metavar="PATH", type=_etc_path, help="a file in /etc")
     log.add_argument("--json", action="store_true", help="print the list as JSON")
     log.set_defaults(action=ctl_history.log)
     snapshot = commands.add_parser("snapshot", help="take a snapshot of your changes now")

@@ -131,7 +131,13 @@ def secure(backend: str, vm: bool, is_open: bool) -> None:
 @click.command("cluster-life")
 @click.option("--seed", default=1, show_default=True, help="The first seed.")
 @click.option("--seeds", type=click.IntRange(1), default=1, show_default=True, help="How many.")
-@click.option("--members", type=click.IntRange(1, 3), default=3, show_default=True)
+@click.option(
+    "--members",
+    type=click.IntRange(1, 3),
+    default=3,
+    show_default=True,
+    help="How many etcd members the cluster starts with.",
+)
 @click.option("--steps", type=click.IntRange(1), default=8, show_default=True, help="Per seed.")
 @click.option("--only", metavar="STEP,...", help="Run these steps, in place of random ones.")
 @click.option(

@@ -16,6 +16,7 @@ from services.lib import files
 
 
 def build_image(request: Request) -> Response:
+    """Build an image from the source that the request names."""
     fields = known_fields(
         request.json(),
         "the request",
@@ -75,6 +76,7 @@ def _location(text: str, ref: str) -> tuple[str, str]:
 
 
 def list_builds(request: Request) -> Response:
+    """List the recorded builds."""
     return Response({"Builds": history.entries()})
 
 

@@ -13,7 +13,10 @@ from services.containers.transfer import checksum
 
 
 def build(request: Request) -> Response:
-    """The body is a tar archive with a checksum. The query has the settings, and `arg.NAME`."""
+    """Build an image from uploaded source.
+
+    The body is a tar archive with a checksum. The query has the settings, and `arg.NAME`.
+    """
     query = request.query
     spec = Spec(
         query.get("tag", ""),

@@ -9,9 +9,11 @@ from services.containers.cli.parser import UsageError
 from services.containers.client import Locator, parse_locator
 
 
-def add_names(parser: ArgumentParser, metavar: str = "[HOST/]NAME") -> None:
+def add_names(
+    parser: ArgumentParser, metavar: str = "[HOST/]NAME", about: str = "the containers"
+) -> None:
     """Declare `args.names`, and `--with`."""
-    parser.add_argument("names", nargs="*", metavar=metavar)
+    parser.add_argument("names", nargs="*", metavar=metavar, help=about)
     parser.add_argument(
         "--with",
         dest="deployment",

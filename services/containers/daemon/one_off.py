@@ -10,7 +10,10 @@ from services.lib import proc
 
 
 def run(request: Request) -> Response:
-    """As in geard, wait for the container only if the client follows its output."""
+    """Run an image once, as a job.
+
+    As in geard, wait for the container only if the client follows its output.
+    """
     types = {"Name": str, "Image": str, "Command": str, "Arguments": list}
     job = known_fields(request.json(), "the job", **types)
     if not job.get("Image"):

@@ -23,6 +23,7 @@ _FILES = {"CA": tls.CA, "Certificate": tls.SERVER_CERTIFICATE, "Key": tls.SERVER
 
 
 def enable(request: Request) -> Response:
+    """Install certificates, and open the API's TCP port with mutual TLS."""
     fields = known_fields(request.json(), "the request", Listen=str, **dict.fromkeys(_FILES, str))
     pem = {name: fields.get(field, "").encode() for field, name in _FILES.items()}
     _check_certificates(pem)
@@ -57,6 +58,7 @@ def enable(request: Request) -> Response:
 
 
 def disable(request: Request) -> Response:
+    """Close the API's TCP port, and delete its certificates."""
     # Without the CA's file, the connections that are still open get no further answers.
     _write(dict.fromkeys(tls.DIRECTORY / name for name in _FILES.values()))
     if host_files.has_unit(_SOCKET):

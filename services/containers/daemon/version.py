@@ -20,4 +20,5 @@ def installed_version() -> str:
 
 
 def get_version(request: Request) -> Response:
+    """Show gear's version."""
     return Response({"Version": installed_version()}, f"gear {installed_version()}\n")

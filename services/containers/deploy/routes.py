@@ -236,6 +236,7 @@ def pull(request: Request) -> Response:
 
 
 def save(request: Request) -> Response:
+    """Store this host's record of a deployment."""
     path, document = paths.real(_record_path(request)), request.json()
     try:
         records.from_json(document)
@@ -248,6 +249,7 @@ def save(request: Request) -> Response:
 
 
 def forget(request: Request) -> Response:
+    """Delete this host's record of a deployment."""
     path = paths.real(_record_path(request))
     with _maintaining_holds(request, path, None), suppress(FileNotFoundError):
         path.unlink()
@@ -256,9 +258,11 @@ def forget(request: Request) -> Response:
 
 
 def remove_volume(request: Request) -> Response:
-    """Remove a volume. Raises Conflict if a container or another deployment uses it.
+    """Remove a volume, unless a container or another deployment uses it.
 
     The query parameter `deployment` names the caller's own deployment, which does not count.
+
+    Raises Conflict if it is refused.
     """
     name = check_volume(request.params["name"])
     with store.locked(request.progress):
@@ -279,11 +283,13 @@ def remove_volume(request: Request) -> Response:
 
 
 def take_lease(request: Request) -> Response:
-    """Take or renew the lease for a deployment. Raises Conflict.
+    """Take or renew a deployment's lease, which keeps other commands from changing it.
 
     `Token` identifies the calling command, and the same token renews the lease. A new token is
     refused while another lease is valid. It is also refused if `Serial` differs from that of the
     stored record, because the caller has then planned with an outdated record.
+
+    Raises Conflict if it is refused.
     """
     fields = known_fields(request.json(), "the request", Token=str, Serial=int)
     name, path = request.params["name"], _lease_path(request)
@@ -302,6 +308,7 @@ def take_lease(request: Request) -> Response:
 
 
 def release_lease(request: Request) -> Response:
+    """Release a deployment's lease, if `token` holds it."""
     path = _lease_path(request)
     paths.make_directory(_LEASES)
     with _leases_locked():

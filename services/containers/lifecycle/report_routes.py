@@ -22,6 +22,7 @@ _GEARD_LOG_S = 30
 
 
 def list_containers(request: Request) -> Response:
+    """List the containers. With `all`, include the stopped ones."""
     containers = status.summaries(include_inactive=request.flag("all"))
     return Response({"Containers": containers, "Warnings": admission.warnings()})
 
@@ -41,11 +42,13 @@ def container(request: Request) -> Response:
 
 
 def container_status(request: Request) -> Response:
+    """Show a container's state. With `probe`, also run its checks."""
     document, text = status.report(request.params["id"], probe=request.flag("probe"))
     return Response(document, text, prefer_text=True)
 
 
 def ports(request: Request) -> Response:
+    """List the ports that a container publishes."""
     published = store.get(request.params["id"]).container.ports
     return Response({"Ports": documents.ports_to_json(published)})
 
@@ -98,6 +101,7 @@ def _journal_time(text: str) -> str:
 
 
 def get_environment(request: Request) -> Response:
+    """Show an environment's variables."""
     name = request.params["id"]
     variables = environments.get(name)
     document = {
@@ -108,5 +112,6 @@ def get_environment(request: Request) -> Response:
 
 
 def clean(request: Request) -> Response:
+    """Remove what interrupted changes have left, and compare containers with their records."""
     dry_run, repair = request.flag("dry-run"), request.flag("repair")
     return Response({"Findings": cleaning.clean(request.progress, dry_run=dry_run, repair=repair)})

@@ -23,6 +23,7 @@ from services.lib import files
 
 
 def install(request: Request) -> Response:
+    """Install a container, or replace its settings."""
     wanted = documents.install_request(request.params["id"], request.json())
     wanted = wanted._replace(timeout=request.seconds("timeout"))
     result = operations.install(wanted, request.progress)
@@ -38,6 +39,7 @@ def run(request: Request) -> Response:
 
 
 def update(request: Request) -> Response:
+    """Pull a container's image again, and update the container if the image has changed."""
     scheduled = request.flag("scheduled")
     result = operations.update(request.params["id"], request.progress, scheduled=scheduled)
     image = f"{result.container.image} ({result.container.image_id[:12]})"
@@ -45,11 +47,13 @@ def update(request: Request) -> Response:
 
 
 def start(request: Request) -> Response:
+    """Start a container, now and after each reboot."""
     result = operations.start(request.params["id"], request.progress, overrides=_overrides(request))
     return _changed(result, _state(result))
 
 
 def restart(request: Request) -> Response:
+    """Restart a container."""
     result = operations.start(
         request.params["id"], request.progress, restart=True, overrides=_overrides(request)
     )
@@ -73,6 +77,7 @@ def restart_together(request: Request) -> Response:
 
 
 def roll_back(request: Request) -> Response:
+    """Return a container to its previous version."""
     result = operations.roll_back(request.params["id"], request.progress)
     image = f"{result.container.image} ({result.container.image_id[:12]})"
     return _changed(result, f"is rolled back to {image}")
@@ -90,7 +95,10 @@ def stop(request: Request) -> Response:
 
 
 def delete(request: Request) -> Response:
-    """As in geard, deleting a container that does not exist succeeds."""
+    """Remove a container.
+
+    As in geard, deleting a container that does not exist succeeds.
+    """
     name = request.params["id"]
     if not operations.delete(name, request.progress, volumes=request.flag("volumes")):
         request.progress(f"Container {name} is not installed")
@@ -122,7 +130,7 @@ def purge(request: Request) -> Response:
 
 
 def set_environment(request: Request) -> Response:
-    """PUT replaces an environment's variables, and PATCH adds to them."""
+    """Set an environment's variables: PUT replaces them, and PATCH adds to them."""
     wanted = documents.environment_request(request.json())
     variables = environments.requested(wanted, request.progress) or {}
     reset = request.method == "PUT"

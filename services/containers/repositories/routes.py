@@ -69,6 +69,7 @@ def delete(request: Request) -> Response:
 
 
 def list_repositories(request: Request) -> Response:
+    """List the Git repositories."""
     found = (repository.get(name) for name in repository.names())
     return Response(
         {"Repositories": [listed.to_json() | {"Commit": _running(listed)} for listed in found]}

@@ -7,6 +7,7 @@ The parts, from top to bottom:
     pod_commands    `rkt list`, `status`, `enter`, `stop`, `rm` and `gc`
     pods            the state that the supervisor leaves for the pod commands
     plan            turns apps and options into podman's arguments
+    flag_help       what `--help` says about each flag
     options         parses `rkt run`, and refuses by name what podman cannot do
     fetch           brings a `docker://` image or an App Container Image into podman's storage
     images          remembers each image under rkt's name and ID

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Callable, Sequence
 from typing import NamedTuple, NoReturn
 
-from services.containers.rkt import fetch, image_commands, options, pod_commands, run
+from services.containers.rkt import fetch, flag_help, image_commands, options, pod_commands, run
 from services.containers.rkt.flags import (
     GLOBAL,
     Flags,
@@ -92,12 +92,18 @@ _REFUSED = {
 
 
 def _help(name: str) -> str:
+    global_flags = flag_help.section("Global flags", "", GLOBAL)
     if command := COMMANDS.get(name):
-        table = {**command.flags, **GLOBAL}
-        shown = (flag for flag in table if flag not in options.REFUSED_FLAGS)
-        flags = sorted(f"  --{flag}{'' if table[flag] else '=VALUE'}" for flag in shown)
         usage = f"usage: rkt {name} [FLAG...] {command.arguments}".rstrip()
-        return "\n".join([usage, "", f"{command.summary}.", "", *flags])
+        refused = command.flags.keys() & options.REFUSED_FLAGS.keys()
+        parts = (
+            usage,
+            f"{command.summary}.",
+            flag_help.section("Flags", name, command.flags.keys() - refused),
+            flag_help.section("Unsupported flags", name, refused),
+            global_flags,
+        )
+        return "\n\n".join(filter(None, parts))
     lines = (f"  {name:<20}{command.summary}" for name, command in COMMANDS.items())
     return "\n".join(
         [
@@ -105,6 +111,7 @@ def _help(name: str) -> str:
             "rkt's commands on podman. An IMAGE is docker://NAME, the path or URL of an ACI file,",
             "or the name or ID of an image that was fetched before.\n",
             *lines,
+            f"\n{global_flags}",
         ]
     )
 

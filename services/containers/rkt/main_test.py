@@ -9,8 +9,8 @@ import tarfile
 import pytest
 
 from services.containers.rkt import credentials, engine, formats, pods
-from services.containers.rkt.__main__ import main
-from services.containers.rkt.flags import Settings, duration
+from services.containers.rkt.__main__ import COMMANDS, main
+from services.containers.rkt.flags import GLOBAL, Settings, duration
 from services.containers.trust import admission
 from services.lib.http.testkit import ScriptedServer, answer, running
 from tests.harness.mocks.signed_images import GpgKey, aci
@@ -140,3 +140,10 @@ def test_durations_and_ages():
         "1 second ago",
         "2 minutes ago",
     ]
+
+
+@pytest.mark.parametrize("name", COMMANDS)
+def test_the_help_describes_every_flag(name, capsys):
+    assert main([*name.split(), "--help"]) == 0
+    described = re.findall(r"(?m)^  --([a-z0-9-]+)\S*  +\S", capsys.readouterr().out)
+    assert sorted(described) == sorted({**COMMANDS[name].flags, **GLOBAL})

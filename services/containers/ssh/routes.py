@@ -19,7 +19,10 @@ from services.lib.text.plural import counted
 
 
 def add_keys(request: Request) -> Response:
-    """Add every key to every target. A key that a target has already gets the new settings."""
+    """Give SSH keys access to containers and repositories.
+
+    Add every key to every target. A key that a target has already gets the new settings.
+    """
     fields = known_fields(
         request.json(), "the request", Keys=list, Permissions=list, Containers=list
     )
@@ -38,6 +41,7 @@ def add_keys(request: Request) -> Response:
 
 
 def remove_keys(request: Request) -> Response:
+    """Revoke the access of SSH keys to containers and repositories."""
     types = {"Keys": list, "Permissions": list, "Containers": list}
     fields = known_fields(request.json(), "the request", **types, Fingerprints=list, All=bool)
     unwanted = [*map(str, fields.get("Fingerprints", ())), *(k.fingerprint for k in _keys(fields))]

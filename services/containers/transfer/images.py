@@ -30,6 +30,7 @@ _TAGGED_NAME = re.compile(r"(localhost|[^/]*[.:][^/]*)/[a-z0-9._/-]+:\w[\w.-]*",
 
 
 def list_images(request: Request) -> Response:
+    """List the host's images."""
     try:
         status = _image_index().stat()
         images = _images((status.st_ino, status.st_ctime_ns))
@@ -69,6 +70,7 @@ def _images(index_version: object) -> list[dict[str, Any]]:
 
 
 def describe(request: Request) -> Response:
+    """Show the ID and the full name of the image `name`."""
     name = request.query.get("name", "")
     if "@" in name:
         raise Invalid(f"{name} is named by a digest, which a copy does not keep", "use a tag")
@@ -94,6 +96,7 @@ def full_name(given: str, image: dict[str, Any]) -> str:
 
 
 def send(request: Request) -> Response:
+    """Export the image `name` as an archive."""
     # Docker's format keeps the image's ID and health check. Saved by ID, it carries no names.
     image_id = inspect("image", request.query.get("name", ""))["Id"]
     archive = output_of(["podman", "save", "--quiet", "--format=docker-archive", image_id])

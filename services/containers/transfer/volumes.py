@@ -49,6 +49,7 @@ _AT_FDCWD, _RENAME_EXCHANGE = -100, 2
 
 
 def describe(request: Request) -> Response:
+    """Show a volume's labels, and whether it has files."""
     volume = inspect("volume", request.params["name"])
     directory = Path(volume.get("Mountpoint") or "/nonexistent")
     has_files = directory.is_dir() and any(directory.iterdir())
@@ -58,6 +59,7 @@ def describe(request: Request) -> Response:
 
 
 def send(request: Request) -> Response:
+    """Export a volume as an archive."""
     name = request.params["name"]
     directory = _directory(inspect("volume", name))
     if not request.flag("live"):
@@ -74,6 +76,7 @@ def _archive(path: Path) -> Response:
 
 
 def receive(request: Request) -> Response:
+    """Import a volume from an archive. With `replace`, overwrite its files."""
     name, replace = check_volume(request.params["name"]), request.flag("replace")
     labels = [
         f"--label={key.removeprefix('label.')}={value}"
@@ -118,6 +121,7 @@ def describe_directory(request: Request) -> Response:
 
 
 def send_directory(request: Request) -> Response:
+    """Export the host's directory or file at `path` as an archive."""
     path = _host_path(request)
     if not path.exists():
         raise NotFound(f"{path} does not exist")
@@ -127,6 +131,7 @@ def send_directory(request: Request) -> Response:
 
 
 def receive_directory(request: Request) -> Response:
+    """Import the host's directory or file at `path` from an archive."""
     path = _host_path(request)
     if not describe_directory(request).data["IsData"]:
         raise Invalid(f"{path} is a part of the system, and not a container's data")

@@ -22,12 +22,12 @@ _NAMED_IMAGES = 5
 
 
 def list_rules(request: Request) -> Response:
-    """GET /trust"""
+    """List the signature rules for images."""
     return _report()
 
 
 def add_rule(request: Request) -> Response:
-    """PUT /trust"""
+    """Add a signature rule for images."""
     types = {"Prefix": str, "Key": str, "Lookaside": str, "Unsigned": bool, "Archives": bool}
     fields = known_fields(request.json(), "the request", **types)
     prefix = _prefix(fields.get("Prefix", ""), fields.get("Archives", False))
@@ -61,7 +61,7 @@ def _add_keys(prefix: str, found: list[keys.Key], lookaside: str) -> bool:
 
 
 def remove_rule(request: Request) -> Response:
-    """DELETE /trust?prefix=PREFIX[&key=FINGERPRINT], or DELETE /trust?archives=1"""
+    """Remove the signature rule for `prefix`, one `key` of it, or the rule for `archives`."""
     prefix = _prefix(request.query.get("prefix", ""), request.flag("archives"))
     with store.change(ROOT) as rules:
         if prefix:

@@ -49,10 +49,12 @@ class MachineRoutes:
         )
 
     async def _list_machines(self, request: Request) -> HttpResponse:
+        """List the machines that are up."""
         machines = sorted(await self._cluster.machines(), key=lambda machine: machine.id)
         return page(request, "machines", machines, schema.machine_json)
 
     async def _patch_machines(self, request: Request) -> HttpResponse:
+        """Set or remove keys in the metadata of machines."""
         operations = schema.read_json(request.body)
         if not isinstance(operations, list):
             raise BodyError("unable to decode body: expected a list of operations")
@@ -65,16 +67,19 @@ class MachineRoutes:
         return HttpResponse(204, JSON_HEADERS)
 
     async def _cordon(self, request: Request) -> HttpResponse:
+        """Stop scheduling further units on a machine."""
         request.require_json()
         await self._cluster.cordon(await self._require_machine(request), cordoned=True)
         return no_content()
 
     async def _uncordon(self, request: Request) -> HttpResponse:
+        """Allow units to be scheduled on a machine again."""
         request.require_json()
         await self._cluster.cordon(await self._require_machine(request), cordoned=False)
         return no_content()
 
     async def _drain(self, request: Request) -> HttpResponse:
+        """Start a drain, which moves the units off a machine."""
         request.require_json()
         report = await self._cluster.drain(
             await self._require_machine(request),
@@ -89,6 +94,7 @@ class MachineRoutes:
         return reply({"staying": body["staying"]}) if "staying" in body else no_content()
 
     async def _preview_drain(self, request: Request) -> HttpResponse:
+        """List the units that a drain would interrupt."""
         request.require_json()
         force = schema.read_switch(request.body, "force")
         keep_single_writers = schema.read_switch(request.body, "keepSingleWriters")
@@ -98,18 +104,21 @@ class MachineRoutes:
         return reply({"interruptions": await self._cluster.interruptions(intent)})
 
     async def _preview_metadata(self, request: Request) -> HttpResponse:
+        """List the units that a change of a machine's metadata would interrupt."""
         request.require_json()
         metadata = schema.read_metadata(request.body)
         intent = MetadataRequest(await self._require_machine(request), metadata)
         return reply({"interruptions": await self._cluster.interruptions(intent)})
 
     async def _show_drain(self, request: Request) -> HttpResponse:
+        """Show the progress of a machine's drain."""
         report = await self._cluster.drain_report(request.name)
         if report is None:
             raise RequestError(404, "the machine is not being drained")
         return reply(schema.drain_json(report, await self._cluster.obstacle()))
 
     async def _recover(self, request: Request) -> HttpResponse:
+        """Keep or discard the units that machines still run and the registry has lost."""
         request.require_json()
         names, discard = schema.read_recovery(request.body)
         trust_workers = schema.read_switch(request.body, "trustWorkers")
@@ -117,6 +126,7 @@ class MachineRoutes:
         return no_content()
 
     async def _show_etcd(self, request: Request) -> HttpResponse:
+        """List etcd's members, and whether each is healthy."""
         rows = [
             {"name": member.name, "url": member.url, "healthy": not member.error}
             | ({"error": member.error} if member.error else {})
@@ -125,6 +135,7 @@ class MachineRoutes:
         return reply({"members": rows})
 
     async def _rebalance(self, request: Request) -> HttpResponse:
+        """Move units to even out the load of the machines."""
         request.require_json()
         moves = await self._cluster.rebalance()
         rows = [
@@ -133,6 +144,7 @@ class MachineRoutes:
         return reply({"moves": rows})
 
     async def _preview_rebalance(self, request: Request) -> HttpResponse:
+        """List the units that a rebalance would interrupt."""
         request.require_json()
         return reply({"interruptions": await self._cluster.interruptions(Rebalance(id=""))})
 

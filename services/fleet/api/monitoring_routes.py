@@ -36,9 +36,11 @@ class MonitoringRoutes:
         )
 
     async def _discovery(self, request: Request) -> HttpResponse:
+        """Return the discovery document, which describes this API."""
         return reply(document((*self.routes, *self._others)))
 
     async def _show_metrics(self, request: Request) -> HttpResponse:
+        """Return metrics in Prometheus's text format."""
         metrics = self._metrics
         metrics.set("fleet_machines", len(await self._cluster.machines()))
         metrics.clear("fleet_units")
@@ -50,6 +52,7 @@ class MonitoringRoutes:
         return HttpResponse(200, (("content-type", CONTENT_TYPE),), metrics.render().encode())
 
     async def _events(self, request: Request) -> HttpResponse:
+        """Stream the cluster's changes as server-sent events."""
         headers = (("content-type", "text/event-stream"), ("cache-control", "no-cache"))
         return HttpResponse(200, headers, _stream(await self._cluster.events()))
 

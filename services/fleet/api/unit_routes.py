@@ -54,10 +54,12 @@ class UnitRoutes:
         )
 
     async def _list_units(self, request: Request) -> HttpResponse:
+        """List the units."""
         units = sorted(await self._cluster.units(), key=lambda scheduled: scheduled.unit.name)
         return page(request, "units", units, schema.unit_json)
 
     async def _get_unit(self, request: Request) -> HttpResponse:
+        """Show a unit, with its options and its desired and current state."""
         return reply(schema.unit_json(await self._require_unit(request.name)))
 
     async def _set_unit(self, request: Request) -> HttpResponse:
@@ -111,6 +113,7 @@ class UnitRoutes:
             raise RequestError(501, error.message, error.hint) from error
 
     async def _preview_update(self, request: Request) -> HttpResponse:
+        """List the units that a rolling update would interrupt."""
         request.require_json()
         rows, _ = schema.read_update(request.body)
         units = (unit(name, dump(options), desired) for name, options, desired in rows)
@@ -118,10 +121,12 @@ class UnitRoutes:
         return reply({"interruptions": await self._cluster.interruptions(Update("", versions))})
 
     async def _list_updates(self, request: Request) -> HttpResponse:
+        """List the unfinished rolling updates."""
         updates = await self._cluster.unfinished_updates()
         return reply({"updates": [schema.update_json(update) for update in updates]})
 
     async def _get_update(self, request: Request) -> HttpResponse:
+        """Show the progress of a rolling update."""
         found = await self._cluster.find_update(request.name)
         if found is None:
             raise RequestError(404, "update does not exist")
@@ -149,12 +154,14 @@ class UnitRoutes:
                 await self._cluster.set_desired(scheduled.unit.name, JobState.LAUNCHED, scheduled)
 
     async def _delete_unit(self, request: Request) -> HttpResponse:
+        """Stop a unit, and remove it from the cluster."""
         name = request.name
         await self._require_unit(name)
         await self._cluster.destroy(name)
         return no_content()
 
     async def _restart_unit(self, request: Request) -> HttpResponse:
+        """Restart a unit on every machine that runs it."""
         name = request.name
         request.require_json()
         if (await self._require_unit(name)).unit.desired is not JobState.LAUNCHED:
@@ -172,6 +179,7 @@ class UnitRoutes:
         return no_content()
 
     async def _stop_unit(self, request: Request) -> HttpResponse:
+        """Stop a unit, and leave it loaded."""
         name = request.name
         request.require_json()
         if (await self._require_unit(name)).unit.desired is JobState.INACTIVE:
@@ -180,6 +188,7 @@ class UnitRoutes:
         return no_content()
 
     async def _explain_unit(self, request: Request) -> HttpResponse:
+        """Explain why a unit is not scheduled or does not run."""
         name = request.name
         cluster, scheduled = self._cluster, await self._cluster.unit(name)
         reported = list(causes.reasons(name, await cluster.states(name), await cluster.machines()))
@@ -193,6 +202,7 @@ class UnitRoutes:
         return reply(found)
 
     async def _show_journal(self, request: Request) -> HttpResponse:
+        """Return lines of a unit's journal, from its machine."""
         lines, output, after = (
             request.query.get(key, [""])[0] for key in ("lines", "output", "after")
         )
@@ -204,6 +214,7 @@ class UnitRoutes:
         return await self._query_machine(request, query)
 
     async def _show_status(self, request: Request) -> HttpResponse:
+        """Return a unit's status in systemd, from its machine."""
         return await self._query_machine(request, UnitQuery(request.name))
 
     async def _query_machine(self, request: Request, query: UnitQuery) -> HttpResponse:
@@ -248,6 +259,7 @@ class UnitRoutes:
         return scheduled
 
     async def _list_states(self, request: Request) -> HttpResponse:
+        """List the units' states in systemd, optionally by `machineID` or `unitName`."""
         machine, unit_name = (request.query.get(key, [""])[0] for key in ("machineID", "unitName"))
         states = [
             state

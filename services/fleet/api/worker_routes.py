@@ -22,6 +22,7 @@ class WorkerRoutes:
         self.routes = (Route("POST", delegation.PATH, Role.ADMIN, self._commit, machines=True),)
 
     async def _commit(self, request: Request) -> HttpResponse:
+        """Check a worker's changes to the registry, and write them on its behalf."""
         machine, rows = request.caller.machine, request.json().get("changes")
         if not machine:
             raise RequestError(403, "only a machine can change the registry in this way")

@@ -72,6 +72,7 @@ class WorkerApi(Router):
         super().__init__(local, gate or OpenGate(access), self._forward, metrics)
 
     async def _render(self, request: Request) -> HttpResponse:
+        """Return metrics in Prometheus's text format."""
         return HttpResponse(200, (("content-type", CONTENT_TYPE),), self._metrics.render().encode())
 
     async def _forward(self, request: HttpRequest) -> HttpResponse:

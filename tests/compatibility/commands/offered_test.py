@@ -47,6 +47,8 @@ def help_in_reference(program, words):
     top, *sections = (REFERENCE / f"{program}.md").read_text("utf-8").split("\n## ")
     if not words:
         return top
+    if alias := re.search(rf"`{words[0]}` for `([a-z -]+)`", top):
+        words = [*alias[1].split(), *words[1:]]
     helps = dict(section.split("\n", 1) for section in sections)
     if own := helps.get(" ".join([program, *words])):
         return own

@@ -79,7 +79,7 @@ def _add_arguments(parser: ArgumentParser) -> None:
     parser.add_argument(
         "--include-shared", action="store_true", help="include data that other projects write to"
     )
-    parser.add_argument("file", metavar="FILE")
+    parser.add_argument("file", metavar="FILE", help="the backup file, on this machine")
 
 
 def _say(line: str) -> None:

@@ -107,7 +107,7 @@ def _download_variables(url: str) -> dict[str, str]:
 
 
 def list_builds_arguments(parser: ArgumentParser) -> None:
-    parser.add_argument("host", nargs="?", default="", metavar="HOST")
+    parser.add_argument("host", nargs="?", default="", metavar="HOST", help="default: this machine")
 
 
 def list_builds(args: Namespace, client: Client) -> None:

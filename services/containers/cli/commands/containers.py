@@ -236,7 +236,7 @@ def _list(
 
 
 def logs_arguments(parser: ArgumentParser) -> None:
-    add_names(parser)
+    add_names(parser, about="containers, Compose projects or services")
     parser.add_argument(
         "--since", metavar="TIME", help="only lines since then: 1h30m, or an ISO 8601 time"
     )
@@ -281,7 +281,9 @@ def set_env(args: Namespace, client: Client) -> int:
 
 
 def env_arguments(parser: ArgumentParser) -> None:
-    parser.add_argument("names", nargs="+", metavar="[HOST/]ID")
+    parser.add_argument(
+        "names", nargs="+", metavar="[HOST/]ID", help="an environment, or a container"
+    )
 
 
 def env(args: Namespace, client: Client) -> int:

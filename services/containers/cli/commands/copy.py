@@ -13,8 +13,8 @@ from services.containers.transfer.copy import copy_image, copy_volume
 
 
 def copy_arguments(parser: ArgumentParser) -> None:
-    parser.add_argument("kind", choices=("image", "volume"))
-    parser.add_argument("name", metavar="NAME")
+    parser.add_argument("kind", choices=("image", "volume"), help="what to copy")
+    parser.add_argument("name", metavar="NAME", help="the name of the image or volume")
     parser.add_argument("hosts", nargs="*", metavar="HOST", help="default: this machine")
     parser.add_argument(
         "--from", dest="source", metavar="HOST", help="the host that has it (default: this machine)"

@@ -43,7 +43,7 @@ _DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-c
 def deploy_arguments(parser: ArgumentParser) -> None:
     add = parser.add_argument
     add("source", nargs="?", metavar="FILE|URL", help="default: the Compose file in this directory")
-    add("hosts", nargs="*", metavar="HOST")
+    add("hosts", nargs="*", metavar="HOST", help="the hosts to deploy to")
     add("--dry-run", action="store_true", help="check and show the changes, but make none")
     add("--isolate", action="store_true", help="give each container its own user namespace")
     add("--move", action="append", metavar="INSTANCE=HOST", help="put an instance on this host")

@@ -30,7 +30,7 @@ def install_arguments(parser: Parser) -> None:
     add = parser.add_argument
     parser.usage = "gear install IMAGE [HOST/]NAME... [NAME=VALUE...] [OPTION...] [-- COMMAND...]"
     parser.add_command()
-    add("image", metavar="IMAGE")
+    add("image", metavar="IMAGE", help="the image to run, such as nginx")
     add("words", nargs="+", metavar="[HOST/]NAME", help="names, and variables as NAME=VALUE")
     for short, long, metavar, text in (
         (

@@ -23,7 +23,7 @@ _TARGET = "[repo://][HOST/]NAME"
 
 
 def add_keys_arguments(parser: ArgumentParser) -> None:
-    add_names(parser, _TARGET)
+    add_names(parser, _TARGET, "containers, or with repo://, Git repositories")
     parser.add_argument("--key-file", metavar="FILE", help="public keys (default: standard input)")
     parser.add_argument("--write", action="store_true", help="allow git push to the repositories")
 
@@ -41,7 +41,7 @@ def add_keys(args: Namespace, client: Client) -> int:
 
 
 def remove_keys_arguments(parser: ArgumentParser) -> None:
-    add_names(parser, _TARGET)
+    add_names(parser, _TARGET, "containers, or with repo://, Git repositories")
     add = parser.add_argument
     add("--key-file", metavar="FILE", help="the public keys (default: standard input)")
     add("--fingerprint", action="append", default=[], metavar="SHA256:...", help="from list-keys")
@@ -58,7 +58,9 @@ def remove_keys(args: Namespace, client: Client) -> int:
 
 
 def list_keys_arguments(parser: ArgumentParser) -> None:
-    parser.add_argument("target", nargs="?", default="", metavar=f"{_TARGET} | HOST/")
+    parser.add_argument(
+        "target", nargs="?", default="", metavar=f"{_TARGET} | HOST/", help="default: all keys here"
+    )
 
 
 def list_keys(args: Namespace, client: Client) -> None:

@@ -29,7 +29,7 @@ from services.lib.machine import podman
 def execute_arguments(parser: Parser) -> None:
     parser.usage = f"{parser.prog} [HOST/]NAME [OPTION...] [--] COMMAND..."
     parser.add_command(after=1)
-    parser.add_argument("name", metavar="[HOST/]NAME")
+    parser.add_argument("name", metavar="[HOST/]NAME", help="the container")
     parser.add_argument("-u", "--user", help="run as this user")
     parser.add_argument("-T", "--no-tty", action="store_true", help="allocate no terminal")
     parser.add_argument(

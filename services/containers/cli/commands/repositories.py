@@ -51,7 +51,7 @@ def create_repo(args: Namespace, client: Client) -> None:
 
 
 def delete_repo_arguments(parser: ArgumentParser) -> None:
-    parser.add_argument("name", metavar="[HOST/]NAME")
+    parser.add_argument("name", metavar="[HOST/]NAME", help="the repository")
 
 
 def delete_repo(args: Namespace, client: Client) -> None:
@@ -61,7 +61,7 @@ def delete_repo(args: Namespace, client: Client) -> None:
 
 
 def list_repos_arguments(parser: ArgumentParser) -> None:
-    parser.add_argument("host", nargs="?", default="", metavar="HOST")
+    parser.add_argument("host", nargs="?", default="", metavar="HOST", help="default: this machine")
 
 
 def list_repos(args: Namespace, client: Client) -> None:

@@ -19,7 +19,7 @@ from services.lib import proc
 
 
 def tls_arguments(parser: ArgumentParser) -> None:
-    parser.add_argument("action", choices=("enable", "disable"))
+    parser.add_argument("action", choices=("enable", "disable"), help="open or close the port")
     parser.add_argument("hosts", nargs="*", metavar="HOST", help="default: this machine")
     parser.add_argument(
         "--san",

@@ -10,7 +10,9 @@ from services.containers.daemon.version import installed_version
 
 
 def version_arguments(parser: ArgumentParser) -> None:
-    parser.add_argument("hosts", nargs="*", metavar="HOST")
+    parser.add_argument(
+        "hosts", nargs="*", metavar="HOST", help="default: show the version of this command"
+    )
 
 
 def version(args: Namespace, client: Client) -> int:

@@ -56,6 +56,7 @@ class Backups:
         )
 
     async def _status(self, _request: Request) -> HttpResponse:
+        """Show the backup schedule, the last backups, and any problem."""
         report, now = await self._scheduler.report(), time.time()
         issuer = (await records.read(self._store, records.TRUST)).trust.issuer
         schedule = report.schedule
@@ -126,6 +127,7 @@ class Backups:
         return no_content()
 
     async def _run(self, request: Request) -> HttpResponse:
+        """Make the scheduled backup now."""
         request.require_json()
         return self._reply(await self._scheduler.run_now())
 
@@ -135,6 +137,7 @@ class Backups:
         return reply({"destination": (await self._scheduler.resume_schedule()).destination})
 
     async def _set_schedule(self, request: Request) -> HttpResponse:
+        """Set the schedule and the destination of backups."""
         try:
             schedule = replace(Schedule.from_json(request.json()), created=time.time())
         except ValueError as error:
@@ -146,6 +149,7 @@ class Backups:
         return self._reply(outcome, "the schedule has not been changed")
 
     async def _remove_schedule(self, _request: Request) -> HttpResponse:
+        """Remove the schedule of backups."""
         await self._scheduler.remove_schedule()
         return no_content()
 

@@ -78,6 +78,7 @@ class Admissions:
         return reply({"trust": public, "time": time.time()})
 
     async def join(self, request: Request) -> HttpResponse:
+        """Enroll a machine that has a join token, and issue its certificate."""
         fields = request.json()
         try:
             return await self._join(fields, request.caller.address)
@@ -139,6 +140,7 @@ class Admissions:
         return await self._answer(issued, state.trust, enrollment)
 
     async def renew(self, request: Request) -> HttpResponse:
+        """Confirm that a certificate's holder is still enrolled, and with `issue`, renew it."""
         fields = request.json()
         name, proof = _field(fields, "name"), _field(fields, "proof")
         if not _enrollment(self._directory.state, name, proof):

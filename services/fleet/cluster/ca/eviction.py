@@ -38,7 +38,7 @@ because the machine has chosen the lease's TTL itself."""
 
 
 async def evict(member: Member, request: Request) -> HttpResponse:
-    """The route that evicts a machine. Repeating it does no harm."""
+    """Evict a machine from the cluster. Repeating this does no harm."""
     return await carry_out(member, request, keep_token=request.json().get("keepToken") is True)
 
 

@@ -35,7 +35,7 @@ _VALID_S = 600.0
 
 
 async def order(member: Member, request: Request) -> HttpResponse:
-    """The route that tells a machine to change its role."""
+    """Order a machine to change its role, to member or worker."""
     machine_id, role = request.name, request.json().get("role")
     if role not in (MEMBER, WORKER):
         raise RequestError(400, f"the role must be {MEMBER} or {WORKER}")
@@ -61,13 +61,13 @@ async def order(member: Member, request: Request) -> HttpResponse:
 
 
 async def progress(member: Member, request: Request) -> HttpResponse:
-    """The route that tells whether the machine has accepted its order."""
+    """Show whether a machine has accepted the order to change its role."""
     role_order, _ = await _read_order(member, request.name)
     return reply({"accepted": role_order.accepted})
 
 
 async def withdraw(member: Member, request: Request) -> HttpResponse:
-    """The route that deletes an order, unless it has been accepted."""
+    """Withdraw the order to change a machine's role, unless it has been accepted."""
     role_order, unchanged = await _read_order(member, request.name)
     change = Change((unchanged,), deletes=(unchanged.key,))
     if role_order.accepted or not await records.commit(member.store, change):
@@ -76,7 +76,7 @@ async def withdraw(member: Member, request: Request) -> HttpResponse:
 
 
 async def accept(member: Member, request: Request) -> HttpResponse:
-    """The route with which a machine takes up its order.
+    """Accept the order to change a machine's role. The machine itself calls this.
 
     A future member gets a seed: the file with the cluster's settings and the CA's key, from which
     it sets itself up. A member that is to become a worker is demoted at once.
@@ -150,7 +150,7 @@ async def _copy_metadata_to_overrides(registry: Registry, machine_id: str) -> No
 
 
 async def leave(member: Member, request: Request) -> HttpResponse:
-    """The route with which a machine evicts itself. The token that it joined with stays valid."""
+    """Let a machine evict itself. The token that it joined with stays valid."""
     request.require_json()
     request.caller.require_own(request.name, "remove")
     if not request.caller.machine:

@@ -132,7 +132,7 @@ async def live_machines(member: Member) -> list[str]:
 
 
 async def start(member: Member, request: Request) -> HttpResponse:
-    """The route that starts a rotation."""
+    """Start a rotation of the cluster's CA."""
     fields = request.json()
     given_ca = str(fields.get("authority", ""))
     if has_own_ca(member) and not (given_ca or fields.get("selfSigned")):
@@ -157,7 +157,7 @@ async def start(member: Member, request: Request) -> HttpResponse:
 
 
 async def progress(member: Member, _request: Request) -> HttpResponse:
-    """The route that reports the cluster's CA and the progress of a rotation."""
+    """Show the cluster's CA and the progress of a rotation."""
     state = await records.read(member.store)
     etcd_addresses, live = await etcd_members.addresses(member.etcd), await live_machines(member)
     if state.rotation:

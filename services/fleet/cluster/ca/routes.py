@@ -70,7 +70,7 @@ def create(member: Member) -> list[Route]:
 
 
 async def _list_machines(member: Member, _request: Request) -> HttpResponse:
-    """The route that lists every enrolled machine with the state of its certificate.
+    """List every enrolled machine with the state of its certificate.
 
     A member may be missing from etcd's member list without having been evicted. Its state is then
     `replaced` if another member of etcd has its address, and otherwise `removed`.
@@ -125,7 +125,7 @@ def _describe(state: State, machine_id: str, live: FleetMachine | None, member: 
 
 
 async def _member_seed(member: Member, request: Request) -> HttpResponse:
-    """The route that returns the file, with the CA's key, that makes a machine a member."""
+    """Return the file, with the CA's key, that makes a machine a member."""
     request.require_json()
     state = await records.read(member.store)
     rotation.require_none(state)
@@ -134,11 +134,13 @@ async def _member_seed(member: Member, request: Request) -> HttpResponse:
 
 
 async def _list_grants(member: Member, _request: Request) -> HttpResponse:
+    """List the key prefixes in etcd that are granted to workers."""
     found = (await grants.listed(member.auth)).items()
     return reply({"grants": [{"prefix": prefix, "readOnly": flag} for prefix, flag in found]})
 
 
 async def _add_grant(member: Member, request: Request) -> HttpResponse:
+    """Grant workers access to a key prefix in etcd, optionally read-only."""
     read_only = request.json().get("readOnly") is True
     grants.check(request.name, member.prefix, read_only)
     grants.check_overlaps(request.name, read_only, await grants.listed(member.auth))
@@ -147,5 +149,6 @@ async def _add_grant(member: Member, request: Request) -> HttpResponse:
 
 
 async def _revoke_grant(member: Member, request: Request) -> HttpResponse:
+    """Revoke the workers' access to a key prefix in etcd."""
     await grants.revoke(member.auth, request.name)
     return no_content()

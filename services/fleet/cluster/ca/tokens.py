@@ -17,7 +17,9 @@ _KEEP_EXPIRED_S = 7 * 86400
 
 
 async def create(member: Member, request: Request) -> HttpResponse:
-    """The route that creates a token, and deletes those that expired over `_KEEP_EXPIRED_S` ago.
+    """Create a join token.
+
+    This also deletes the tokens that expired over `_KEEP_EXPIRED_S` ago.
 
     In the request, `ttl` is the token's lifetime in seconds, and `uses` is the number of machines
     that may join with it. For both, 0 means no limit. `network` in the response says whether the
@@ -46,12 +48,14 @@ async def create(member: Member, request: Request) -> HttpResponse:
 
 
 async def list_all(member: Member, _request: Request) -> HttpResponse:
+    """List the join tokens."""
     found, now = (await records.read(member.store)).tokens, time.time()
     ordered = sorted(found, key=lambda token_id: found[token_id].created)
     return reply({"tokens": [_describe(token_id, found[token_id], now) for token_id in ordered]})
 
 
 async def revoke(member: Member, request: Request) -> HttpResponse:
+    """Revoke a join token."""
     key = records.TOKENS + request.name
     async for state in member.attempts(key):
         if not state.has(key):

@@ -73,12 +73,14 @@ async def add(member: Member, request: Request) -> HttpResponse:
 
 
 async def list_all(member: Member, _request: Request) -> HttpResponse:
+    """List the enrolled users."""
     state, now = await records.read(member.store), time.time()
     found = sorted(state.users.items())
     return reply({"users": [_describe(name, user, state.trust, now) for name, user in found]})
 
 
 async def revoke(member: Member, request: Request) -> HttpResponse:
+    """Revoke a user's access."""
     name, key = request.name, records.USERS + request.name
     if name == ADMIN_NAME:
         hint = f"to replace its key, run `fleetctl user add {name}` and then `fleetctl rotate-ca`"

@@ -14,6 +14,7 @@ def create(zone: Zone) -> list[Route]:
     """Return the routes. They show what this machine resolves, so they need no etcd."""
 
     async def list_endpoints(request: Request) -> HttpResponse:
+        """List the units' DNS names, addresses and ports, as this machine resolves them."""
         if not zone.is_loaded:
             message = "this machine has not read the DNS records yet"
             raise RequestError(503, message, "see `journalctl -u fleet` for why it has no registry")

@@ -107,7 +107,7 @@ class Flannel:
             task.cancel()
 
     async def _lease(self, request: Request) -> HttpResponse:
-        """The route with which a worker acquires a subnet. It cannot create the key itself."""
+        """Acquire a container subnet for a worker, which cannot create the key in etcd itself."""
         from services.fleet.cluster.flannel.allocation import ExhaustedError
         from services.fleet.cluster.flannel.local import describe
         from services.fleet.cluster.flannel.network_config import ConfigError

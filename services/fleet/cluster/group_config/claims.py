@@ -19,11 +19,12 @@ from services.lib.transport.http import HttpResponse
 
 
 async def show(registry: Store, _request: Request) -> HttpResponse:
+    """Show whether workers may claim groups with their own metadata, and list the claims."""
     return reply(_describe(await store.read(registry)))
 
 
 async def change(registry: Store, request: Request) -> HttpResponse:
-    """Allow or deny claims.
+    """Allow or deny that workers claim groups with their own metadata.
 
     If a worker has a group's config only through a claim, denying claims would remove that config
     from the worker. The request is then refused, unless it has `force`.

@@ -50,7 +50,10 @@ class ConfigApi:
         )
 
     async def _status(self, request: Request) -> HttpResponse:
-        """Describe the groups. `stalled` in the response is why no rollout can go on, or ""."""
+        """Describe the groups and the rollout of their configs.
+
+        `stalled` in the response is why no rollout can go on, or "".
+        """
         only = set(map(groups.parse, request.query.get("group", ())))
         snapshot, machines = await store.read(self._store), await self._registry.machines()
         # The key `engine` has "MACHINE_ID LEASE" of the leader, which carries out the rollouts.
@@ -68,6 +71,7 @@ class ConfigApi:
         return reply({"groups": report.status_json(snapshot, machines, only), "stalled": stalled})
 
     async def _set(self, request: Request) -> HttpResponse:
+        """Validate and store the configs of one or more groups."""
         fields = request.json()
         configs = _read_configs(fields)
         checked = {data: await self._validate(data) for data in dict.fromkeys(configs.values())}
@@ -127,11 +131,13 @@ class ConfigApi:
             raise RequestError(404, error.message, error.hint) from error
 
     async def _remove(self, request: Request) -> HttpResponse:
+        """Remove a group's config."""
         author = _author(request.caller, request.parameter("author"))
         edit = await store.remove(self._store, groups.parse(request.name), author, time.time())
         return reply(asdict(edit))
 
     async def _roll_back(self, request: Request) -> HttpResponse:
+        """Return a group's config to an earlier revision."""
         fields, group = request.json(), groups.parse(request.name)
         number = _read_revision(fields.get("revision"))
         author = _author(request.caller, fields.get("author"))

@@ -104,6 +104,7 @@ class Monitor:
         )
 
     async def _health(self, _request: Request) -> HttpResponse:
+        """Check the cluster's health now."""
         report, identity = await self.check(fresh=True), self._host.identity
         fields = {
             "servedBy": self._host.machine_id,
@@ -114,9 +115,11 @@ class Monitor:
         return reply(report.facts | fields)
 
     async def _problems(self, _request: Request) -> HttpResponse:
+        """List the problems that the last checks found."""
         return reply({"problems": encode(self.current.values()), "time": time.time()})
 
     async def _receive_notices(self, request: Request) -> HttpResponse:
+        """Store a worker's report of a fault that only it can see, such as clock skew."""
         return await notices.receive(self._host.registry.store, request)
 
     async def send_notices(self, report: Report) -> None:
