@@ -5,7 +5,10 @@ from __future__ import annotations
 from services.lib.errors import StrakeError
 
 FIRST_CUT = "a first cut, which compiles a kernel unless the brand has only the metal flavor"
-"""What a hint says before it suggests a first cut, which can take an hour."""
+"""The end of a hint that suggests a first cut, as in f"create one with {FIRST_CUT}".
+
+It warns of the kernel, because compiling one can take an hour.
+"""
 
 
 class ReleaseError(StrakeError):

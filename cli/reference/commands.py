@@ -111,10 +111,12 @@ def _strake_pages(strake: click.Command) -> Iterator[tuple[str, str]]:
 
 
 def _etcd_flags(root: Path) -> str:
-    """Return a section with the flags of upstream etcd that have a remark, such as "ignored"."""
+    """Return a section with a member's flags that upstream etcd lacks, or treats differently."""
+    flags = (root / ETCD_FLAGS).read_text()
+    added = re.findall(r"(?m)^\| (`--[^`]+`) \|.* (Upstream etcd does not have .*) \|$", flags)
     # A row with a remark looks like this: | `--max-wals` | `5` | … *Accepted but ignored.* |
-    rows = re.findall(r"(?m)^\| (`--[^`]+`) \|.* \*([^*]+)\* \|$", (root / ETCD_FLAGS).read_text())
-    return f"\n## Differences from upstream\n\n{table(('Flag', 'Here'), rows)}\n"
+    remarked = re.findall(r"(?m)^\| (`--[^`]+`) \|.* \*([^*]+)\* \|$", flags)
+    return f"\n## Differences from upstream\n\n{table(('Flag', 'Here'), [*added, *remarked])}\n"
 
 
 def _page(name: str, about: str, helps: Iterator[tuple[Words, str]], title: str = "") -> str:

@@ -1,6 +1,7 @@
 """The operations that add no release: roll out, withdraw, add supplements and refresh.
 
-Each is one atomic transaction, in which `release.rules.decide` approves the change.
+Each is one atomic transaction. `release.rules.decide` must approve the change, except in
+`add_supplements`, which does not change what a channel offers.
 
 A *supplement* is a TUF role for files that change without a release, such as a channel's
 advisories. `@retried` repeats an operation if another publisher has changed the repository

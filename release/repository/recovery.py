@@ -47,7 +47,12 @@ from release.repository.shell_directory import ShellDirectory
 from release.repository.state import is_root, published_roots
 from release.repository.statements import INDEX, is_statement_path
 from release.rules.decide import ApprovedChange
-from release.rules.requests import LOST, PauseChannels, RenewChannels, WithdrawRelease
+from release.rules.requests import (
+    MISSING_FROM_BACKUP,
+    PauseChannels,
+    RenewChannels,
+    WithdrawRelease,
+)
 from release.rules.routes import named_versions
 from services.lib.release.version import parse_version
 from services.lib.trust.layout import CHANNELS, release_role
@@ -352,6 +357,6 @@ def _record_lost_releases(
                 continue
             edit.notes.append(f"warning: {version} is lost, and counts as withdrawn from {name}")
             request = WithdrawRelease(
-                version, why or LOST, (name,), allow_stranding=True, is_lost=True
+                version, why or MISSING_FROM_BACKUP, (name,), allow_stranding=True, is_lost=True
             )
             repository.change(edit, request, now)

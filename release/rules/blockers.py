@@ -38,7 +38,13 @@ from release.rules.losses import open_losses
 from release.rules.model import ChannelState, PublishedState
 from release.rules.policy import DAYS, EXEMPT, REBUILDERS
 from release.rules.record import Finding, Record, Status
-from release.rules.requests import LOST, FactsLookup, Proposal, ReleaseFacts, SetRollout
+from release.rules.requests import (
+    MISSING_FROM_BACKUP,
+    FactsLookup,
+    Proposal,
+    ReleaseFacts,
+    SetRollout,
+)
 from release.rules.routes import named_versions
 from services.lib.release.version import Version
 from services.lib.trust.layout import Offer
@@ -223,15 +229,15 @@ def _blockers(
 ) -> Iterator[Finding]:
     """Yield all blockers of a release in a channel, waived or not.
 
-    A withdrawal with the reason `LOST` is not a blocker: a restore lost the release's files, which
-    says nothing against the release. In alpha, which requires no checks (`EXEMPT`), only
-    withdrawals are blockers.
+    A withdrawal with the reason `MISSING_FROM_BACKUP` is not a blocker: a restore lost the
+    release's files, which says nothing against the release. In alpha, which requires no checks
+    (`EXEMPT`), only withdrawals are blockers.
     """
     withdrawals = [
         f"was withdrawn from {other.name}: {withdrawal.why}"
         for other in state.channels.values()
         for withdrawal in other.listing.withdrawn
-        if withdrawal.version == version and withdrawal.why != LOST
+        if withdrawal.version == version and withdrawal.why != MISSING_FROM_BACKUP
     ]
     if withdrawals:
         yield Finding(WITHDRAWAL, Status.FAILED, "; ".join(sorted(withdrawals)))

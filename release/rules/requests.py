@@ -23,12 +23,8 @@ from services.lib.release import variants
 from services.lib.release.version import Version
 from services.lib.trust.layout import Offer
 
-PACKAGE, VULNERABILITY, COMMIT, UNKNOWN = REGRESSIONS = (
-    "package",
-    "vulnerability",
-    "commit",
-    "unknown",
-)
+PACKAGE, VULNERABILITY, COMMIT, UNKNOWN = "package", "vulnerability", "commit", "unknown"
+REGRESSIONS = (PACKAGE, VULNERABILITY, COMMIT, UNKNOWN)
 FLAVOR, ARCHITECTURE, LINE = "flavor", "architecture", "line"
 LOSS_KINDS = (*REGRESSIONS, FLAVOR, ARCHITECTURE, LINE)
 """The values of KIND. `LINE` is the loss that `Overrides.move_line` describes.
@@ -151,7 +147,7 @@ def variant_loss(name: str) -> str:
 
 
 NO_OVERRIDES = Overrides()
-LOST = "Its files were lost when the repository was restored"
+MISSING_FROM_BACKUP = "Its files were lost when the repository was restored"
 """The reason with which a restore withdraws a release that the backup lacks.
 
 Unlike any other withdrawal, this one does not block the release in other channels.
@@ -228,7 +224,8 @@ class RecordDecisions:
         seen: the digests of all decisions in the checkout's git history. A published decision that
             is in `seen` but not in `decisions` was removed on purpose.
         obstacle: why the checkout must not change the published decisions, or "" if it may.
-        why: the user's reason, which is published if the request undoes another checkout's change.
+        why: the user's reason. It is required, and published, if the request brings back a
+            retracted decision, or drops a published one that is not in `seen`.
     """
 
     channels: tuple[str, ...]

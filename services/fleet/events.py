@@ -1,7 +1,8 @@
 """The input events of the scheduler: changes in the registry, and timers that have fired.
 
 A unit's *holder* is the machine that owns it, and an *assignment* tells a machine to load or run
-it. A *goal* is a rolling update or a rebalancing that an operator has asked for.
+it. A *goal* is a rolling update or a rebalancing that an operator has asked for. A *move* takes
+a running unit to another machine.
 """
 
 from __future__ import annotations

@@ -123,7 +123,8 @@ def recover(host: EncryptedMachine, machine: VirtualMachine, disk_key: str) -> N
     check("inactive" in output(machine, "systemctl is-active database || :"), "the database waits")
     fail(machine, f"touch {_DATA}/file", reason="not permitted")
     fail(machine, f"{_RUN} --rm -v {_DATA}:/data localhost/base true", reason="not mounted")
-    check(not output(machine, f"ls -A {_DATA}"), "neither root nor a container can use its place")
+    is_empty = not output(machine, f"ls -A {_DATA}")
+    check(is_empty, "neither root nor a container can write to the locked disk's mount point")
 
     name = found["volume-locked"]
     said = succeed(machine, "strakectl encryption bind")

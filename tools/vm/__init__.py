@@ -1,5 +1,8 @@
 """Run a Strake image in QEMU, for `./strake boot` and for the boot tests.
 
+    from tools.vm import Image, Options, launched, locate
+    from tools.vm.prompt import wait_login
+
     image = Image.load(directory)
     with launched(image, Options(memory=512), locate()) as machine:
         wait_login(machine)

@@ -84,9 +84,10 @@ def script(jobs: Sequence[Job], settings: Settings, project: Project) -> str:
             "the manual's page on CI says what other services need",
         )
     variables = {"vault": "VAULT_ADDR", "aws": "AWS_ACCOUNT_ID"}
-    used = (name for login, name in variables.items() if any(login in job.logins for job in jobs))
+    logins = {login for job in jobs for login in job.logins}
+    required = [name for login, name in variables.items() if login in logins]
     header = [f"# Roles for the jobs of {project.path}. Run this with sh, as an administrator."]
-    header += ["set -eu", *(f': "${{{name}:?must be set}}"' for name in used)]
+    header += ["set -eu", *(f': "${{{name}:?must be set}}"' for name in required)]
     return "\n".join([*header, *lines, ""])
 
 

@@ -15,7 +15,7 @@ import pytest
 
 from release.contents.delta.erofs import ClusterOptions
 from release.contents.delta.generate import GenerateError, generate_delta
-from release.contents.delta.testkit import MemoryTarget, image, lz4, program, release, text
+from release.contents.delta.testkit import MemoryTarget, lz4, make_uki, program, release, text
 from services.update.delta import (
     ReleaseFiles,
     read_header,
@@ -280,7 +280,7 @@ def test_release_with_another_compression_level(tmp_path: Path) -> None:
     one = release(tmp_path / "one", FILES, KERNEL, SMALL)
     other = release(tmp_path / "other", FILES | CHANGES["a program"], KERNEL, other_options)
     line = other.uki.read_bytes().split(b"setup")[0][168:].decode()
-    other.uki.write_bytes(image(lz4(), line, recompiled(KERNEL), level=3))
+    other.uki.write_bytes(make_uki(lz4(), line, recompiled(KERNEL), level=3))
     generate_delta(one, other, tmp_path / "delta", lz4(), SMALL)
     assert reproduces(tmp_path / "delta", one, other, lz4())
 

@@ -18,6 +18,11 @@ from tests.harness.programs import package_tree
 
 SALT = bytes(range(32))
 
+_ELF_HEADER_BYTES, _PROGRAM_HEADER_BYTES, _ELF_SECTION_BYTES = 64, 56, 64
+_ET_DYN, _EM_X86_64, _EV_CURRENT, _PT_LOAD, _PF_READ_EXECUTE = 3, 62, 1, 1, 5
+_DOS_HEADER_BYTES, _PE_HEADER_BYTES, _PE_SECTION_BYTES = 64, 24, 40
+_MACHINE_AMD64 = 0x8664
+
 
 class MemoryTarget:
     """An in-memory slot target that checks that each byte is written exactly once."""
@@ -57,15 +62,29 @@ def text(seed: int, size: int) -> bytes:
 
 def program(seed: int, size: int) -> bytes:
     """Return an x86-64 ELF file whose code calls a few functions from many places."""
-    rng, start = random.Random(seed), 64 + 56
+    rng = random.Random(seed)
     code, functions = bytearray(), [rng.randrange(size) for _ in range(16)]
     while len(code) < size:
         code += rng.choice([b"\x48\x89\xc7\xe8", b"\x31\xc0\xe9", b"\x48\x8d\x3d"])
         code += struct.pack("<i", rng.choice(functions) - len(code))
-    # A 64-byte ELF header, and one 56-byte program header for the executable segment.
-    header = b"\x7fELF\2\1\1".ljust(16, b"\0")
-    header += struct.pack("<HHIQQQIHHHHHH", 3, 62, 1, 0, 64, 0, 0, 64, 56, 1, 64, 0, 0)
-    return header + struct.pack("<IIQQQQQQ", 1, 5, start, start, start, size, size, 1) + code[:size]
+    return _elf_headers(size) + code[:size]
+
+
+def _elf_headers(size: int) -> bytes:
+    """Return an ELF header, and the program header of `size` bytes of code that follow them."""
+    start = _ELF_HEADER_BYTES + _PROGRAM_HEADER_BYTES
+    fields = (
+        b"\x7fELF\2\1\1".ljust(16, b"\0"),  # 64-bit, little-endian, version 1
+        struct.pack("<HHI", _ET_DYN, _EM_X86_64, _EV_CURRENT),
+        struct.pack("<QQQ", 0, _ELF_HEADER_BYTES, 0),  # e_entry, e_phoff, e_shoff
+        struct.pack("<IH", 0, _ELF_HEADER_BYTES),  # e_flags, e_ehsize
+        struct.pack("<HH", _PROGRAM_HEADER_BYTES, 1),  # e_phentsize, e_phnum
+        struct.pack("<HHH", _ELF_SECTION_BYTES, 0, 0),  # e_shentsize, e_shnum, e_shstrndx
+        struct.pack("<II", _PT_LOAD, _PF_READ_EXECUTE),
+        struct.pack("<QQQ", start, start, start),  # p_offset, p_vaddr, p_paddr
+        struct.pack("<QQQ", size, size, 1),  # p_filesz, p_memsz, p_align
+    )
+    return b"".join(fields)
 
 
 def release(
@@ -73,16 +92,16 @@ def release(
 ) -> ReleaseFiles:
     """Build a release with the given files and kernel in a new directory.
 
-    The image has all inodes first, and then the files' data in whole blocks. An inode has the
-    file's first block, its size, its path and its *tail*: the end of the file, stored inline.
+    The file system has all inodes first, and then the files' data in whole blocks. An inode has
+    the file's first block, its size, its path and its *tail*: the end of the file, stored inline.
     """
     root = directory / "root"
-    library, data, inodes = lz4(), bytearray(), bytearray()
+    compressor, data, inodes = lz4(), bytearray(), bytearray()
     for path, content in sorted(files.items()):
         (root / path).parent.mkdir(parents=True, exist_ok=True)
         (root / path).write_bytes(content)
         start, tail = len(data) // BLOCK, b""
-        for cluster in split_clusters(content, library, clusters):
+        for cluster in split_clusters(content, compressor, clusters):
             if cluster.tail:
                 tail = cluster.stored
             else:
@@ -94,7 +113,7 @@ def release(
 
 def write_release(directory: Path, data: bytes, kernel: bytes) -> ReleaseFiles:
     """Append a hash tree to a file system image, and write the release's slot and UKI."""
-    root, library, blocks = directory / "root", lz4(), len(data) // BLOCK
+    root, blocks = directory / "root", len(data) // BLOCK
     # A mock of the verity superblock fills the block between the data and the hash tree.
     data += b"verity\0\0" + bytes(BLOCK - 8)
     plain = VerityParams(UUID(int=0), blocks, blocks + 1, "00" * 32, SALT)
@@ -106,26 +125,31 @@ def write_release(directory: Path, data: bytes, kernel: bytes) -> ReleaseFiles:
         f"dm-mod.create=root,,,ro,0 {blocks * 8} verity 1 PARTUUID={partition} PARTUUID={partition}"
         f" 4096 4096 {blocks} {blocks + 1} sha256 {root_hash} {SALT.hex()}"
     )
-    (directory / "uki").write_bytes(image(library, line, kernel))
+    (directory / "uki").write_bytes(make_uki(lz4(), line, kernel))
     return ReleaseFiles(directory / "slot", root, directory / "uki")
 
 
-def image(library: Lz4, line: str, kernel: bytes, level: int = 9) -> bytes:
+def make_uki(compressor: Lz4, line: str, kernel: bytes, level: int = 9) -> bytes:
     """Return a UKI with a command line, a kernel in the legacy LZ4 format and a fake signature."""
     pieces = [kernel[at : at + (8 << 20)] for at in range(0, len(kernel), 8 << 20)]
     linux, buffer = b"setup" * 100 + b"\x02\x21\x4c\x18", bytearray(9 << 20)
     for piece in pieces:
-        compressed = library.compress(bytearray(piece), len(piece), buffer, 0, level)
+        compressed = compressor.compress(bytearray(piece), len(piece), buffer, 0, level)
         linux += struct.pack("<I", compressed) + buffer[:compressed]
     linux += struct.pack("<I", len(kernel)) + b"code" * 100
     # A minimal PE file: the DOS header, the PE header, and the headers of two sections.
-    start = 64 + 24 + 80
-    table = struct.pack("<8sIIIIIIHHI", b".cmdline", len(line), 0, len(line), start, 0, 0, 0, 0, 0)
-    table += struct.pack(
-        "<8sIIIIIIHHI", b".linux", len(linux), 0, len(linux), start + len(line), 0, 0, 0, 0, 0
-    )
-    header = b"MZ".ljust(60, b"\0") + struct.pack("<I", 64)
-    header += struct.pack("<4sHHIIIHH", b"PE\0\0", 0x8664, 2, 0, 0, 0, 0, 0)
-    return (
-        header + table + line.encode() + linux + hashlib.sha512(linux + line.encode()).digest() * 9
-    )
+    start = _DOS_HEADER_BYTES + _PE_HEADER_BYTES + 2 * _PE_SECTION_BYTES
+    # The DOS header ends with the offset of the PE header.
+    header = b"MZ".ljust(_DOS_HEADER_BYTES - 4, b"\0") + struct.pack("<I", _DOS_HEADER_BYTES)
+    header += struct.pack("<4sHH", b"PE\0\0", _MACHINE_AMD64, 2).ljust(_PE_HEADER_BYTES, b"\0")
+    header += _section_header(b".cmdline", start, len(line))
+    header += _section_header(b".linux", start + len(line), len(linux))
+    signature = hashlib.sha512(linux + line.encode()).digest() * 9
+    return header + line.encode() + linux + signature
+
+
+def _section_header(name: bytes, offset: int, size: int) -> bytes:
+    """Return the header of a PE section that has the same size in memory as in the file."""
+    virtual_address = 0
+    fields = struct.pack("<8sIIII", name, size, virtual_address, size, offset)
+    return fields.ljust(_PE_SECTION_BYTES, b"\0")

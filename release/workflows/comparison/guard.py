@@ -50,6 +50,11 @@ from tools.debian.lock import LockedPackage
 
 _MAX_EARLIER = 5
 _NOT_COMPARED = "cannot be compared: "
+_BLAMES_CLONE = " clone"
+"""The word that marks a comparison which has failed because this clone lacks some git history.
+
+A `Regression` has the cause only as text, here "this clone lacks …" or "this is a shallow clone".
+"""
 
 _InChannel = tuple[Channel, Offer]
 
@@ -225,12 +230,11 @@ class Guard:
         if not (release.commit and tree.has_path(release.commit, path)):
             return {}
         data = tree.read_object("blob", f"{release.commit}:{path.as_posix()}")
+        packages = [item for part in release.packages.values() for item in part.items()]
         found = {}
         for hold in holds.parse(textfile.decode(data, str(path)), self.checkout.brand):
             wanted = "linux" if hold.package == "kernel" else hold.package
-            for name, package in (
-                item for part in release.packages.values() for item in part.items()
-            ):
+            for name, package in packages:
                 source = package.get("source", name)
                 is_named = wanted in (name, source)
                 is_at_version = hold.version in (package["version"], package.get("source_version"))
@@ -335,8 +339,10 @@ def withdrawn_predecessors(channel: Channel, version: Version) -> Iterator[Versi
 
     - The channel has a release in between, 403.0.0, that takes those machines first. That requires
       that 403.0.0 is offered to all machines, or that it entered after the withdrawal.
-    - 404.0.0 is in the channel already, and needs no new comparison. That is so if it entered after
-      the withdrawal, or if the withdrawn release is not a hotfix.
+    - 404.0.0 is in the channel already, and counts as compared with 402.0.0. That is so if it
+      entered after the withdrawal. It is also assumed if the withdrawn release is not a hotfix,
+      because such releases normally enter in the order of their versions. A hotfix, in contrast,
+      may have both entered and been withdrawn since 404.0.0 entered.
     """
     existing_offer = channel.offer(version)
     for gone in channel.withdrawn:
@@ -398,9 +404,11 @@ def _earlier(channel: Channel, version: Version) -> list[Version]:
     """Return the releases whose vulnerabilities `version` may have fixed.
 
     These are the channel's lower versions of the same BUILD: for the hotfix 400.2.1, they are
-    400.2.0 and 400.0.0. If there are more than `_MAX_EARLIER`, the oldest are returned. If there
-    are none, as for 401.0.0, the result is the channel's next lower version. Withdrawn releases are
-    included.
+    400.2.0 and 400.0.0. If there are none, as for 401.0.0, the result is the channel's next lower
+    version. Withdrawn releases are included.
+
+    The assessments of each release have to be read, so at most `_MAX_EARLIER` are returned. The
+    oldest are chosen, because they have the fewest fixes, and so show most of what was fixed later.
     """
     known = {offer.version for offer in channel.offers}
     known |= {withdrawal.version for withdrawal in channel.withdrawn}
@@ -437,8 +445,7 @@ def _remedy(lost: Regression) -> str:
         )
     if lost.kind is Kind.VULNERABILITY:
         return "bring the fix to this release's branch and cut again"
-    # The comparison was impossible. The details "this clone lacks …" and "this is a shallow clone"
-    # are both recognized by the word "clone".
-    if " clone" in lost.detail:
+    # The only kind that is left is `UNKNOWN`.
+    if _BLAMES_CLONE in lost.detail:
         return "push the tag from the clone that cut it, or run git fetch --unshallow here"
     return "repair the cause"

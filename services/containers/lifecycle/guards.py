@@ -89,15 +89,15 @@ def check_variables(
     yield f"{new.name} loses the variables {names}"
 
 
-def dropped_volumes(old: Container, new: Container, existing: Collection[str]) -> Iterator[str]:
+def dropped_volumes(old: Container, new: Container, with_data: Collection[str]) -> Iterator[str]:
     """Warn of each place with data that the new version does not mount where the old one did.
 
     Args:
-        existing: the volumes and directories that have files.
+        with_data: the volumes and the host's directories that may hold data.
     """
     new_paths = {mount.source: mount.path for mount in new.mounts}
     for mount in old.mounts:
-        if mount.read_only or mount.source not in existing:
+        if mount.read_only or mount.source not in with_data:
             continue
         if mount.source not in new_paths:
             yield (
@@ -137,15 +137,20 @@ def _swapped_ports(new: Container, image: local_images.Image) -> Iterator[str]:
 
 
 def _internal_networks(new: Container) -> Iterator[str]:
-    """Warn of networks that are internal against the settings, and of ports that they cut off."""
+    """Warn of networks that are internal against the settings, and of ports that they cut off.
+
+    An *internal* network has no route to other networks. A network is internal if the settings ask
+    for that, or if podman has already created it so.
+    """
     networks = new.settings.networks
-    internal = [each for each in networks if network.is_internal(each.name) or each.internal]
-    for name in (each.name for each in internal if not each.internal):
+    cut_off = [each for each in networks if network.is_internal(each.name) or each.internal]
+    against_settings = [each.name for each in cut_off if not each.internal]
+    for name in against_settings:
         yield (
             f"the network {name} was created as internal, so it leads nowhere else; to change that,"
             f" stop its containers and run `sudo podman network rm {name}`"
         )
-    if new.ports and internal and len(internal) == len(networks):
+    if new.ports and cut_off and len(cut_off) == len(networks):
         yield f"{new.name} has only internal networks, so its published ports do not work"
 
 
@@ -168,8 +173,9 @@ def _image_left_by_rollback(before: Record, new: Container) -> Iterator[str]:
     # After a rollback, the tag may still name the image that the user has rolled back from.
     # Installing the same tag again would then bring that image back.
     if before.previous and new.image == before.container.image:
-        is_back = before.previous.image_id == new.image_id != before.container.image_id
-        if is_back:
+        is_previous_image = new.image_id == before.previous.image_id
+        is_current_image = new.image_id == before.container.image_id
+        if is_previous_image and not is_current_image:
             yield (
                 f"{new.image} is {new.image_id[:12]}, the version that {new.name} had left; to keep"
                 f" the one that ran, install {before.container.image_id[:12]}"

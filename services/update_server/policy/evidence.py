@@ -5,7 +5,9 @@ Each *variant* (a flavor of x86-64, or another architecture) is judged on its ow
 stands for all machines with the same facts.
 
 A *proof* is a machine that has updated to the release, through the server or by hand, and was heard
-from after running it for the stage's soak time. It stays a proof when it is switched off later.
+from after running it for the stage's soak time. It stays a proof when it is switched off later,
+unless mainly the updated machines fall silent. `stage_parts.assign` then suspects the release, and
+counts the silent proofs as missing.
 
 1. A stage needs `success_percent` of its places as proofs. If fewer machines are able to update, it
    needs all of those, and always at least one.
@@ -27,6 +29,10 @@ takes its place. If web-7 goes missing too, no further machine is asked.
     retry         a free place that goes to a machine which has failed before
     reason        why a machine has not updated yet. With `Reason.MACHINE`, the machine itself puts
                   off the reboot. With one in `QUEUED`, it waits for one of the group's limits
+    HAS_PLACE     the parts of the machines that have updated or are updating
+    EXPECTED      the part of a machine that is due to take a place, but has not started to update
+    SPARE         the part of a machine that the stage does not count on, but that could be a
+                  substitute
 """
 
 from __future__ import annotations
@@ -160,8 +166,9 @@ def _free_places(
     has_outsiders = taken > share.count(*HAS_PLACE)
     if _replaces_deferring_machine(stage_state, parts, waited=waited, stalled_for=stalled_for):
         # Only one place is freed, however many machines put off their reboot, because they may all
-        # be waiting for the same window.
+        # be waiting for the same reboot window.
         taken -= 1
+    # Substitutes supply the proofs that the machines with a place and the expected ones cannot.
     substitutes = max(evidence.needed - taken - parts.count(Part.EXPECTED), 0)
     # The last stage needs no substitutes, because no later stage waits for its proofs.
     if size and not stages.needs_proofs(plan, stage_state):
@@ -170,7 +177,8 @@ def _free_places(
     places = free if (substitutes or has_outsiders) and not plan.ramp else None
     # Free places are promised to the machines that have not tried yet, and only the rest go to
     # retries. Otherwise, a new machine and a retry could both take the same place. The promise to
-    # possible substitutes ends after a day, in case none of them ever takes the place.
+    # possible substitutes ends after a day, in case none of them ever takes the place. A
+    # machine has tried if the rollout has a record of it.
     untried = parts.only(lambda alike: not alike.has_record and not alike.is_silent)
     promised = untried.count(Part.EXPECTED)
     if waited < DAY:
@@ -190,10 +198,11 @@ def _replaces_deferring_machine(
     if stage_state.percent == 0 or parts.count(Part.MISSING, Part.ROLLED_BACK):
         return False
     deferring = parts.only(lambda alike: alike.reason == Reason.MACHINE)
-    # If the whole group has made no progress for a day, the machine is replaced at once, even if
-    # this stage has only just begun. Suppose that web-2 never reboots, and that releases are
-    # frequent. web-2 could take the place in each new rollout and keep it for another day, in which
-    # the group's window closes. No substitute would ever get to update.
+    # `waited` starts at 0 in each rollout. Suppose that web-2 never reboots, that releases are
+    # frequent, and that the group may update only in a time window, such as on Sundays. web-2 could
+    # take the place in each new rollout, and keep it until that window has closed. No substitute
+    # would ever get to update. So if the whole group has made no progress for a day, the machine is
+    # replaced at once, even if this stage has only just begun.
     if stalled_for < DAY:
         deferring = deferring.only(lambda alike: min(alike.age, waited) >= DAY)
     return deferring.count(Part.UPDATING) > 0

@@ -111,6 +111,7 @@ groups = sa.Table(
     _of_application(),
 )
 
+# Each column is a field of `model.Rollout`, which has the details.
 rollouts = sa.Table(
     "rollouts",
     metadata,
@@ -118,18 +119,29 @@ rollouts = sa.Table(
     *_required(sa.Text, "app_id", "group_id", "version", "state", "created_by", "note"),
     *_required(sa.JSON, "plan"),
     *_optional(sa.Text, "approved_by"),
+    # `ticked_at` is when `elapsed` was last updated. A machine that failed before `retry_before`
+    # may try again. `moved_at` is the time of the last progress. No rule reads `soaked_at`.
     *_required(sa.Double, "created_at", "stage_started_at", "ticked_at", "retry_before"),
     *_optional(sa.Double, "halted_at", "ended_at", "soaked_at", "moved_at", "stalled_at"),
+    # The stage of each variant (a flavor or an architecture). `percent`, `elapsed` and `stage` are
+    # those of the variant that has come furthest.
     *_required(sa.JSON, "by_variant"),
     *_required(sa.Double, "percent", "elapsed"),
     *_required(sa.Integer, "stage", "members", "updated"),
+    # These count machines. The `brake_` counts begin at the last of the operator's `resets`, and
+    # decide whether the rollout stops.
     *_required(sa.BigInteger, "granted", "succeeded", "failed", "rolled_back", "silent"),
     *_required(sa.BigInteger, "brake_granted", "brake_failed", "brake_rolled_back"),
     *_required(sa.Integer, "stuck", "resets"),
+    # `cohort` is the version that is hashed with each machine's ID to put the machines in an order.
     *_required(sa.Text, "stuck_reason", "creator_subject", "cohort"),
     *_required(sa.Boolean, "had_members", "was_paused"),
     *_required(sa.JSON, "skipped", "failed_barriers"),
+    # `variants` has each variant's outcomes, and `evidence` the last count of its stage.
+    # `unmatched` lists the canaries that match no machine, `vacancies` the variants that have a
+    # place for a substitute, and `barriers` the tests of update barriers. No rule reads `pilots`.
     *_required(sa.JSON, "variants", "evidence", "unmatched", "vacancies", "pilots", "barriers"),
+    # The variants that have left their first stage.
     *_optional(sa.JSON(none_as_null=True), "cleared"),
     _of_group(),
     sa.Index(None, "app_id", "group_id", "id"),
@@ -196,7 +208,8 @@ strays = sa.Table(
 # One row, which the health check writes.
 heartbeat = sa.Table("heartbeat", metadata, _key("id", sa.Integer), *_required(sa.Double, "time"))
 
-# One row, which `store.restore_history` explains.
+# One row, which records the database's last restore or move. SQL statements call this table
+# `lineage`. The module `store.restore_history` explains its columns.
 restore_history = sa.Table(
     "lineage",
     metadata,

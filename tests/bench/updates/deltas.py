@@ -69,6 +69,7 @@ Compressing the changed files again with LZ4 already takes longer than writing t
 fast disk. So `TIME_LIMIT` is checked in a VM instead, in the update agent's update.slice.
 """
 ONE_UNIT = Change("one unit", 0.4, TIME_LIMIT)
+"""A minimal change: the two images differ by one line in one systemd unit file."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,6 +127,7 @@ def size_rows(
     uki, slot = _generate(old, new, work / "delta", log)
     results = [Row("UKI", uki / _KB, "kB"), Row("root slot", slot / _KB, "kB")]
     if packages:
+        # In the name of any benchmark's row, "beside X" means "relative to X".
         share, note = 100 * (uki + slot) / packages, f"{packages / 1e6:.1f} MB"
         name = "delta, beside the changed packages"
         results.append(Row(name, share, "%", note=note, target=PACKAGES_TARGET))
@@ -137,7 +139,11 @@ def size_rows(
 
 
 def podman(image: BuiltImage, work: Path) -> Row:
-    """Measure peak memory when all of the largest binary has to be patched and recompressed."""
+    """Measure peak memory when all of the largest binary has to be patched and recompressed.
+
+    One image serves as both releases, so podman is changed in one of two extracted trees. That must
+    be the old tree, because the new one has to match the slot image that the delta reproduces.
+    """
     old, new = (
         ReleaseFiles(image.slot, _extracted(image, work / at), image.uki) for at in ("old", "new")
     )
@@ -169,8 +175,9 @@ def _generate(
     if sandboxed.generate_delta(old, new, delta_path) is None:
         raise BenchError("the old image cannot apply deltas: it has no liblz4")
     with Reader(delta_path) as reader:
-        # The header has the lengths of all streams, part after part. The UKI's part comes first.
-        uki = sum(reader.header["streams"][: len(STREAMS)]) if PARTS[0] == "uki" else 0
+        # The header has the lengths of all streams, part after part.
+        first = PARTS.index("uki") * len(STREAMS)
+        uki = sum(reader.header["streams"][first : first + len(STREAMS)])
     return uki, delta_path.stat().st_size - uki
 
 

@@ -113,6 +113,12 @@ MEMBER, CLUSTER, PROXY, SECURITY = "Member", "Clustering", "Proxy", "Security"
 AUTH, MONITOR, LOGGING = "Auth", "Profiling and Monitoring", "Logging"
 EXPERIMENTAL, UNSAFE = "Experimental feature", "Unsafe feature"
 
+_STRICT_CERT_AUTH_HELP = (
+    "Identify clients only by their certificate, on every API. A certificate whose name is not a"
+    " user is refused. Until authentication is enabled, only root is admitted. Upstream etcd does"
+    " not have this flag."
+)
+
 _O = Option
 
 # fmt: off
@@ -185,7 +191,7 @@ OPTIONS: tuple[Option, ...] = (
     _O("cert-file", SECURITY, "", str, "Path to the TLS certificate for client connections."),
     _O("key-file", SECURITY, "", str, "Path to the private key for --cert-file."),
     _O("client-cert-auth", SECURITY, "false", boolean, "Enable client certificate authentication."),
-    _O("strict-cert-auth", SECURITY, "false", boolean, "Identify clients only by their certificate, on every API; refuse names that are not users, and all but root until authentication is enabled. Upstream etcd does not have this flag."),
+    _O("strict-cert-auth", SECURITY, "false", boolean, _STRICT_CERT_AUTH_HELP),
     _O("strict-cert-auth-deferred", SECURITY, "false", boolean, "With --strict-cert-auth, admit every client until authentication is enabled, to secure an open cluster while it runs. Upstream etcd does not have this flag."),
     _O("client-cert-file", SECURITY, "", str, "Path to the certificate that a proxy presents to members; defaults to --cert-file."),
     _O("client-key-file", SECURITY, "", str, "Path to the private key for --client-cert-file."),

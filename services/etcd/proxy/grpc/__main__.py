@@ -18,11 +18,20 @@ def _url(raw: str) -> Address | None:
     return address_of(raw) if raw else None
 
 
+_ADVERTISE_HELP = (
+    "The proxy's address in the member list. If you omit the flag, that is the listen address."
+    " If you pass '' explicitly, the list has the cluster's members instead of the proxy."
+)
+_LEASING_HELP = (
+    "The key prefix of the leases with which upstream's proxy answers linearizable reads from its"
+    " cache. Here, those reads always go to the cluster."
+)
+
 # fmt: off
 COMMAND = Command("grpc-proxy", "Serve etcd's v3 API in front of a cluster, and coalesce watches, lease renewals and reads.", (
     Option("listen-addr", "Clients", "127.0.0.1:23790", host_port, "The address on which to serve clients."),
     Option("namespace", "Clients", "", str, "A prefix that is added to all keys."),
-    Option("advertise-client-url", "Clients", "", str, "The proxy's address in the member list, by default the listen address. If set to '', the cluster's members are listed."),
+    Option("advertise-client-url", "Clients", "", str, _ADVERTISE_HELP),
     Option("resolver-prefix", "Clients", "", str, "The key prefix under which proxies register and find each other."),
     Option("resolver-ttl", "Clients", "0", integer, "The TTL of the registration, in seconds."),
     Option("max-concurrent-streams", "Clients", "4294967295", integer, "The maximum number of concurrent calls on one connection."),
@@ -30,7 +39,7 @@ COMMAND = Command("grpc-proxy", "Serve etcd's v3 API in front of a cluster, and 
     Option("grpc-keepalive-interval", "Clients", "2h", duration, "The idle time after which a client is pinged. 0 disables pings."),
     Option("grpc-keepalive-timeout", "Clients", "20s", duration, "The time that a client has to answer a ping."),
     Option("experimental-serializable-ordering", "Clients", "false", boolean, "Never answer a serializable read with an older revision than an earlier read."),
-    Option("experimental-leasing-prefix", "Clients", "", str, "Linearizable reads always go to the cluster.", SupportLevel.REFUSED),
+    Option("experimental-leasing-prefix", "Clients", "", str, _LEASING_HELP, SupportLevel.REFUSED),
 
     Option("cert-file", "TLS for clients", "", str, "The proxy's server certificate."),
     Option("key-file", "TLS for clients", "", str, "The key of the server certificate."),

@@ -1,4 +1,4 @@
-"""What the code that runs on members works with.
+"""Give a cluster member access to the CA's records, its signer and etcd's users.
 
 A member runs etcd and has the CA's key. An `Enrollment` is the cluster's record of a machine or a
 person: its public key, its role, and its last certificate.
