@@ -290,7 +290,7 @@ def _stopped_now(setup: ProvisionedMachine) -> tuple[str, ...]:
 def _cleared_commands(setup: ProvisionedMachine) -> Iterator[Notice]:
     """Report the commands in the config's drop-ins for sshd that the image's drop-in clears.
 
-    systemd reads drop-ins in the order of their names. The image's strake.conf resets `ExecStart=`,
+    systemd reads drop-ins in the order of their names. `_IMAGE_DROP_IN` resets `ExecStart=`,
     and for ssh.service also `ExecStartPre=`. So these have no effect in 10-own.conf, but work in
     zz-10-own.conf.
     """
