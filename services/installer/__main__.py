@@ -54,7 +54,7 @@ def main() -> int:
 
 
 def _install(release: Mapping[str, str]) -> None:
-    # This is the ISO's volume label, such as STRAKE_400_0_0.
+    # This is the ISO's volume label, such as ACME_400_0_0.
     label = f"{release['ID']}_{release['IMAGE_VERSION']}".upper()
     label = label.replace(".", "_").replace("-", "_")[:32]
     medium = _wait_for(Path("/dev/disk/by-label", label))

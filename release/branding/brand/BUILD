@@ -7,6 +7,7 @@ python_tests(
         "os/image:docker",
         "os/image:kubernetes",
         "os/rootfs:overlay",
+        "services/installer",
         "services/lib/transport",
         *IMAGE_SERVICES,
     ],

@@ -338,6 +338,7 @@ SHIPPED = (
     "services/etcmerge",
     "services/fleet",
     "services/health",
+    "services/installer",
     "services/selinux",
     "services/update",
 )
