@@ -14,16 +14,17 @@ const KINDS = [
   ["all", "All machines at once"],
 ];
 
+/** A sentence that says what failures do to a rollout. Only a rollback can stop it. */
 export function describeStop({ stop_after_failures: most, stop_above_percent: above }) {
-  return (
-    [
-      most !== null && `after ${count(most, "failure")}`,
-      above !== null && `if more than ${percent(above)} of updates fail`,
-    ]
-      .filter(Boolean)
-      .join(", or ") ||
-    "at the first rollback, or if at least 3 and more than 5\u00a0% of updates fail"
-  );
+  const threshold = [
+    most !== null && `after ${count(most, "failure")}`,
+    above !== null && `if more than ${percent(above)} of updates fail`,
+  ]
+    .filter(Boolean)
+    .join(", or ");
+  return threshold
+    ? `It goes on hold ${threshold}. A rollback then stops it.`
+    : "It stops at the first rollback, and is on hold while at least 3 and more than 5\u00a0% of updates fail.";
 }
 
 /** A stage's size in words. */
@@ -150,7 +151,7 @@ export function planFields(plan = { stages: DEFAULT_STAGES }, machines = 0) {
     Object.values(panels),
     h(
       "fieldset",
-      h("legend", "Automatic stop"),
+      h("legend", "Automatic hold and stop"),
       h(
         "div.fields",
         field(
@@ -164,7 +165,7 @@ export function planFields(plan = { stages: DEFAULT_STAGES }, machines = 0) {
       ),
       h(
         "small",
-        `With neither, it stops ${describeStop({ stop_after_failures: null, stop_above_percent: null })}.`,
+        `With neither: ${describeStop({ stop_after_failures: null, stop_above_percent: null })}`,
       ),
     ),
   ];

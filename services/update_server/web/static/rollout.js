@@ -185,7 +185,7 @@ export function rolloutCard(rollout, group) {
       "small",
       plan.ramp && `The share grows to 100\u00a0% within ${duration(plan.ramp.duration)}. `,
       plan.canaries.length > 0 && `The canaries are ${plan.canaries.join(", ")}. `,
-      `It stops ${describeStop(plan)}.`,
+      describeStop(plan),
     ),
   );
 }
