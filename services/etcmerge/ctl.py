@@ -222,8 +222,8 @@ def _restore_file(
     record.back_up(machine, path)
     machine.check_stored()
     if saved is not None:
-        parents = (each for each in saved.changes.directories if path.startswith(f"{each}/"))
-        missing = [each for each in parents if not machine.path(each).exists()]
+        parents = (folder for folder in saved.changes.directories if path.startswith(f"{folder}/"))
+        missing = [folder for folder in parents if not machine.path(folder).exists()]
         revert.make_directories(machine, saved.changes, missing)
     machine.put(path, wanted)
     machine.check_stored()

@@ -95,7 +95,7 @@ class SignedResultLog(ResultLog):
 
     def include(self, found: Iterable[tuple[str, bytes]]) -> None:
         """Count the valid results among files that the repository's index may not list."""
-        new = (each for each in found if hashlib.sha256(each[1]).hexdigest() not in self.bundles)
+        new = (item for item in found if hashlib.sha256(item[1]).hexdigest() not in self.bundles)
         evidence = weigh(self.release, new, self._qualifiers)
         self._results.update(evidence.results)
         self.bundles.update(evidence.bundles)

@@ -197,7 +197,7 @@ class Run:
             times = "once" if len(failures) == 1 else f"{len(failures)} times"
             detail = f"it had failed {times}: {list(failures.values())[-1].detail}"
             result = replace(result, outcome=Outcome.RETRIED, detail=detail, retries=(*failures,))
-        said = {(each.outcome, each.detail) for each in earlier.values()}
+        said = {(result.outcome, result.detail) for result in earlier.values()}
         if result.outcome is not Outcome.SKIPPED or (result.outcome, result.detail) not in said:
             self.result_log.add(result)  # A timer would otherwise add the same skip every day.
         return result
@@ -212,7 +212,7 @@ class Run:
         for job in self.jobs:
             finding = self.finding(job)
             results = [self.result_log.results[digest] for digest in finding.results]
-            seconds = sum(each.seconds for each in results)
+            seconds = sum(result.seconds for result in results)
             output = self._output_of_failure(job) if finding.status is Status.FAILED else ""
             rows.append(report.Row(finding, job.row.summary, seconds, output))
         report.write(self.directory, self.title, rows, self.theme)

@@ -51,7 +51,7 @@ class Published:
 
         They are copies even of a local repository, so that no check can alter a published file.
         """
-        size = sum(each.size for each in self.manifest.artifacts) / 1e6
+        size = sum(artifact.size for artifact in self.manifest.artifacts) / 1e6
         log(f"fetch and verify {self.manifest.version} from {self.channel}, {size:,.0f} MB")
         for artifact in self.manifest.artifacts:
             target = listed_target(self.session, self.channel, self.manifest.version, artifact.name)

@@ -151,4 +151,8 @@ def _await_database(machine: VirtualMachine, verb: str) -> None:
 def _problems(machine: VirtualMachine) -> dict[str, str]:
     """Return the subject of each kind of problem. Checks for updates are not the topic here."""
     listed = json.loads(output(machine, "strakectl health --json || :"))["problems"]
-    return {each["kind"]: each["subject"] for each in listed if each["kind"] != "update-failed"}
+    return {
+        problem["kind"]: problem["subject"]
+        for problem in listed
+        if problem["kind"] != "update-failed"
+    }

@@ -143,8 +143,8 @@ def _internal_networks(new: Container) -> Iterator[str]:
     for that, or if podman has already created it so.
     """
     networks = new.settings.networks
-    cut_off = [each for each in networks if network.is_internal(each.name) or each.internal]
-    against_settings = [each.name for each in cut_off if not each.internal]
+    cut_off = [entry for entry in networks if network.is_internal(entry.name) or entry.internal]
+    against_settings = [entry.name for entry in cut_off if not entry.internal]
     for name in against_settings:
         yield (
             f"the network {name} was created as internal, so it leads nowhere else; to change that,"

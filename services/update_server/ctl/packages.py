@@ -50,7 +50,9 @@ def _list(call: Call) -> None:
 
 
 def _architectures(package: Record) -> list[str]:
-    others = (name for each in package["offers"].values() for name in each.get("architectures", ()))
+    others = (
+        name for offer in package["offers"].values() for name in offer.get("architectures", ())
+    )
     return [architectures.DEFAULT.name, *sorted(set(others))]
 
 

@@ -88,7 +88,7 @@ def _secure(lab: Lab, directory: Path, log: Callable[[str], object], heartbeat_m
         expect(expected in report, f"the report lacks {expected!r}")
     expect("  /app/\n" not in report and "etcd roles" not in report, "the report has too much")
 
-    expect(before == [output(each, _INVOCATIONS) for each in systems], "a unit was restarted")
+    expect(before == [output(system, _INVOCATIONS) for system in systems], "a unit was restarted")
     log(f"no unit was restarted, and none of {_check_writes(worker, first)} writes failed")
     _check_secured(systems)
     for system in (worker, systems[1]):

@@ -101,7 +101,7 @@ def agent_checks(samples: Path) -> list[Check]:
     exports: list[Check] = [(sample, partial(old_agent.check, sample)) for sample in found]
     exports += [(sample, partial(old_publisher.check, sample)) for sample in found]
     commits = architectures.COMMITS
-    return exports + [(samples / each, partial(architectures.check, each)) for each in commits]
+    return exports + [(samples / old, partial(architectures.check, old)) for old in commits]
 
 
 def machine_checks(samples: Path, target: machines.UpdateTarget) -> list[Check]:

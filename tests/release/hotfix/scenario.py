@@ -148,7 +148,7 @@ def _check_hotfix(vendor: Vendor) -> None:
         for check in checks
     }
     expect_equal(passed, dict.fromkeys(_SHORT_LIST, ("passed", None)), f"the checks of {hotfix}")
-    lacking = {each["channel"] for each in channels["lacking"]}
+    lacking = {entry["channel"] for entry in channels["lacking"]}
     expect("beta" in lacking, f"./strake channels does not say that beta lacks the fix: {lacking}")
     vendor.log(f"{hotfix} has passed {', '.join(_SHORT_LIST)}, and is tagged {vendor.facts['tag']}")
 
@@ -191,4 +191,4 @@ def _vex_statuses(vendor: Vendor, version: str) -> set[str]:
         published = session.supplement("stable", ADVISORIES)
         expect(name in published, f"the advisories of stable lack {name}")
         statements = json.loads(session.read(published[name]))["statements"]
-    return {each["status"] for each in statements if each["vulnerability"]["name"] == CVE}
+    return {entry["status"] for entry in statements if entry["vulnerability"]["name"] == CVE}
