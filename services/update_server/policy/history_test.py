@@ -40,6 +40,10 @@ def test_a_canary_with_a_full_disk_does_not_hold_up_daily_releases():
     live_through(104443894, Counter())
 
 
+def test_a_machine_that_failed_before_the_rollout_finished_updates_in_its_next_window():
+    live_through(310000471, Counter())
+
+
 @pytest.mark.parametrize(
     ("rule", "module", "name", "fault"),
     [

@@ -263,7 +263,11 @@ def live_through(seed: int, counts: Counter[str]) -> None:
         if not fleet.lacking("2.0.0"):
             break
         quiet_for = world.now - max(fleet.updated_at, world.rollout.created_at)
-        if quiet_for >= 3 * DAY and not policy.get("windows"):
+        # A rollout can finish although one machine has failed. If that machine then downloads the
+        # update and waits for its reboot, nothing has stalled, and only "arrives" applies.
+        awaits_reboots = all(host.staged for host in hosts if host.id in fleet.lacking("2.0.0"))
+        has_finished = world.rollout.state == "finished" and awaits_reboots
+        if quiet_for >= 3 * DAY and not policy.get("windows") and not has_finished:
             shown = world.progress()
             # Machines that wait for their own weekly window get eight days before a stall.
             is_excused = quiet_for <= 8 * DAY + fleet.step and "put off by" in shown.status
