@@ -11,10 +11,10 @@ from tests.containers.gear_application import BUILDER_IMAGE
 from tests.harness.compose import docker_compose
 from tests.harness.scenario.shell import PODMAN_SETUP, fail, output, retry, succeed
 from tools.lab import Lab
-from tools.workspace import repo_root
 
 pytestmark = pytest.mark.time_limit(1800)
 
+MANUAL = Path(__file__).resolve().parents[2] / "docs/migrate/compose.md"
 PROBE = """\
 x-probe: &probe
   image: localhost/python
@@ -109,8 +109,7 @@ def connection(container, address, port):
 
 
 def test_a_project_changes_over_from_compose_behaves_alike_and_goes_back(system):
-    page = (repo_root() / "docs/migrate/compose.md").read_text()
-    change_over, go_back = re.findall(r"```sh\n(.*?)```", page, re.DOTALL)
+    change_over, go_back = re.findall(r"```sh\n(.*?)```", MANUAL.read_text(), re.DOTALL)
     shop = Project(system, "shop", SHOP, SHOP_FILES)
     rows = []
 
