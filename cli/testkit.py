@@ -15,10 +15,10 @@ from release.manifest import Manifest
 from release.repository import Payload
 from release.rules.result import Outcome
 from release.workflows.cut.testkit import ROOT, FakeTree, make_tree
+from release.workflows.qualify.execute import Setting, Tick, execute
+from release.workflows.qualify.plan import Job
+from release.workflows.qualify.verdict import Verdict
 from services.lib.errors import StrakeError
-from tests.runner.execute import Setting, Tick, execute
-from tests.runner.plan import Job
-from tests.runner.verdict import Verdict
 from tools.buildsystem.pants import BuildResult
 from tools.debian.lock import Lock
 from tools.vm.programs import Programs
@@ -83,7 +83,7 @@ def small_tree(directory: Path, monkeypatch: pytest.MonkeyPatch) -> FakeTree:
         )
         monkeypatch.setattr(f"cli.commands.releases.{module}.generate_delta", _fake_delta)
     monkeypatch.setattr("cli.commands.releases.qualify.run_build", build)
-    monkeypatch.setattr("tests.runner.runner.execute", partial(_fake_check, made))
+    monkeypatch.setattr("release.workflows.qualify.runner.execute", partial(_fake_check, made))
     monkeypatch.setenv("STRAKE_CALLER_DIR", str(made.root))
     monkeypatch.setenv("XDG_CACHE_HOME", str(directory / "cache"))
     return made

@@ -19,7 +19,7 @@ The parts, from top to bottom:
     console        the web console in Chromium
     faults         the fault injection of `./strake torture`
     plugins        pytest plugins and fixtures
-    runner         reads the table of checks, and runs them for `./strake qualify`
+    runner         chooses and runs the tests of `./pants test` and `./strake presubmit`
     harness        what scenarios share, mocks and third-party programs. Tests of any layer may use
                    it
 """

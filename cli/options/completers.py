@@ -23,7 +23,7 @@ def complete_brands(context: click.Context, parameter: click.Parameter, prefix: 
 
 def complete_checks(context: click.Context, parameter: click.Parameter, prefix: str) -> list[str]:
     """Complete the last name in a comma-separated list of qualification checks."""
-    from tests.runner import table
+    from release.workflows.qualify import table
 
     before, comma, _ = prefix.rpartition(",")
     return _with_prefix(prefix, (f"{before}{comma}{check.name}" for check in table.load()))

@@ -33,11 +33,11 @@ from release.rules.requests import ReleaseFacts
 from release.signing.keys import KeyDirectory
 from release.workflows.comparison.fallback import facts_in_emergency
 from release.workflows.hotfix.checkout import Checkout
+from release.workflows.qualify.definitions import checkout_gates
 from services.lib import trust
 from services.lib.errors import StrakeError
 from services.lib.release.version import BRANCHES
 from services.lib.trust.layout import Offer
-from tests.runner.definitions import checkout_gates
 from tools.brand import BrandError, load_brand
 from tools.formats import table
 from tools.workspace import repo_root

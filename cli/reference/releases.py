@@ -8,9 +8,9 @@ from pathlib import Path
 from cli.reference.markdown import GenerateError, code, page, sentence, table
 from release.contents import artifacts
 from release.workflows.cut.checks import CHECKS
+from release.workflows.qualify import table as qualification
 from services.lib.release import flavors
 from services.lib.release.version import Version
-from tests.runner import table as qualification
 from tools.brand import load_brand
 from tools.formats import table as formats
 

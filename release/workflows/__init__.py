@@ -2,6 +2,7 @@
 
 The parts, from top to bottom:
 
+    qualify     runs the checks of a release, and signs their results
     promotion   publishes a release in a further channel
     cut         runs every step from a git commit to a published release
     comparison  finds what a release gives a channel's machines, and what it takes away

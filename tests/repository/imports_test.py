@@ -40,6 +40,13 @@ STANDALONE = ("downgrade_script",)
 """Modules that run under older releases, and so cannot use this release's library."""
 PYTEST_ONLY = ("tests.plugins", "tests.repository")
 """The packages that only pytest runs. The rest of `tests` is source, which `./strake` runs."""
+TEST_COMMANDS = (
+    "cli.commands.testing",
+    "cli.commands.development",
+    "cli.commands.system.boot",  # for the mocks of the clouds
+    "cli.reference",  # for the results of the benchmarks
+)
+"""The only parts of `cli` that may import from `tests`."""
 
 
 def component(module):
@@ -55,6 +62,8 @@ def layer(module):
 def allowed(importer, imported):
     if component(importer) == "cli" and is_for_pytest(imported):
         return False
+    if component(importer) == "cli" and component(imported) == "tests":
+        return any(is_within(importer, part) for part in TEST_COMMANDS)
     if component(importer) == component(imported) or layer(imported) < layer(importer):
         return True
     between_services = importer.startswith("services.") and imported.startswith("services.")
@@ -234,11 +243,11 @@ def test_each_way_to_use_an_owned_name_is_seen(line):
         ("tests.bench", "cli.app", False),
         ("tools.buildsystem.doctor", "tests.harness.programs", False),
         ("services.lib.files", "tests.harness.ports", False),
-        ("cli.app", "tests.updates.update", True),
-        ("cli.app", "tests.harness.under_test", True),
-        ("cli.app", "tests.updates.update_test", False),
-        ("cli.app", "tests.plugins.source_tree", False),
-        ("cli.app", "tests.repository.docs.manual", False),
+        ("cli.commands.testing.try_", "tests.updates.update", True),
+        ("cli.commands.testing.try_", "tests.updates.update_test", False),
+        ("cli.commands.testing.try_", "tests.plugins.source_tree", False),
+        ("cli.commands.testing.try_", "tests.repository.docs.manual", False),
+        ("cli.commands.releases.cut", "tests.harness.under_test", False),
     ],
 )
 def test_the_rule(importer, imported, expected):

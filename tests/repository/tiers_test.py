@@ -16,8 +16,8 @@ from cli.commands.testing.torture import torture
 from cli.commands.testing.try_ import try_
 from cli.hints import resolve_command
 from release.workflows.cut.checks import CHECKS as RELEASE_CHECKS
+from release.workflows.qualify import table
 from services.lib.proc import run
-from tests.runner import table
 
 ROOT = Path("source-tree") if Path("source-tree").is_dir() else Path()
 CHECKS = table.load()
@@ -171,7 +171,7 @@ def test_the_modules_paths_and_targets_that_checks_name_exist(targets):
 @pytest.mark.parametrize(
     ("name", "expected"),
     [
-        ("tests.runner.release_check", False),
+        ("release.workflows.qualify.release_check", False),
         ("tests.runner.gone", True),
         ("os/image:strake", False),
         ("os/image:gone", True),

@@ -1,10 +1,3 @@
-python_sources(
-    overrides={
-        "report.py": {"dependencies": [":templates"]},
-        "table.py": {"dependencies": ["tests:checks"]},
-    },
-)
-
-resources(name="templates", sources=["templates/*"])
+python_sources()
 
 python_tests(name="tests", batch_compatibility_tag="unit")

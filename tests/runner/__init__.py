@@ -1,30 +1,13 @@
-"""Qualification: the table of checks, and the runner behind `./strake qualify`.
+"""Choose and run the tests of `./pants test` and `./strake presubmit`.
 
 The parts, from top to bottom:
 
-    runs                    sets up a run for each kind of subject
-    runner                  runs what has no result yet
-    result_log              the results so far, from which an interrupted run resumes
-    progress, report        show a run; write it up
-    execute, release_check  run one check as a process; that process for `keys` and `boot`
-    definitions             compares a checkout's checks with those that a repository requires
-    plan                    the checks that a policy requires, and the share of one host
-    pants_tiers             runs `./pants test`, limited to a tier for whole directories
-    presubmit               chooses the tests of one change
-    specs                   the directories and files that the arguments of Pants name
-    package_prefetch        fetches the tests' packages that only the snapshot archive has
-    unit_programs           unpacks the locked programs of unit tests
-    table, needs            the checks, and what each needs from its host
-    subjects                lays out the files under test: a published release, a staged one, or the
-                            work tree
-    reaper                  ends the processes that a check leaves behind
-    verdict                 reads the exit status, JUnit XML and consoles that a check leaves
-    junit_summary           summarizes the JUnit reports of a test run
-    logs                    finds the logs of each try in a run's directory, and copies those of
-                            another host into it
-    signer                  opens the key that signs test results
-    errors                  the exception of the runner
+    pants_tiers       runs `./pants test`, limited to a tier for whole directories
+    presubmit         chooses the tests of one change
+    specs             the directories and files that the arguments of Pants name
+    package_prefetch  fetches the tests' packages that only the snapshot archive has
+    unit_programs     unpacks the locked programs of unit tests
+    junit_summary     summarizes the JUnit reports of a test run
 
-`release.assurance.qualification` has the format of results, and decides whether they admit a
-release.
+`release.workflows.qualify.table` reads the table of checks, which assigns the tiers.
 """

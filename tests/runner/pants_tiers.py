@@ -30,12 +30,13 @@ from dataclasses import replace
 from itertools import takewhile
 from pathlib import Path
 
+from release.workflows.qualify import table
+from release.workflows.qualify.table import SOURCE_TIERS, TIER_VARIABLE, Check, Tier
 from services.lib.errors import StrakeError
-from tests.runner import table, unit_programs
+from tests.runner import unit_programs
 from tests.runner.package_prefetch import keep_default_mirror, prefetch_packages
 from tests.runner.presubmit import WITHOUT_DISK_IMAGE
 from tests.runner.specs import Specs
-from tests.runner.table import SOURCE_TIERS, TIER_VARIABLE, Check, Tier
 from tools.lab import mode
 from tools.lab.cgroups import can_create_cgroups
 from tools.lab.mode import Choice, Mode

@@ -2,10 +2,11 @@ import re
 
 import pytest
 
+from release.workflows.qualify import table
+from release.workflows.qualify.table import Tier
 from services.lib.errors import StrakeError
-from tests.runner import pants_tiers, table
+from tests.runner import pants_tiers
 from tests.runner.specs import Specs
-from tests.runner.table import Tier
 from tools.lab.mode import Choice, Mode
 
 

@@ -10,9 +10,9 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from release.workflows.qualify import table
+from release.workflows.qualify.table import SOURCE_TIERS, TIER_VARIABLE, Check, Tier
 from services.lib.proc import run
-from tests.runner import table
-from tests.runner.table import SOURCE_TIERS, TIER_VARIABLE, Check, Tier
 from tools.lab import mode
 from tools.lab.mode import Mode
 

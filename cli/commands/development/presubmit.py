@@ -10,11 +10,11 @@ import click
 
 from cli.progress.builds import log, spinner
 from release.source_tree.git import WorkTree
+from release.workflows.qualify.table import TIER_VARIABLE, Tier
 from services.lib.text.plural import counted
 from tests.runner.package_prefetch import prefetch_packages
 from tests.runner.pants_tiers import run_in_turn
 from tests.runner.presubmit import WITHOUT_DISK_IMAGE, choose, dependent_tests
-from tests.runner.table import TIER_VARIABLE, Tier
 from tools.lab import mode
 from tools.workspace import repo_root
 

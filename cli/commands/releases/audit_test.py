@@ -13,8 +13,8 @@ from release.rules.policy import ChannelRules, QualificationPolicy
 from release.signing.sigstore import KeySigner, sign_release
 from release.source_tree.versions import load
 from release.testkit import DAY, NOW, ONE, TWO, make_repository
+from release.workflows.qualify import execute, plan
 from services.lib.errors import StrakeError
-from tests.runner import execute, plan
 
 FIXED, OPEN, UNUSED = (f"CVE-2026-{number}" for number in (1001, 1002, 1003))
 EVIDENCE = kernel_inputs(unused=["net/bt.c"])

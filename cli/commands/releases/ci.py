@@ -29,8 +29,8 @@ from release.branding.pipelines.plan import Job, Pipeline, Settings, jobs_of, ma
 from release.contents.artifacts import BRANDS, DEFAULT_BRAND
 from release.repository.bucket.providers import is_bucket, parse_url
 from release.signing.keys import Keyring, has_own_keys, load_keyring
+from release.workflows.qualify import plan as checks
 from services.lib.cli.table import format_table, table_row
-from tests.runner import plan as checks
 from tools.brand import load_brand
 from tools.workspace import repo_root
 

@@ -80,6 +80,7 @@ from release.workflows.cut.push import push_commit, require_pushable
 from release.workflows.hotfix import contents
 from release.workflows.hotfix.carry import Tools
 from release.workflows.hotfix.checkout import Checkout
+from release.workflows.qualify import runs
 from release.workflows.sources import archive
 from services.lib.cli.table import table_lines
 from services.lib.errors import StrakeError
@@ -87,7 +88,6 @@ from services.lib.release.version import Version, parse_version
 from services.lib.text import textfile
 from services.lib.text.plural import counted
 from services.lib.text.sizes import megabytes
-from tests.runner import runs
 from tools.brand import Brand, load_brand
 from tools.workspace import repo_root, store_dir
 

@@ -30,10 +30,10 @@ from release.rules.gates import stricter
 from release.rules.policy import EXEMPT, QualificationPolicy
 from release.rules.record import Record
 from release.rules.requests import LOSS_KINDS, Overrides
+from release.workflows.qualify import runs
+from release.workflows.qualify.definitions import jobs_for
+from release.workflows.qualify.signer import qualifier
 from services.lib.text.controls import replace_unprintable
-from tests.runner import runs
-from tests.runner.definitions import jobs_for
-from tests.runner.signer import qualifier
 
 _Command = TypeVar("_Command", bound=Callable[..., object])
 

@@ -51,16 +51,16 @@ from release.rules.record import Status
 from release.signing.keys import KeyDirectory, open_signer
 from release.signing.keys.keyring import QUALIFIERS
 from release.source_tree.git import WorkTree
+from release.workflows.qualify import needs, plan, report, runs, subjects
+from release.workflows.qualify.definitions import checkout_gates, jobs_for, require_committed
+from release.workflows.qualify.errors import QualifyError
+from release.workflows.qualify.result_log import SignedResultLog
+from release.workflows.qualify.runner import Run
+from release.workflows.qualify.signer import qualifier, secret_variables
 from services.lib.cli.table import table_lines
 from services.lib.release.version import parse_version
 from services.lib.trust import Session, is_url
 from services.lib.trust.layout import CHANNELS, previous_channel
-from tests.runner import needs, plan, report, runs, subjects
-from tests.runner.definitions import checkout_gates, jobs_for, require_committed
-from tests.runner.errors import QualifyError
-from tests.runner.result_log import SignedResultLog
-from tests.runner.runner import Run
-from tests.runner.signer import qualifier, secret_variables
 from tools.brand import load_brand
 from tools.workspace import repo_root
 

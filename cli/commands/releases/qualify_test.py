@@ -13,8 +13,8 @@ from cli.testkit import call, small_tree
 from release.rules.result import Outcome
 from release.signing.keys import load_keyring
 from release.workflows.cut.testkit import NOW, assert_nothing_published
-from tests.runner import runner
-from tests.runner.verdict import Verdict
+from release.workflows.qualify import runner
+from release.workflows.qualify.verdict import Verdict
 
 FIRST = "324.0.0"
 
@@ -416,7 +416,9 @@ def test_the_work_tree_resumes_until_it_changes(tree, checks, tmp_path):
 
 
 def test_a_change_can_pass_without_the_released_samples(tree, checks, monkeypatch):
-    monkeypatch.setattr("tests.runner.needs.missing", {"released-samples": "it lacks them"}.get)
+    monkeypatch.setattr(
+        "release.workflows.qualify.needs.missing", {"released-samples": "it lacks them"}.get
+    )
     tree.write("services/update/new.py", "")
     done = _ok("qualify", "--changed-since", "HEAD", "--only", "released", "--only", "update")
     assert "NOT CHECKED: released, because it lacks them" in done.stderr

@@ -19,9 +19,9 @@ from release.testkit import channel_of
 from release.workflows.hotfix.carry import Tools, carry
 from release.workflows.hotfix.checkout import Checkout
 from release.workflows.hotfix.testkit import Vendor
+from release.workflows.qualify.verdict import Verdict
 from services.lib.trust import RollbackError
 from services.update.install.choice import in_rollout
-from tests.runner.verdict import Verdict
 
 PAGE = Path(__file__).resolve().parents[3] / "docs/release/recovery.md"
 KEYRING = "os/brands/strake/trust/keyring.toml"
@@ -62,7 +62,7 @@ def vendor(template, tmp_path, monkeypatch, failing):
         shutil.rmtree(path)
     shutil.copytree(template, tmp_path, symlinks=True, dirs_exist_ok=True)
     monkeypatch.setattr(
-        "tests.runner.runner.execute",
+        "release.workflows.qualify.runner.execute",
         lambda job, *_: Verdict(Outcome.FAILED if job.name in failing else Outcome.PASSED),
     )
     (tmp_path / "bin").mkdir()

@@ -9,8 +9,8 @@ from __future__ import annotations
 import click
 
 from cli.commands.testing import try_builds, try_clusters, try_containers, try_machine, try_updates
+from release.workflows.qualify import table
 from services.lib.cli.table import table_row
-from tests.runner import table
 
 _HEADINGS = {"machine": "One machine", "releases": "Builds and releases"}
 """The headings for groups in the table of checks. Any other group goes by its name."""

@@ -6,7 +6,7 @@ import pytest
 from click.testing import CliRunner
 
 from cli.commands.testing.try_ import try_
-from tests.runner import table
+from release.workflows.qualify import table
 from tools.lab import mode
 
 

@@ -20,13 +20,13 @@ from cli.options.release_options import (
 )
 from cli.paths import CallerPath
 from release.contents.wheel import contents
+from release.workflows.qualify.needs import RELEASED_SAMPLES
 from services.lib.release.version import parse_version
 from tests.compatibility.released import scenario as released_samples
 from tests.harness.releases import next_release
 from tests.harness.releases.repository import CHANNEL
 from tests.harness.scenario.errors import CannotRun
 from tests.harness.under_test import PrebuiltSubject, PublishedSubject
-from tests.runner.needs import RELEASED_SAMPLES
 from tests.updates import history as kept_releases
 from tests.updates import power_cuts, routes
 from tests.updates import previous as from_previous

@@ -10,5 +10,5 @@ From top to bottom:
     evidence    verifies results, and stores them in the repository
     statement   encodes a result as an in-toto statement
 
-`tests.runner` runs the checks.
+`release.workflows.qualify` runs the checks.
 """

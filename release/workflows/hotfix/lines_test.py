@@ -21,10 +21,10 @@ from release.testkit import channel_of, make_keys, make_release
 from release.workflows.hotfix.carry import Tools, for_older_tools, with_lines
 from release.workflows.hotfix.errors import HotfixError
 from release.workflows.hotfix.testkit import LINE
+from release.workflows.qualify.verdict import Verdict
 from services.lib.release.version import Version
 from services.update_server.repository import reader
 from services.update_server.repository.location import Location
-from tests.runner.verdict import Verdict
 from tools.brand import BrandError, Line, load_for_image, render_files
 
 BRAND = "os/brands/strake/brand.toml"
@@ -32,7 +32,9 @@ BRAND = "os/brands/strake/brand.toml"
 
 def test_a_long_term_line_beside_stable(vendor, tmp_path, monkeypatch):
     tree, git = vendor.tree, vendor.tree.git
-    monkeypatch.setattr("tests.runner.runner.execute", lambda *_: Verdict(Outcome.PASSED))
+    monkeypatch.setattr(
+        "release.workflows.qualify.runner.execute", lambda *_: Verdict(Outcome.PASSED)
+    )
     # The keys move into git, where they change after the release.
     trust = tree.brand.directory / "trust"
     (trust / "private/secure-boot.pem").rename(tmp_path / "keys/private/secure-boot.pem")

@@ -14,7 +14,7 @@ from release.signing.keys.service import credential_variables
 from release.signing.sigstore import KeySigner
 from release.signing.sigstore.bundle import key_hint
 from release.signing.sigstore.signers import p256_key
-from tests.runner.errors import QualifyError
+from release.workflows.qualify.errors import QualifyError
 
 _VARIABLE = re.compile(r"(?:^|\bpin-source=)env:([^;&]+)")
 

@@ -1,7 +1,7 @@
 import pytest
 
-from tests.runner import table
-from tests.runner.table import TableError
+from release.workflows.qualify import table
+from release.workflows.qualify.table import TableError
 
 ROW = """
 [[check]]

@@ -14,9 +14,9 @@ from dataclasses import dataclass
 
 from release.rules.checks import Requirement
 from release.rules.policy import LONG, OwnCheck, QualificationPolicy
-from tests.runner import table
-from tests.runner.errors import QualifyError
-from tests.runner.table import Check, Tier
+from release.workflows.qualify import table
+from release.workflows.qualify.errors import QualifyError
+from release.workflows.qualify.table import Check, Tier
 
 _OWN_CPU_MINUTES = 5
 _BUILD_MINUTES = 60

@@ -21,9 +21,9 @@ from release.repository.statements import MAX_STATEMENT_SIZE, read_directory
 from release.rules.checks import Results
 from release.rules.result import Result
 from release.signing.sigstore import SUFFIX, ArtifactSigner, BundleError, Verifier, parse_statement
+from release.workflows.qualify.errors import QualifyError
+from release.workflows.qualify.report import JUNIT
 from services.lib import files
-from tests.runner.errors import QualifyError
-from tests.runner.report import JUNIT
 
 FOLDER = "results"
 

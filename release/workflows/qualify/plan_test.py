@@ -2,8 +2,8 @@ import pytest
 
 from release.rules.policy import ChannelRules, OwnCheck, QualificationPolicy
 from release.workflows.cut.checks import DEFERRABLE
-from tests.runner import plan, table
-from tests.runner.errors import QualifyError
+from release.workflows.qualify import plan, table
+from release.workflows.qualify.errors import QualifyError
 
 LONG = QualificationPolicy("long")
 

@@ -22,11 +22,11 @@ from release.rules.gates import GateRules
 from release.rules.policy import EXEMPT, QualificationPolicy
 from release.signing.keys import Keyring
 from release.source_tree.git import WorkTree
+from release.workflows.qualify import plan
+from release.workflows.qualify.errors import QualifyError
+from release.workflows.qualify.plan import Job
+from release.workflows.qualify.table import Check, Tier
 from services.lib import files
-from tests.runner import plan
-from tests.runner.errors import QualifyError
-from tests.runner.plan import Job
-from tests.runner.table import Check, Tier
 from tools.brand import Brand
 
 AUDIT = "audit"

@@ -9,8 +9,8 @@ from contextlib import contextmanager
 from rich.console import Console
 from rich.text import Text
 
+from release.workflows.qualify.execute import Tick
 from services.lib.cli.durations import format_age
-from tests.runner.execute import Tick
 
 _HEARTBEAT_S = 60
 

@@ -25,10 +25,10 @@ from pathlib import Path
 from release.rules.policy import FIELD
 from release.rules.result import Outcome
 from release.source_tree.git import GitError
+from release.workflows.qualify import needs, reaper, table, verdict
+from release.workflows.qualify.plan import Job
+from release.workflows.qualify.verdict import Verdict
 from services.lib.text.controls import drop_unprintable
-from tests.runner import needs, reaper, table, verdict
-from tests.runner.plan import Job
-from tests.runner.verdict import Verdict
 from tools.buildsystem.interpreter import same_python
 from tools.workspace import HOTFIX_TREE_ENV
 
@@ -159,7 +159,13 @@ def _arguments(job: Job, setting: Setting, cwd: Path, directory: Path) -> list[s
 def _release_check_arguments(name: str, setting: Setting) -> list[str]:
     """Return the command that runs a check of `strake cut` on the release, or on the work tree."""
     if setting.subject:
-        return [*same_python(), "-m", "tests.runner.release_check", name, setting.fields["release"]]
+        return [
+            *same_python(),
+            "-m",
+            "release.workflows.qualify.release_check",
+            name,
+            setting.fields["release"],
+        ]
     return [*same_python(), "-m", "cli", name, "--check"]
 
 

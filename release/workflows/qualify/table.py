@@ -14,11 +14,11 @@ from fnmatch import fnmatchcase
 from functools import cache
 from pathlib import Path
 
+from release.workflows.qualify.needs import NEEDS
 from services.lib.errors import StrakeError
 from services.lib.text import textfile, toml
-from tests.runner.needs import NEEDS
 
-FILE = Path(__file__).parents[1] / "checks.toml"
+FILE = Path(__file__).parents[3] / "tests/checks.toml"
 _PATHS_IN_TREES = ("tests/checks.toml", "qa/qualification/checks.toml")
 """Where a source tree has its table: today, and in earlier releases."""
 _NO_CHECKS = "none"

@@ -8,10 +8,10 @@ import pytest
 
 from release.rules.policy import OwnCheck
 from release.rules.result import Outcome
-from tests.runner import reaper
-from tests.runner.execute import LOG, Setting, execute
-from tests.runner.plan import Job
-from tests.runner.table import Check, Tier
+from release.workflows.qualify import reaper
+from release.workflows.qualify.execute import LOG, Setting, execute
+from release.workflows.qualify.plan import Job
+from release.workflows.qualify.table import Check, Tier
 
 PANIC = 'echo "[ 1.0] Kernel panic - not syncing: VFS" >"$STRAKE_EVIDENCE/a.console"'
 DENIAL = r'printf "\377 avc:  denied  { read } for pid=1\n" >"$STRAKE_EVIDENCE/a.console"'
@@ -56,7 +56,7 @@ def test_output_explains_a_failure_but_is_not_published(tmp_path):
 
 
 def test_a_missing_need_skips_the_check(tmp_path, monkeypatch):
-    monkeypatch.setattr("tests.runner.needs.missing", lambda need: f"no {need}")
+    monkeypatch.setattr("release.workflows.qualify.needs.missing", lambda need: f"no {need}")
     found = _run(_shell("touch ran", needs=("root",)), tmp_path)
     assert (found.outcome, found.detail) == (Outcome.SKIPPED, "no root")
     assert not (tmp_path / "ran").exists()

@@ -11,10 +11,10 @@ from urllib.parse import quote
 from release.publishing.frame import render
 from release.publishing.theme import Theme
 from release.rules.record import Finding, Record, Status
+from release.workflows.qualify import logs
+from release.workflows.qualify.verdict import RETRY_PROPERTY
 from services.lib import files
 from services.lib.cli.durations import format_age
-from tests.runner import logs
-from tests.runner.verdict import RETRY_PROPERTY
 
 JUNIT, PAGE = "junit.xml", "report.html"
 

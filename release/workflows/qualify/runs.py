@@ -25,16 +25,16 @@ from release.repository.statements import INDEX
 from release.signing.keys import KeyDirectory
 from release.source_tree import versions
 from release.source_tree.git import GitError, WorkTree
+from release.workflows.qualify import progress, subjects
+from release.workflows.qualify.definitions import AUDIT
+from release.workflows.qualify.execute import Setting
+from release.workflows.qualify.plan import Job
+from release.workflows.qualify.result_log import ResultLog, SignedResultLog
+from release.workflows.qualify.runner import Prepare, Run
+from release.workflows.qualify.signer import hidden_variables
+from release.workflows.qualify.subjects import Published
 from services.lib.release.version import Version
 from services.lib.trust import Session
-from tests.runner import progress, subjects
-from tests.runner.definitions import AUDIT
-from tests.runner.execute import Setting
-from tests.runner.plan import Job
-from tests.runner.result_log import ResultLog, SignedResultLog
-from tests.runner.runner import Prepare, Run
-from tests.runner.signer import hidden_variables
-from tests.runner.subjects import Published
 from tools.brand import Brand
 from tools.vm.accel import Host, kvm_host_problem
 from tools.workspace import HOTFIX_TREE_ENV, cache_dir, code_root

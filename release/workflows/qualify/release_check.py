@@ -1,6 +1,6 @@
 """Run one of a cut's release checks, `keys` or `boot`, on a directory of release files.
 
-    python -m tests.runner.release_check NAME DIRECTORY
+    python -m release.workflows.qualify.release_check NAME DIRECTORY
 
 `execute` starts this program for a row of tests/checks.toml that has `release_check`, so that the
 check has a process and a log like any other. `release.workflows.cut.checks` defines the checks.

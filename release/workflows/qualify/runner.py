@@ -29,14 +29,14 @@ from release.publishing.theme import Theme
 from release.rules.checks import judge_check, relevant
 from release.rules.record import Finding, Record, Status
 from release.rules.result import Outcome, Result
+from release.workflows.qualify import logs, progress, report
+from release.workflows.qualify.errors import QualifyError
+from release.workflows.qualify.execute import EVIDENCE, LOG, Setting, execute, tail
+from release.workflows.qualify.plan import Job
+from release.workflows.qualify.result_log import ResultLog
+from release.workflows.qualify.verdict import Verdict
 from services.lib.cli.durations import format_age
 from services.lib.runtime import locks
-from tests.runner import logs, progress, report
-from tests.runner.errors import QualifyError
-from tests.runner.execute import EVIDENCE, LOG, Setting, execute, tail
-from tests.runner.plan import Job
-from tests.runner.result_log import ResultLog
-from tests.runner.verdict import Verdict
 
 Prepare = Callable[[Path, Sequence[Job]], AbstractContextManager[Setting]]
 """Lays out the subject in a directory, for the checks that are about to run."""

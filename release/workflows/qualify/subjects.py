@@ -29,12 +29,12 @@ from release.signing.sigstore.bundle import Envelope
 from release.source_tree import versions
 from release.source_tree.git import GitError, WorkTree
 from release.workflows.cut.stage import Stage, collect
+from release.workflows.qualify.errors import QualifyError
 from services.lib import files
 from services.lib.release.version import Version
 from services.lib.trust import Session
 from services.lib.trust.file_names import MANIFEST
 from services.lib.trust.layout import previous_channel, target_path
-from tests.runner.errors import QualifyError
 from tools.brand import Brand
 
 
