@@ -1,1 +1,1 @@
-files(name="docs", sources=["**/*.md", "images/*", "moved.toml"])
+files(name="docs", sources=["**/*.md", "images/*"])

@@ -8,7 +8,7 @@ from pathlib import Path
 import click
 
 from cli.reference import commands, figures, releases, routes, settings
-from cli.reference.markdown import code, page, table
+from cli.reference.markdown import page
 from release.manual import pages
 from tests.bench import results
 
@@ -42,16 +42,8 @@ def _files(root: Path, strake: click.Command) -> Iterator[tuple[str, str]]:
     yield "docs/reference/release-checks.md", releases.checks()
     yield "docs/reference/artifacts.md", releases.artifact_list(root)
     yield "docs/reference/routes.md", routes.routes(root)
-    yield "docs/MOVED.md", _former_names(root)
     programs = dict(commands.pages(root, strake))
     yield from ((f"{COMMANDS}/{name}.md", text) for name, text in programs.items())
     links = "\n".join(f"- [{name}]({name}.md)" for name in programs)
     about = "These pages have what `--help` prints for each program and each of its commands."
     yield f"{COMMANDS}/{pages.INDEX}", page("Commands and flags", about, links)
-
-
-def _former_names(root: Path) -> str:
-    moved = sorted(pages.moved(root / "docs").items())
-    rows = ((code(f"docs/{name}.md"), f"[{path}]({path})") for name, path in moved)
-    about = "The messages of older releases name these files."
-    return page("Pages that have moved", about, table(("Former name", "Page"), rows))

@@ -11,11 +11,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from release.errors import ReleaseError
-from services.lib.text import textfile, toml
+from services.lib.text import textfile
 
 INDEX = "README.md"
 """The page that introduces a folder. The order of its links is the order of the navigation."""
-MOVED = "moved.toml"
 GROUP_PREFIX = "group-"
 """Begins the name of a page that the site makes from a section of an index, for its sidebar."""
 
@@ -78,7 +77,7 @@ class Page:
 
 
 def load(docs: Path) -> dict[str, Page]:
-    """Return the pages by path. The table of former names, at the top, is not one of them."""
+    """Return the pages by path."""
     files = [docs / INDEX, *sorted(docs.glob("*/**/*.md"))]
     paths = (file.relative_to(docs).as_posix() for file in files)
     return {path: Page(path, textfile.read(docs / path, ManualError)) for path in paths}
@@ -113,10 +112,3 @@ def _parent(path: str) -> str:
         return ""
     folder, name = posixpath.split(path)
     return posixpath.join(posixpath.dirname(folder) if name == INDEX else folder, INDEX)
-
-
-def moved(docs: Path) -> dict[str, str]:
-    """Return the present path of each page that has moved, by its former name."""
-    path = docs / MOVED
-    with toml.parse(textfile.read(path, ManualError), str(path), ManualError) as top:
-        return top.mapping(values=toml.NON_EMPTY)

@@ -36,7 +36,6 @@ def test_a_page_has_links_anchors_and_blocks():
 def docs(tmp_path):
     for path, text in {
         "README.md": "# Top\n[two](a/two.md) [a](a/README.md)",
-        "old.md": "Moved to [two](a/two.md).",
         "a/README.md": "# A\n[two](two.md) [one](one.md) [two](two.md#x) [top](../README.md)",
         "a/one.md": "# One",
         "a/two.md": "# Two",
@@ -79,18 +78,6 @@ def test_the_sections_of_an_index_are_groups_in_the_sidebar(docs, tmp_path):
     index = (tmp_path / "source/a/index.md").read_text()
     assert index.endswith("\n\n/a/two\n/a/group-day-one\n```\n")
     assert (tmp_path / "source/a/group-day-one.md").read_text().endswith("\n\n/a/one\n```\n")
-
-
-def test_a_redirect_needs_its_page_and_replaces_no_index(tmp_path):
-    (tmp_path / "a").mkdir()
-    (tmp_path / "a/index.html").write_text("index")
-    (tmp_path / "a/one.html").touch()
-    project.write_redirects(tmp_path, {"a": "a/one.md", "old": "a/one.md", "b/c": "a/one.md"})
-    assert "url=../a/one.html" in (tmp_path / "b/c.html").read_text()
-    assert (tmp_path / "a/index.html").read_text() == "index"
-    assert "url=../a/one.html" in (tmp_path / "old/index.html").read_text()
-    with pytest.raises(ManualError, match="does not exist"):
-        project.write_redirects(tmp_path, {"old": "a/gone.md"})
 
 
 def test_the_archive_depends_only_on_the_contents(docs, tmp_path):

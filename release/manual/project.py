@@ -1,11 +1,11 @@
-"""Lay the manual out as a Sphinx project, and add redirects to the site that Sphinx builds."""
+"""Lay the manual out as a Sphinx project."""
 
 from __future__ import annotations
 
 import posixpath
 import re
 import shutil
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from html import escape
 from pathlib import Path
 
@@ -18,10 +18,6 @@ from services.lib.web import colours, style_sheet
 _HERE = Path(__file__).resolve().parent
 # Matches a relative link to a README.md. Group 1 is all that comes before the file name.
 _INDEX_LINK = re.compile(r"(\]\([^):\s]*)README\.md")
-# The script of a redirect page. Unlike a meta refresh, it keeps the URL's #anchor.
-_FOLLOW_WITH_ANCHOR = (
-    'location.replace(document.querySelector("link[rel=canonical]").href + location.hash)'
-)
 _SHARED_COLOURS = {
     "color-background-primary": "page",
     "color-background-secondary": "card",
@@ -147,35 +143,3 @@ def _colours(theme: Theme, scheme: int) -> dict[str, str]:
     branded = ("color-brand-primary", "color-brand-content", "color-brand-visited")
     shared = {variable: palette[name] for variable, name in _SHARED_COLOURS.items()}
     return shared | dict.fromkeys(branded, accent)
-
-
-def write_redirects(site: Path, moved: Mapping[str, str]) -> None:
-    """Write a redirect at the former URL of each page that has moved.
-
-    `moved` maps a former name to the page's present path below docs/. A name has one of two forms:
-
-    - `NAME` is redirected from `NAME/index.html`. Units name such URLs in `Documentation=`.
-    - `FOLDER/PAGE` is a former path of the site, and is redirected from `FOLDER/PAGE.html`.
-
-    No existing file is replaced. If the manual now has a folder `NAME`, the folder's index stays,
-    and must itself link to the page.
-
-    Raises:
-        ManualError: a page that a former name leads to does not exist.
-    """
-    for name, path in moved.items():
-        target = f"{_document(path)}.html"
-        if not (site / target).is_file():
-            raise ManualError(f"docs/{pages.MOVED}: {name} leads to {path}, which does not exist")
-        file = site / (f"{name}.html" if "/" in name else f"{name}/index.html")
-        if not file.exists():
-            url = escape(f"../{target}")
-            file.parent.mkdir(exist_ok=True)
-            file.write_text(
-                '<!doctype html>\n<html lang="en"><meta charset="utf-8"><title>Moved</title>\n'
-                f'<link rel="icon" href="../_static/logo.svg"><link rel="canonical" href="{url}">\n'
-                f'<noscript><meta http-equiv="refresh" content="0; url={url}"></noscript>\n'
-                f"<script>{_FOLLOW_WITH_ANCHOR}</script>\n"
-                f'<p>This page has <a href="{url}">moved</a>.</p></html>\n',
-                "utf-8",
-            )

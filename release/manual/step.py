@@ -59,7 +59,6 @@ def make_site(
         if path.is_dir():
             shutil.rmtree(path)
         path.unlink(missing_ok=True)
-    project.write_redirects(site, pages.moved(docs))
     return site
 
 

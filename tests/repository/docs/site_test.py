@@ -1,4 +1,4 @@
-"""The built site in a browser: its search, its layout and its former URLs."""
+"""The built site in a browser: its search and its layout."""
 
 import re
 import threading
@@ -12,7 +12,7 @@ from release.manual import pages
 from release.manual.step import ARCHIVE, unpack
 from tests.harness.browser import chromium
 from tests.plugins.machines import built
-from tests.repository.docs.manual import DOCS, PAGES, RELEASED_URLS
+from tests.repository.docs.manual import PAGES
 
 QUESTIONS = {
     "how do I stop automatic reboots": "operate/stop-updates",
@@ -81,13 +81,6 @@ def found(browser, query):
     return [link.partition(".html")[0] for link in browser.evaluate(links)]
 
 
-def follow(browser, url, start, end):
-    """Follow a redirect in a frame, because the tab cannot be asked while it navigates."""
-    browser.open(f"{url}/index.html")
-    browser.evaluate(f"document.body.innerHTML = '<iframe src={url}/{start}></iframe>'")
-    browser.wait_for(f"frames[0]?.location.href === '{url}/{end}'")
-
-
 def test_a_question_finds_its_page_among_the_first_three(browser, url):
     browser.open(f"{url}/search.html")
     results = {question: found(browser, question)[:3] for question in QUESTIONS}
@@ -125,10 +118,6 @@ def test_the_copy_button_covers_no_code(browser, url):
     assert browser.evaluate(f"{box('pre')}.right <= {box('.copybtn')}.left")
 
 
-def test_a_redirect_keeps_the_anchor(browser, url):
-    follow(browser, url, "network/#set-up-a-firewall", "configure/network.html#set-up-a-firewall")
-
-
 def test_code_has_copy_buttons_and_there_is_a_dark_theme(browser, url):
     browser.open(f"{url}/start/quick-start.html", dark=True)
     browser.wait_for("document.querySelector('.copybtn')")
@@ -140,12 +129,3 @@ def test_every_page_is_built_and_loads_nothing_from_other_hosts(site):
     for path in PAGES:
         html = (site / path.replace(pages.INDEX, "index.md")).with_suffix(".html").read_text()
         assert re.findall(r"<(?:script|link|img)[^>]*(?:src|href)=\"(?:\w+:)?//[^>]*", html) == []
-
-
-def test_the_urls_of_released_units_lead_to_their_pages(browser, url, site):
-    moved = pages.moved(DOCS)
-    for name in RELEASED_URLS:
-        target = moved[name].replace(".md", ".html")
-        link = target.removeprefix(f"{name}/") if (DOCS / name).is_dir() else f"../{target}"
-        assert f'href="{link}"' in (site / name / "index.html").read_text()
-    follow(browser, url, "state", "operate/state.html")

@@ -7,8 +7,7 @@ import pytest
 
 from cli.app import strake
 from cli.reference.generate import outdated
-from release.manual import pages
-from tests.repository.docs.manual import DOCS, PAGES, README, ROOT, WRITTEN
+from tests.repository.docs.manual import PAGES, README, ROOT, WRITTEN
 
 TREE = ROOT / "source-tree" if (ROOT / "source-tree").is_dir() else ROOT
 FOLDERS = "|".join(sorted({path.split("/")[0] for path in PAGES if "/" in path}))
@@ -33,20 +32,21 @@ def test_a_figure_that_links_to_the_measurements_names_its_result(page):
     assert re.findall(r"\[[0-9][^]]*\]\([^) ]*(?:measured|benchmarks)\.md[^) ]*\)", page.text) == []
 
 
+BUILT_PAGES = {path.replace(".md", ".html") for path in PAGES}
+
+
 def test_the_pages_that_units_and_messages_name_exist():
-    moved, named, missing = pages.moved(DOCS), 0, []
+    named, missing = 0, []
     for top in ("build-support", "cli", "os", "release", "services", "tests", "tools"):
         for file in (TREE / top).rglob("*"):
             if not file.is_file() or file.name.endswith(("_test.py", ".pyc")):
                 continue
             text = file.read_bytes().decode(errors="replace")
             files = re.findall(rf"\bdocs/((?:{FOLDERS})/[a-z0-9/-]+\.md)", text)
-            urls = re.findall(r"strake\.example\.org/docs/([a-z0-9/-]+)", text)
+            urls = re.findall(r"strake\.example\.org/docs/([a-z0-9/.-]+)", text)
             named += len(files) + len(urls)
             missing += [(file.name, path) for path in files if path not in PAGES]
-            missing += [
-                (file.name, url) for url in urls if url not in moved and f"{url}.md" not in PAGES
-            ]
+            missing += [(file.name, url) for url in urls if url not in BUILT_PAGES]
     assert named > 50
     assert missing == []
 

@@ -1,4 +1,4 @@
-"""The manual's links, navigation, examples and former paths."""
+"""The manual's links, navigation and examples."""
 
 import posixpath
 import re
@@ -6,7 +6,7 @@ import re
 from release.manual import pages
 from services.update.machine import base
 from tests.recordings.sessions import SCENES
-from tests.repository.docs.manual import DOCS, PAGES, README, RELEASED_FILES, RELEASED_URLS, WRITTEN
+from tests.repository.docs.manual import DOCS, PAGES, README, WRITTEN
 
 MARKS = {"machine", "invalid", "metal", "first", "second", "third", "vm", "remote", "output"}
 UPGRADE_NOTES = ("migrate/upgrading.md", "migrate/upgrade-")
@@ -87,26 +87,9 @@ def test_only_the_upgrade_notes_name_old_releases():
     assert [(page.path, found) for page in others for found in OLD_RELEASE.findall(page.text)] == []
 
 
-def test_every_former_name_leads_to_a_page():
-    moved = pages.moved(DOCS)
-    assert {*RELEASED_URLS, *RELEASED_FILES} <= moved.keys()
-    assert set(moved.values()) - PAGES.keys() == set()
-
-
-def test_the_table_of_former_names_has_the_released_files():
-    table = (DOCS / "MOVED.md").read_text("utf-8")
-    assert [name for name in RELEASED_FILES if f"`docs/{name}.md`" not in table] == []
-
-
 def test_the_base_has_the_date_of_the_newest_upgrade_notes():
     assert max(DOCS.glob("migrate/upgrade-*.md")).stem == f"upgrade-{base.DATE}"
 
 
 def test_the_top_folder_has_no_other_pages():
-    assert {file.stem for file in DOCS.glob("*.md")} == {"README", "MOVED"}
-
-
-def test_a_folder_that_took_a_former_name_links_to_that_page():
-    for name, path in pages.moved(DOCS).items():
-        if index := PAGES.get(f"{name}/{pages.INDEX}"):
-            assert (path, "") in index.links()
+    assert {file.stem for file in DOCS.glob("*.md")} == {"README"}
