@@ -55,6 +55,7 @@ from release.rules.model import ChannelState, PublishedState
 from release.signing.keys import KeyDirectory, KeysError, is_test_key
 from release.signing.keys.ceremony import Document, require_channels, sign
 from release.signing.keys.testkeys import known_key_ids
+from services.lib.text.times import rfc3339
 from services.lib.trust.errors import ClockError
 from services.lib.trust.layout import (
     CHANNELS,
@@ -65,7 +66,6 @@ from services.lib.trust.layout import (
     Channel,
     archive_role,
     delegated_channels,
-    format_time,
     labelled_keys,
     parse_time,
     supplement_role,
@@ -385,7 +385,7 @@ class Edit:
         timestamp.signed.expires = expires_in(
             self._now, self.keys.keyring.lifetime_days("timestamp")
         )
-        timestamp.signed.unrecognized_fields[SIGNED_AT] = format_time(self._now)
+        timestamp.signed.unrecognized_fields[SIGNED_AT] = rfc3339(self._now)
         timestamp.signatures.clear()
         sign(timestamp, self.keys.signers("timestamp"))
         self._require_signed(self.root, "timestamp", timestamp)
@@ -505,8 +505,8 @@ class Edit:
         signed_at = self.state.timestamp.signed.unrecognized_fields.get(SIGNED_AT)
         if signed_at is not None and parse_time(signed_at) > self._now:
             raise ClockError(
-                f"the system time is {format_time(self._now)}, but the repository was last signed "
-                f"at {parse_time(signed_at):%Y-%m-%dT%H:%M:%SZ}",
+                f"the system time is {rfc3339(self._now)}, but the repository was last signed "
+                f"at {rfc3339(parse_time(signed_at))}",
                 "set the clock; if it is right, and the last signer's was wrong, sign again",
                 command="./strake refresh --trust-clock",
             )

@@ -13,8 +13,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from release import canonical
+from services.lib.text.times import rfc3339
 from services.lib.trust.errors import MetadataError
-from services.lib.trust.layout import format_time, parse_time
+from services.lib.trust.layout import parse_time
 
 FILE = ".unnamed.json"
 _CLAIM = "removing "
@@ -43,7 +44,7 @@ def encode(entries: Mapping[str, Entry]) -> bytes:
     """Return the content of the record."""
     return canonical.encode(
         {
-            path: (_CLAIM if each.is_claimed else "") + format_time(each.since)
+            path: (_CLAIM if each.is_claimed else "") + rfc3339(each.since)
             for path, each in entries.items()
         }
     )

@@ -11,7 +11,8 @@ from release.rules.decisions import PublishedDecisions
 from release.rules.gates import GateRules
 from release.rules.record import Record
 from services.lib.release.version import Version
-from services.lib.trust.layout import Channel, Offer, format_time, previous_channel
+from services.lib.text.times import rfc3339
+from services.lib.trust.layout import Channel, Offer, previous_channel
 
 Span = tuple[int, int]
 """The start and the end of a period, in Unix seconds."""
@@ -129,7 +130,7 @@ class ChannelState:
 
     def with_exemption(self, what: str, why: str, now: datetime.datetime) -> ChannelState:
         """Return the state with one more published exemption."""
-        return replace(self, exemptions=(*self.exemptions, Exemption(format_time(now), what, why)))
+        return replace(self, exemptions=(*self.exemptions, Exemption(rfc3339(now), what, why)))
 
 
 @dataclass(frozen=True, slots=True)

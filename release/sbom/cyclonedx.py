@@ -11,6 +11,7 @@ from typing import Any
 from uuid import UUID
 
 from release.sbom.model import Bom, Component, Role
+from services.lib.text.times import rfc3339
 
 SOURCE_NAME, SOURCE_VERSION = "aquasecurity:trivy:SrcName", "aquasecurity:trivy:SrcVersion"
 LISTS_STATIC = "sbom:static-code"
@@ -53,7 +54,7 @@ def render(bom: Bom) -> str:
         "specVersion": "1.6",
         "version": 1,
         "metadata": {
-            "timestamp": when.strftime("%Y-%m-%dT%H:%M:%SZ"),
+            "timestamp": rfc3339(when),
             "component": {
                 "type": "application",
                 "bom-ref": root,

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import datetime
 import hashlib
 import json
 import re
 
 from release.sbom.model import Bom, Component, Role
+from services.lib.text.times import rfc3339
 
 _ID = re.compile(r"[^A-Za-z0-9.-]+")
 _NOASSERTION = "NOASSERTION"
@@ -53,7 +53,7 @@ def render(bom: Bom) -> str:
         "SPDXID": "SPDXRef-DOCUMENT",
         "name": f"{bom.id}-{bom.version}",
         "creationInfo": {
-            "created": _time(bom.created),
+            "created": rfc3339(bom.created),
             "creators": [_organization(bom.vendor), f"Tool: {bom.id}-release-{bom.version}"],
         },
         "documentDescribes": [root],
@@ -153,7 +153,3 @@ def _supplier(text: str) -> str:
 def _organization(name: str) -> str:
     """Format an organisation. Add "()" if the name's parentheses would parse as an email."""
     return f"Organization: {name}{' ()' if name.endswith(')') else ''}"
-
-
-def _time(seconds: int) -> str:
-    return datetime.datetime.fromtimestamp(seconds, datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")

@@ -38,9 +38,8 @@ def test_unchanged_store_is_not_written(machine, capsys):
         (f"{LOCAL}/wörld.pem", KEY + OWN),
         (f"{LOCAL}/chain.crt", OWN + CAS["a"]),
         (f"{ANCHORS}/own.cer", ssl.PEM_cert_to_DER_cert(OWN.decode())),
-        (f"{ANCHORS}/own.pem", OWN.decode().encode("utf-16")),
     ],
-    ids=["store", "no newline", "CRLF", "BOM, name taken", "key", "chain", "DER", "UTF-16"],
+    ids=["store", "no newline", "CRLF", "BOM, name taken", "key", "chain", "DER"],
 )
 def test_own_ca_is_added_kept_by_a_release_and_removed(machine, capsys, path, content):
     machine.write(path, content)
@@ -137,3 +136,9 @@ def test_hooks_get_the_changes_of_the_boot(machine, capsys):
     machine.boot()
     assert update(machine) == 0
     assert f"+{STORE}/own.pem\n" in capsys.readouterr().out
+
+
+def test_a_certificate_in_another_encoding_is_named(machine, capsys):
+    machine.write(f"{ANCHORS}/own.pem", OWN.decode().encode("utf-16"))
+    assert update(machine) == 1
+    assert "own.pem: UTF-16, not UTF-8" in capsys.readouterr().err

@@ -23,6 +23,7 @@ from services.etcmerge.snapshot import EtcFile, Kind, SnapshotError
 from services.lib import files
 from services.lib.certificates import ca_store
 from services.lib.release import running_version
+from services.lib.text.times import rfc3339
 
 DIRECTORY = f"{STATE}/snapshots"
 LEAVING = ("update", "rollback")
@@ -93,7 +94,7 @@ def take(machine: LocalFiles, reason: str) -> HistoryEntry:
         SnapshotError, OSError: /etc cannot be read, or the snapshot cannot be stored.
     """
     known = numbers(machine)
-    now = datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+    now = rfc3339(datetime.datetime.now(datetime.UTC))
     saved = HistoryEntry(
         max(known, default=0) + 1,
         now,

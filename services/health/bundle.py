@@ -24,6 +24,7 @@ from services.health import secrets
 from services.lib import proc
 from services.lib.cli.exits import report_errors
 from services.lib.errors import StrakeError
+from services.lib.text.times import rfc3339
 
 _COMMANDS = {
     "health.json": "strakectl health --json",
@@ -85,7 +86,7 @@ def journal_lines(entries: Iterable[str]) -> Iterator[str]:
         except (ValueError, KeyError):
             continue
         if message := _message(entry):
-            yield f"{time:%Y-%m-%dT%H:%M:%SZ} {entry.get('SYSLOG_IDENTIFIER', '-')}: {message}\n"
+            yield f"{rfc3339(time)} {entry.get('SYSLOG_IDENTIFIER', '-')}: {message}\n"
 
 
 def _message(entry: Mapping[str, object]) -> str:

@@ -1,19 +1,16 @@
 """The expiry of certificates that the owner has installed, and that nothing renews.
 
-The cluster's certificates are not among them: fleet posts those. This reads the dates from the DER
-encoding (RFC 5280, 4.1), because loading a cryptography library would slow down every login.
+The cluster's certificates are not among them: fleet posts those.
 """
 
 from __future__ import annotations
 
-import binascii
 import datetime
 import os
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from services.lib.certificates import der
 from services.lib.machine.problems import Problem
 
 _TRUST_STORE = "/etc/ssl/certs"
@@ -31,7 +28,6 @@ _SUFFIXES = (".cer", ".cert", ".crt", ".pem")
 _RENEWS_ITSELF = "0-self-signed"
 _NOTICE = datetime.timedelta(days=30)
 _MAX_BYTES = 64 * 1024
-_UTC_TIME = 0x17
 
 
 def expiring(root: Path, now: datetime.datetime) -> Iterator[Problem]:
@@ -40,7 +36,7 @@ def expiring(root: Path, now: datetime.datetime) -> Iterator[Problem]:
         try:
             with open(f"{root}{path}", "rb") as file:
                 first, last = validity(file.read(_MAX_BYTES))
-        except (OSError, ValueError, IndexError):
+        except (OSError, ValueError):
             continue
         if last - now < min(_NOTICE, (last - first) / 4):
             verb = "expired" if last < now else "expires"
@@ -52,11 +48,14 @@ def expiring(root: Path, now: datetime.datetime) -> Iterator[Problem]:
 
 
 def validity(content: bytes) -> tuple[datetime.datetime, datetime.datetime]:
-    """Return notBefore and notAfter. Raises ValueError or IndexError if there is no certificate."""
-    _, is_pem, rest = content.partition(b"-----BEGIN CERTIFICATE-----")
-    encoded = binascii.a2b_base64(rest.partition(b"-----")[0]) if is_pem else content
-    first, last = der.elements(der.certificate_fields(encoded)[3])
-    return _time(*first), _time(*last)
+    """Return notBefore and notAfter. Raises ValueError if there is no certificate."""
+    # Most machines have no such file, and their logins should not wait for this import.
+    from cryptography import x509
+
+    is_pem = b"-----BEGIN " in content
+    load = x509.load_pem_x509_certificate if is_pem else x509.load_der_x509_certificate
+    certificate = load(content)
+    return certificate.not_valid_before_utc, certificate.not_valid_after_utc
 
 
 def _files(root: Path) -> Iterator[str]:
@@ -67,10 +66,3 @@ def _files(root: Path) -> Iterator[str]:
             for name in sorted(names):
                 if name.endswith(_SUFFIXES) and not name.startswith((_RENEWS_ITSELF, _BUNDLE)):
                     yield f"{directory}/{name}"
-
-
-def _time(tag: int, content: bytes) -> datetime.datetime:
-    text = content.decode()
-    if tag == _UTC_TIME:
-        text = ("19" if text >= "50" else "20") + text
-    return datetime.datetime.fromisoformat(f"{text[:8]}T{text[8:14]}Z")

@@ -48,8 +48,9 @@ from services.lib.errors import StrakeError
 from services.lib.release import architectures, variants
 from services.lib.release.version import Version, parse_version
 from services.lib.text.plural import counted
+from services.lib.text.times import rfc3339
 from services.lib.trust import Session, TrustError
-from services.lib.trust.layout import MAX_RECENT_RELEASES, format_time
+from services.lib.trust.layout import MAX_RECENT_RELEASES
 from tools.brand import load_brand
 from tools.workspace import repo_root
 
@@ -292,7 +293,7 @@ def _row(brand: str, outcome: Outcome) -> dict[str, object]:
         "statements": len(draft.statements),
         "revision": outcome.revision,
         "changed": outcome.changed,
-        "as_of": format_time(draft.assessment.as_of),
+        "as_of": rfc3339(draft.assessment.as_of),
         "openvex": names.openvex(identifier),
         "csaf": names.csaf(identifier),
         "gaps": list(draft.assessment.gaps),

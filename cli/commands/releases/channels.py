@@ -65,7 +65,8 @@ from services.lib.errors import StrakeError
 from services.lib.release.version import Version, parse_version
 from services.lib.text.plural import counted
 from services.lib.text.sizes import mebibytes, megabytes
-from services.lib.trust.layout import Channel, format_time
+from services.lib.text.times import rfc3339
+from services.lib.trust.layout import Channel
 from services.lib.trust.vulnerabilities import STALE_AFTER
 from tools.brand import Brand, load_brand
 from tools.workspace import repo_root
@@ -115,7 +116,7 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
             "lacking": [_lack_as_json(lack) for lack in lacking],
             "violations": [asdict(violation) for violation in violations],
             "behind": behind,
-            "expires": {role: format_time(time) for role, time in expiry.items()},
+            "expires": {role: rfc3339(time) for role, time in expiry.items()},
         }
         click.echo(json.dumps(document, indent=2))
         return
@@ -517,7 +518,7 @@ def refresh(
     if as_json:
         document = {
             "signed": list(signed),
-            "expires": format_time(expires),
+            "expires": rfc3339(expires),
             "removed": len(collected.removed),
             "freed": collected.freed,
             "pending": collected.pending,
@@ -672,12 +673,12 @@ def _as_json(
         return None
     support_end = brand.support_end(channel.name)
     return {
-        "expires": format_time(channel.expires),
+        "expires": rfc3339(channel.expires),
         "support_end": support_end.isoformat() if support_end else None,
         "releases": [
             {
                 "version": str(offer.version),
-                "since": format_time(offer.since),
+                "since": rfc3339(offer.since),
                 "manifest": offer.manifest.sha256,
                 # "floor" is the former name of "barrier".
                 "floor": str(offer.barrier) if offer.barrier else None,

@@ -48,6 +48,7 @@ from release.signing.keys.replacement import (
 from release.signing.keys.service import ServiceUri
 from release.signing.keys.setup import add_policy
 from services.lib.cli.table import table_row
+from services.lib.text.times import rfc3339
 from tools.brand import load_brand
 
 _Command = TypeVar("_Command", bound=Callable[..., object])
@@ -471,7 +472,7 @@ def _as_json(
                 "role": draft.role,
                 "version": draft.version,
                 "complete": draft.complete,
-                "expires": f"{draft.expires:%Y-%m-%dT%H:%M:%SZ}",
+                "expires": rfc3339(draft.expires),
                 "signatures": [
                     {
                         "by": signatures.key_set,

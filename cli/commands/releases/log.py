@@ -14,8 +14,8 @@ from cli.options.release_options import CHANNEL, keys_option, pinned_root
 from cli.options.repository_reader import history_session, location_option, root_option
 from release.repository import channel_log
 from services.lib.cli.table import table_row
+from services.lib.text.times import rfc3339
 from services.lib.trust import Withdrawal
-from services.lib.trust.layout import format_time
 
 
 @click.command()
@@ -96,7 +96,7 @@ def _as_json(entries: Sequence[channel_log.Entry], withdrawn: Sequence[Withdrawa
     releases = [
         {
             "version": str(entry.version),
-            "since": format_time(entry.since),
+            "since": rfc3339(entry.since),
             "manifest": entry.manifest.digest,
             "title": entry.title,
             "notes": _notes(entry),

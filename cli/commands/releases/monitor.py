@@ -21,7 +21,7 @@ from services.lib.cli.table import format_table
 from services.lib.errors import StrakeError
 from services.lib.text.plural import counted
 from services.lib.text.redaction import without_secrets
-from services.lib.trust.layout import format_time
+from services.lib.text.times import rfc3339
 from tools.brand import load_brand
 
 _FAILED = "failed"
@@ -123,7 +123,7 @@ def _print(report: _Report, moment: datetime.datetime) -> None:
         click.echo(report.error.render(), err=True)
         return
     rows = [
-        (f"  {each.role}", each.state(moment), format_time(each.expires), _left(each, moment))
+        (f"  {each.role}", each.state(moment), rfc3339(each.expires), _left(each, moment))
         for each in report.roles
     ]
     click.echo(format_table(rows))
@@ -154,7 +154,7 @@ def _as_json(report: _Report, moment: datetime.datetime) -> dict[str, object]:
             {
                 "role": each.role,
                 "state": each.state(moment),
-                "expires": format_time(each.expires),
+                "expires": rfc3339(each.expires),
                 "seconds_left": int((each.expires - moment).total_seconds()),
             }
             for each in report.roles

@@ -13,7 +13,6 @@ import sys
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from datetime import UTC, datetime
 from ipaddress import ip_address, ip_network
 from pathlib import Path
 from typing import Any
@@ -32,6 +31,7 @@ from services.fleet.cluster.flannel.network_config import BACKENDS
 from services.fleet.cluster.setup import creation, env_file, lifetimes
 from services.fleet.cluster.setup.creation import CreationError, Plan
 from services.lib.text import textfile
+from services.lib.text.times import rfc3339
 
 _FILE = CallerPath(dir_okay=False, exists=True)
 
@@ -272,7 +272,7 @@ def _warnings(plan: Plan, authority: ClusterCa, dedicated: bool) -> Iterator[str
 def _expiry(bootstrap: Bootstrap) -> str | None:
     """Return when the first join token expires, or None if it never does."""
     expires = bootstrap.token_expires
-    return f"{datetime.fromtimestamp(expires, UTC):%Y-%m-%dT%H:%M:%SZ}" if expires else None
+    return rfc3339(expires) if expires else None
 
 
 def _summary(plan: Plan, authority: ClusterCa, bootstrap: Bootstrap) -> dict[str, object]:

@@ -16,7 +16,8 @@ from release.assurance.advisories import names
 from services.lib.release import variants
 from services.lib.release.version import Version
 from services.lib.text.controls import printable
-from services.lib.trust.layout import Offer, Withdrawal, format_time
+from services.lib.text.times import rfc3339
+from services.lib.trust.layout import Offer, Withdrawal
 from services.lib.trust.vulnerabilities import IMAGE, Assessment, Vulnerability, most_severe_first
 from tools.brand import Brand
 
@@ -51,7 +52,7 @@ def render(
     entries.sort(key=lambda each: (each.time, each.version), reverse=True)
     feed = Element("feed", xmlns="http://www.w3.org/2005/Atom")
     _add(feed, id=url, title=f"{brand.name} {channel}: security advisories")
-    _add(feed, updated=format_time(now))
+    _add(feed, updated=rfc3339(now))
     _add(SubElement(feed, "author"), name=brand.vendor)
     SubElement(feed, "link", rel="self", href=url)
     for each in entries[:MAX_ENTRIES]:
@@ -82,7 +83,7 @@ def _of_withdrawals(
         title = f"{brand.name} {each.version} was withdrawn from {channel}"
         text = "Machines are no longer offered it. Those that run it keep it until a newer release."
         key, reason = f"{each.version}-withdrawn", f"The reason: {printable(each.why)}"
-        yield _Entry(format_time(each.when), key, title, each.version, text, [reason], False)
+        yield _Entry(rfc3339(each.when), key, title, each.version, text, [reason], False)
 
 
 def _of_releases(brand: Brand, releases: Sequence[tuple[Offer, Flavors]]) -> Iterator[_Entry]:
@@ -102,9 +103,7 @@ def _of_releases(brand: Brand, releases: Sequence[tuple[Offer, Flavors]]) -> Ite
                 title = f"{brand.name} {offer.version} fixes {_count(fixed)}"
                 text += f" It fixes these vulnerabilities of {old.version}:"
         items = [_describe(each) for each in _distinct(fixed)]
-        yield _Entry(
-            format_time(offer.since), str(offer.version), title, offer.version, text, items
-        )
+        yield _Entry(rfc3339(offer.since), str(offer.version), title, offer.version, text, items)
 
 
 def _of_discoveries(

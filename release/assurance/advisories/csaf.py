@@ -12,7 +12,7 @@ from release import markdown
 from release.assurance.advisories import names
 from release.assurance.advisories.statements import Draft, Statement, Verdict
 from services.lib.release import variants
-from services.lib.trust.layout import format_time
+from services.lib.text.times import rfc3339
 from tools.brand import Brand
 
 _CVE = re.compile(r"CVE-[0-9]{4}-[0-9]{4,}")
@@ -145,7 +145,7 @@ def feed(
         "title": f"{brand.name} {channel}: CSAF feed (TLP:WHITE)",
         "link": [{"rel": "self", "href": _url(brand, channel, names.CSAF_FEED)}],
         "category": [{"scheme": "urn:ietf:params:rolie:category:information-type", "term": "csaf"}],
-        "updated": format_time(now),
+        "updated": rfc3339(now),
         "entry": [entry(each) for each in entries],
     }
     return {"feed": content}
@@ -160,7 +160,7 @@ def provider_metadata(brand: Brand, channel: str, now: datetime.datetime) -> dic
         "distributions": [
             {"rolie": {"feeds": [{"summary": summary, "tlp_label": "WHITE", "url": url}]}}
         ],
-        "last_updated": format_time(now),
+        "last_updated": rfc3339(now),
         "list_on_CSAF_aggregators": True,
         "metadata_version": "2.0",
         "mirror_on_CSAF_aggregators": True,

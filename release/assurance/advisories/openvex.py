@@ -10,7 +10,7 @@ import datetime
 
 from release.assurance.advisories import names
 from release.assurance.advisories.statements import Draft, Statement, Verdict
-from services.lib.trust.layout import format_time
+from services.lib.text.times import rfc3339
 from tools.brand import Brand
 
 
@@ -24,7 +24,7 @@ def document(
         "@id": f"{brand.urls.home.rstrip('/')}/vex/{identifier}",
         "author": brand.vendor,
         "role": "Supplier",
-        "timestamp": format_time(now),
+        "timestamp": rfc3339(now),
         "version": revision,
         "statements": [_statement(each) for each in draft.statements],
     }

@@ -40,6 +40,7 @@ from release.repository.repository import retried
 from release.repository.supplements import DECISIONS, Change, File
 from release.rules.requests import RecordDecisions
 from services.lib.release.version import Version, parse_version
+from services.lib.text.times import rfc3339
 from services.lib.trust import MetadataError, vulnerabilities
 from services.lib.trust.layout import (
     ADVISORIES,
@@ -47,7 +48,6 @@ from services.lib.trust.layout import (
     VULNERABILITIES,
     Channel,
     custom_fields,
-    format_time,
     parse_time,
 )
 from services.lib.trust.vulnerabilities import Assessment
@@ -179,7 +179,7 @@ def _list(draft: Draft, first_times: Mapping[str, str], decisions_revision: int)
         draft.version,
         {
             "flavor": draft.flavor,
-            "as_of": format_time(draft.assessment.as_of),
+            "as_of": rfc3339(draft.assessment.as_of),
             DECISIONS: decisions_revision,
         },
     )
@@ -294,7 +294,7 @@ def _documents(
             texts = [supplements.read(store, file) or b"" for file in pair]
             if all(texts):
                 return _files(file_names, texts, draft.version, fields), False
-    times = [*(_history(store, newest_first[0]) if newest_first else ()), format_time(now)]
+    times = [*(_history(store, newest_first[0]) if newest_first else ()), rfc3339(now)]
     made = [openvex.document(brand, draft, len(times), now), csaf.document(brand, draft, times)]
     fields = {
         "flavor": draft.flavor,

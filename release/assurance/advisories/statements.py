@@ -20,7 +20,7 @@ from release.assurance.audit.model import (
 from release.assurance.audit.settings import JOINERS
 from services.lib.release.version import Version, parse_version
 from services.lib.text.controls import printable
-from services.lib.trust.layout import format_time
+from services.lib.text.times import rfc3339
 from services.lib.trust.vulnerabilities import (
     MAX_TEXT,
     Assessment,
@@ -199,7 +199,7 @@ def _assessment(report: Report, now: datetime.datetime) -> Assessment:
             name,
             _line(finding.source, MAX_TEXT),
             str(finding.severity),
-            format_time(now),
+            rfc3339(now),
             _line(summary, MAX_TEXT),
             _line(finding.fixed_version, MAX_TEXT),
             tuple(sorted(parts.union(other.parts if other else ()))),

@@ -67,7 +67,6 @@ def as_tar(files, mtime=0):
 FORMATS = {
     "plain": TRACKER,
     "bom": b"\xef\xbb\xbf" + json.dumps(json.loads(TRACKER), indent="\t").encode() + b"\r\n",
-    "utf-16": TRACKER.decode().encode("utf-16"),
     "gzip": gzip.compress(TRACKER),
     "xz": lzma.compress(TRACKER, preset=0),
     "bzip2": bz2.compress(TRACKER),
@@ -105,6 +104,7 @@ BAD = {
     "empty-object": (b"{}", "neither"),
     "page": (b"<html>Sign in</html>", "not JSON"),
     "binary": (b"\xff\x00\xfe", "UTF-8"),
+    "utf-16": (TRACKER.decode().encode("utf-16"), "UTF-8"),
     "cut": (TRACKER[:-1], "cut short"),
     "trailing": (TRACKER + b"x", "further text"),
     "cut-gzip": (gzip.compress(TRACKER)[:-9], "damaged"),

@@ -21,7 +21,6 @@ MAX_DEPTH = 32
 
 _CHUNK = 1 << 16
 _START_LENGTH = 1024
-_WIDE_MARKS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 _ESCAPE = re.compile(r"(?i)\\(?:\\|ud[89ab]\w\w\\ud[c-f]\w\w|(?P<lone>ud[89a-f][0-9a-f]{2}))")
 """An escaped backslash, an escaped surrogate pair, or (as `lone`) half of such a pair.
 
@@ -127,10 +126,8 @@ class _SyntaxError(MalformedError):
 
 
 def _decoded(read: Callable[[int], bytes]) -> Iterator[str]:
-    first = read(_CHUNK)
-    encoding = "utf-16" if first.startswith(_WIDE_MARKS) else "utf-8-sig"
     try:
-        yield from codecs.iterdecode(chain([first], iter(lambda: read(_CHUNK), b"")), encoding)
+        yield from codecs.iterdecode(iter(lambda: read(_CHUNK), b""), "utf-8-sig")
     except UnicodeError:
         raise MalformedError("it is not JSON: it is not text in UTF-8") from None
 

@@ -29,7 +29,7 @@ from services.lib.cli.table import table_lines
 from services.lib.release import variants
 from services.lib.text.controls import printable
 from services.lib.text.plural import counted
-from services.lib.trust.layout import format_time
+from services.lib.text.times import rfc3339
 
 FORMAT = 1
 ROWS = 5
@@ -81,7 +81,7 @@ def as_json(result: Result, *, everything: bool) -> dict[str, Any]:
     """Return the JSON document. Fixed findings are only counted, unless `everything` is set."""
     return {
         "format": FORMAT,
-        "time": format_time(result.now),
+        "time": rfc3339(result.now),
         "passed": not result.failing(),
         "threshold": {"fail_on": result.threshold.fail_on, "severity": result.threshold.severity},
         "feeds": [
@@ -89,7 +89,7 @@ def as_json(result: Result, *, everything: bool) -> dict[str, Any]:
                 "name": feed.name,
                 "format": feed.format,
                 "location": feed.location,
-                "date": format_time(feed.date),
+                "date": rfc3339(feed.date),
                 "age_seconds": _age(feed, result.now),
                 "records": feed.records,
             }

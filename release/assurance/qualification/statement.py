@@ -14,8 +14,9 @@ from release.rules.result import Outcome, Result
 from release.signing.sigstore import BundleError, Statement
 from release.signing.sigstore.statement import TYPE
 from services.lib.errors import StrakeError
+from services.lib.text.times import rfc3339
 from services.lib.trust.file_names import MANIFEST
-from services.lib.trust.layout import format_time, parse_time
+from services.lib.trust.layout import parse_time
 
 PREDICATE = "https://in-toto.io/attestation/test-result/v0.1"
 _LISTS = ("passedTests", "warnedTests", "failedTests")
@@ -34,7 +35,7 @@ def statement(result: Result) -> bytes:
     """Encode a result as an in-toto statement in canonical JSON."""
     annotations: dict[str, Json] = {
         "outcome": result.outcome.value,
-        "finishedOn": format_time(result.finished),
+        "finishedOn": rfc3339(result.finished),
         "seconds": result.seconds,
         "detail": result.detail,
         "previous": result.previous,

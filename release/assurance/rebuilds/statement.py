@@ -16,6 +16,7 @@ from release.contents.provenance.statement import STATEMENT
 from release.manifest import Manifest
 from release.signing.sigstore import BundleError, Statement, parse_statement
 from services.lib.release.version import Version, VersionError, parse_version
+from services.lib.text.times import rfc3339
 from services.lib.trust import statements
 from services.lib.trust.session import CLOCK_TOLERANCE
 
@@ -80,7 +81,7 @@ def statement(report: Report) -> bytes:
         "release": {"sha256": report.release},
         "source": {"gitCommit": report.commit},
         "builder": {"id": report.builder},
-        "finishedOn": report.finished.astimezone(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ"),
+        "finishedOn": rfc3339(report.finished),
         "rebuilt": {name: report.rebuilt.get(name, "") for name in sorted(report.published)},
     }
     return encode(

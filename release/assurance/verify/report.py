@@ -12,8 +12,9 @@ from release.repository.channel_notes import ChannelNotes
 from release.rules.record import Record
 from release.rules.violations import Violation
 from services.lib.release.version import Version
+from services.lib.text.times import rfc3339
 from services.lib.trust import Target
-from services.lib.trust.layout import Channel, format_time
+from services.lib.trust.layout import Channel
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,8 +116,8 @@ class Report:
             "place": self.location,
             "good": self.good,
             "root": self.root,
-            "signed": format_time(self.signed) if self.signed else None,
-            "expires": format_time(self.expires),
+            "signed": rfc3339(self.signed) if self.signed else None,
+            "expires": rfc3339(self.expires),
             "test_keys": self.test_keys,
             "bytes": self.bytes_read,
             "milliseconds": int(self.seconds * 1000),

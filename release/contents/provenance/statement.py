@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from release.canonical import Json, encode
 from release.manifest import Artifact
-from services.lib.trust.layout import format_time
+from services.lib.text.times import rfc3339
 
 STATEMENT = "https://in-toto.io/Statement/v1"
 PREDICATE = "https://slsa.dev/provenance/v1"
@@ -67,8 +67,8 @@ def statement(artifacts: Iterable[Artifact], info: BuildInfo) -> bytes:
             "builder": {"id": info.builder, "version": dict(info.versions)},
             "metadata": {
                 "invocationId": info.invocation,
-                "startedOn": format_time(info.started),
-                "finishedOn": format_time(info.finished),
+                "startedOn": rfc3339(info.started),
+                "finishedOn": rfc3339(info.finished),
             },
         },
     }

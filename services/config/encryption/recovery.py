@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import codecs
 import os
-from collections.abc import Iterator
-from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -17,6 +14,7 @@ from services.lib.disk import luks
 from services.lib.errors import StrakeError
 from services.lib.machine import mounts
 from services.lib.systemd import systemctl
+from services.lib.text import textfile
 
 _CLEVIS_TOKEN = "clevis"
 _KEY_DIRECTORY = "/etc/cryptsetup-keys.d"
@@ -70,14 +68,21 @@ class DataVolume:
         """Return the key in a text that was typed, pasted or saved by an editor."""
         if not self.device.exists():
             raise ConfigError(f"the disk of {self.name} is missing", f"attach {self.source}")
-        for key in dict.fromkeys(filter(None, _spellings(given))):
-            if cryptsetup.accepts(self.device, key):
-                return key
+        if key := self._first_accepted(given, given.removesuffix(b"\n")):
+            return key
+        refusal = f"that key does not unlock {self.name} as it is, and cannot be read as text"
+        text = textfile.decode(given, refusal, ConfigError).strip()
+        if key := self._first_accepted(text.encode(), text.lower().encode()):
+            return key
         raise ConfigError(
             f"that key does not unlock {self.name}" if given.strip() else "no key was given",
             "give the key that `strakectl disk format` printed, or the config's key_file; STATE's"
             " recovery key is another one",
         )
+
+    def _first_accepted(self, *keys: bytes) -> bytes | None:
+        distinct = dict.fromkeys(filter(None, keys))
+        return next((key for key in distinct if cryptsetup.accepts(self.device, key)), None)
 
     def bind(self, key: bytes) -> None:
         """Make the next boot unlock it again. `key` has been accepted, and stays valid."""
@@ -180,13 +185,3 @@ def find(name: str, root: Path = Path("/")) -> DataVolume:
         "to list the volumes",
         command="sudo strakectl encryption status",
     )
-
-
-def _spellings(given: bytes) -> Iterator[bytes]:
-    yield given
-    yield given.removesuffix(b"\n")
-    is_utf16 = given.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    with suppress(UnicodeError):
-        text = given.decode("utf-16" if is_utf16 else "utf-8-sig").strip()
-        yield text.encode()
-        yield text.lower().encode()

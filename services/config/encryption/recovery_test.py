@@ -61,12 +61,15 @@ def test_bind_and_status_name_the_locked_volumes(host, monkeypatch, capsys):
     assert "is locked.\nAt boot:      the TPM does not unlock it" in capsys.readouterr().out
 
 
-@pytest.mark.parametrize(
-    "typed", [KEY, b"0123ABCD \r\n", b"\xef\xbb\xbf0123abcd\n", "0123abcd\r\n".encode("utf-16")]
-)
+@pytest.mark.parametrize("typed", [KEY, b"0123ABCD \r\n", b"\xef\xbb\xbf0123abcd\n"])
 def test_the_recovery_key_brings_a_volume_back(host, typed):
     assert host.main("bind", "/dev/sdb", typed=typed) == 0
     assert (host.pcrs, host.calls[-1]) == ("7", "start -- /var/a")
+
+
+def test_a_key_in_another_encoding_is_named(host, capsys):
+    assert host.main("bind", "data", typed="0123abcd\r\n".encode("utf-16")) == 1
+    assert "UTF-16, not UTF-8" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("arguments", [["bind", "data"], ["open", "data"], ["bind", "other"]])

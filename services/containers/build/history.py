@@ -18,6 +18,7 @@ from services.containers.host import paths
 from services.lib import files
 from services.lib.errors import StrakeError
 from services.lib.runtime import locks
+from services.lib.text.times import rfc3339
 
 FORMAT = 1
 DIRECTORY = paths.STATE / "builds"
@@ -28,10 +29,6 @@ _FAILED = {"ActiveState": "failed", "SubState": "failed"}
 _INTERRUPTED = "the build was interrupted"
 
 Entry = dict[str, Any]
-
-
-def _now() -> str:
-    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
 
 
 @contextmanager
@@ -57,7 +54,7 @@ def recorded(entry: Entry) -> Iterator[Path]:
             work.mkdir()
             stack.enter_context(locks.held(work))
         try:
-            entry.update(_RUNNING, Started=_now())
+            entry.update(_RUNNING, Started=rfc3339(time.time()))
             save()
             yield work
             entry.update(_SUCCEEDED)
@@ -66,7 +63,7 @@ def recorded(entry: Entry) -> Iterator[Path]:
             entry.update(_FAILED, Error=message or _INTERRUPTED)
             raise
         finally:
-            entry["Finished"] = _now()
+            entry["Finished"] = rfc3339(time.time())
             for child in work.iterdir():
                 files.remove_tree(child) if child.is_dir() else child.unlink()
             # A full disk must not hide the build's own outcome.

@@ -16,6 +16,8 @@ from services.lib.errors import StrakeError
 from services.lib.text import textfile
 
 _GPG = ("gpg", "--batch", "--no-tty", "--no-autostart", "--no-options")
+_OPENPGP_KEY_PACKETS = (b"\x94", b"\x95", b"\x96", b"\x98", b"\x99", b"\x9a", b"\xc5", b"\xc6")
+"""The first byte of a secret or public key packet (RFC 9580, 4.2 and 5.5.1)."""
 _UNUSABLE = {"e": "has expired", "r": "is revoked"}
 _PUBLIC_ONLY = "give the public key: cosign.pub, or the output of gpg --armor --export"
 
@@ -32,17 +34,16 @@ class Key:
 
 def parse(data: bytes, where: str) -> list[Key]:
     """Return the keys in a file. Raises Invalid, with `where` as the file's name."""
-    if data.startswith((b"\xff\xfe", b"\xfe\xff")):
-        data = data.decode("utf-16", "replace").encode()
-    if b"-----BEGIN " in data:
-        lines = textfile.normalize(data.decode(errors="replace")).splitlines()
+    is_binary_openpgp = data[:1] in _OPENPGP_KEY_PACKETS
+    if not is_binary_openpgp:
+        lines = textfile.decode(data, where, Invalid).splitlines()
         data = "".join(f"{line.strip()}\n" for line in lines).encode()
     if re.search(rb"-----BEGIN [A-Z ]*PRIVATE KEY", data):
         raise Invalid(f"{where} is a private key", _PUBLIC_ONLY)
     blocks = re.findall(rb"-----BEGIN PUBLIC KEY-----.*?-----END PUBLIC KEY-----", data, re.S)
     if blocks:
         return [_sigstore_key(block, where) for block in blocks]
-    is_openpgp = b"-----BEGIN PGP PUBLIC KEY" in data or data[:1] >= b"\x80"
+    is_openpgp = is_binary_openpgp or b"-----BEGIN PGP PUBLIC KEY" in data
     if is_openpgp and (found := _openpgp_keys(data, where)):
         return found
     raise Invalid(f"{where} is not a sigstore or GPG public key", _PUBLIC_ONLY)

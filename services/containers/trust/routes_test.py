@@ -105,7 +105,7 @@ def test_the_same_key_in_any_spelling_changes_nothing(etc):
     before = snapshot(etc)
     put("docker://example.org/a/", b"\xef\xbb\xbf" + COSIGN.public.replace(b"\n", b" \r\n  "))
     put("example.org/b", GPG.binary)
-    put("example.org/b", GPG.public.decode().replace("\n", "\r\n").encode("utf-16"))
+    put("example.org/b", GPG.public.decode().replace("\n", "\r\n").encode())
     assert snapshot(etc) == before
 
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 import getpass
 import json
 import sys
-import time
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 from typing import IO
@@ -23,6 +22,7 @@ from services.fleet.ctl.flags import Arguments, UsageError
 from services.lib.cli.flags import Flag
 from services.lib.cli.values import boolean
 from services.lib.text.sizes import megabytes
+from services.lib.text.times import rfc3339
 
 _ENCRYPT = Flag("passphrase-file", "Encrypt with the first line of this file", default="")
 _DECRYPT = Flag("passphrase-file", "File with the passphrase, in place of a prompt", default="")
@@ -203,7 +203,7 @@ def verify(flags: Arguments) -> int:
     with local.reporting("verify the backup"), opened(name) as file:
         manifest, is_encrypted = archive.read(file, name, lambda: passphrase_of(flags, name))
     print(f"{name} is intact, and {'encrypted' if is_encrypted else 'NOT encrypted'}")
-    print(f"Cluster:  {manifest.seed.name}\nTime:     {timestamp(manifest.time)}")
+    print(f"Cluster:  {manifest.seed.name}\nTime:     {rfc3339(manifest.time)}")
     print(f"Members:  {', '.join(manifest.seed.members)}\nCA:       {manifest.seed.ca_fingerprint}")
     return 0
 
@@ -222,10 +222,6 @@ def passphrase_of(flags: Arguments, name: str) -> str:
     if not sys.stdin.isatty():
         raise FleetError(f"{name} is encrypted", "pass --passphrase-file")
     return getpass.getpass(f"Passphrase of {name}: ")
-
-
-def timestamp(seconds: float) -> str:
-    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(seconds))
 
 
 def _given_passphrase(flags: Arguments) -> str:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import gzip
 import io
 import sys
@@ -14,10 +13,6 @@ from services.lib.text import textfile
 
 _GZIP = b"\x1f\x8b"
 _MAX_TEXT_BYTES = 64 << 20
-_BYTE_ORDER_MARKS = {
-    "utf-32": (codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE),
-    "utf-16": (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE),
-}
 
 
 def label(name: str) -> str:
@@ -42,16 +37,10 @@ def read(name: str) -> bytes:
 
 
 def to_text(data: bytes) -> str:
-    """Return a config for display, whatever its compression, encoding and line endings."""
+    """Return a config for display, whatever its compression and line endings. Raises FleetError."""
     if data.startswith(_GZIP):
         try:
             data = gzip.GzipFile(fileobj=io.BytesIO(data)).read(_MAX_TEXT_BYTES)
         except (OSError, EOFError, zlib.error) as error:
             raise FleetError(f"the config cannot be decompressed: {error}") from error
-    encoding = next(
-        (name for name, marks in _BYTE_ORDER_MARKS.items() if data.startswith(marks)), ""
-    )
-    # UTF-16 without a byte order mark: one byte of the first, ASCII character is zero.
-    if not encoding and b"\0" in data[:2]:
-        encoding = "utf-16-le" if data[0] else "utf-16-be"
-    return textfile.normalize(data.decode(encoding or "utf-8", "backslashreplace"))
+    return textfile.decode(data, "the config", FleetError)

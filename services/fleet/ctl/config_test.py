@@ -264,11 +264,9 @@ def test_bad_input_changes_nothing(run, server, args, status, message):
     "data",
     [
         b"\xef\xbb\xbfa\r\nb\r\n",
-        "a\nb\n".encode("utf-16"),
-        "a\nb\n".encode("utf-16-be"),
         gzip.compress(b"a\nb\n", mtime=0),
     ],
-    ids=range(4),
+    ids=range(2),
 )
 def test_a_file_is_stored_exactly_and_compared_as_text(server, capsysbinary, monkeypatch, data):
     monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(data)))
@@ -278,6 +276,15 @@ def test_a_file_is_stored_exactly_and_compared_as_text(server, capsysbinary, mon
     assert fleetctl(["config", "diff", "rack=a/b c", "plain"]) == 0
     assert fleetctl(["config", "get", "rack=a/b c"]) == 0
     assert capsysbinary.readouterr().out == data
+
+
+def test_a_config_in_utf16_is_returned_exactly_but_not_compared(server, capsysbinary):
+    Path("wide").write_bytes("a\n".encode("utf-16"))
+    assert fleetctl(["config", "set", "--no-block", "wide"]) == 0
+    assert fleetctl(["config", "diff"]) == 1
+    assert b"UTF-16, not UTF-8" in capsysbinary.readouterr().err
+    assert fleetctl(["config", "get"]) == 0
+    assert capsysbinary.readouterr().out == Path("wide").read_bytes()
 
 
 def test_diff(run):

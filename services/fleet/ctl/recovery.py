@@ -44,6 +44,7 @@ from services.fleet.model import JobState
 from services.lib.machine import identity
 from services.lib.machine.identity import MEMBER_SEED, PATHS
 from services.lib.systemd import systemctl
+from services.lib.text.times import rfc3339
 
 _QUORUM_CHECKS, _QUORUM_PAUSE_S = 3, 2.0
 """The quorum is checked several times, so that an election is not taken for its loss."""
@@ -90,7 +91,7 @@ def restore(flags: Arguments) -> int:
                 pause_backups=True,
                 say=say,
             )
-    since = backups.timestamp(manifest.time) if manifest else "the snapshot"
+    since = rfc3339(manifest.time) if manifest else "the snapshot"
     say(f"The cluster {seed.name} is running. Everything written after {since} is lost.")
     say("Evict the machines, and revoke the users, tokens and grants, that you had removed since")
     if lost := [host for host in restored.other_members if host not in members]:
@@ -112,7 +113,7 @@ def drill(flags: Arguments) -> int:
         snapshot = Path(directory, archive.SNAPSHOT)
         try:
             unpacked = _unpack(flags, name, snapshot)
-            seed, saved_at = unpacked.seed, backups.timestamp(unpacked.time)
+            seed, saved_at = unpacked.seed, rfc3339(unpacked.time)
         except archive.PlainSnapshot:
             local.require_root("a member, which has the CA that a snapshot lacks")
             snapshot, _, seed = _read(flags, name, Path(directory))

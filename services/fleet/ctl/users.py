@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import shutil
 import sys
-import time
 from pathlib import Path
 from urllib.parse import quote
 
@@ -16,6 +15,7 @@ from services.fleet.ctl.flags import Arguments, UsageError
 from services.lib import files
 from services.lib.cli.flags import Flag
 from services.lib.errors import StrakeError
+from services.lib.text.times import rfc3339
 
 COMMANDS = (
     Command(
@@ -115,7 +115,7 @@ def renew(flags: Arguments) -> int:
             "fleetctl is not using a person's certificate",
             "source the file `env` of your credentials; machines renew theirs by themselves",
         )
-    until = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(credentials.renew(flags)))
+    until = rfc3339(credentials.renew(flags))
     print(f"The certificate of {name} in {flags.options.cert_file} is valid until {until}")
     return 0
 

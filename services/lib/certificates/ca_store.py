@@ -24,6 +24,7 @@ from urllib.parse import quote, unquote
 from services.lib.certificates.der import split
 from services.lib.errors import StrakeError
 from services.lib.proc import run
+from services.lib.text import textfile
 
 SHIPPED = "/usr/share/ca-certificates"
 STORE = "/etc/ssl/certs"
@@ -89,14 +90,15 @@ def parse(path: str, content: bytes) -> Source:
     Raises:
         CertificateError: the file is neither PEM nor DER, or a certificate in it is damaged.
     """
-    text = content
-    if content.startswith((b"\xff\xfe", b"\xfe\xff")):
-        text = content.decode("utf-16", "replace").encode()
-    if b"-----BEGIN " in text:
-        found = tuple(certificate for _, certificate in read_bundle(text))
-        complete = len(found) == len(_BEGIN.findall(text))
+    found: tuple[Certificate, ...]
+    if content.startswith(_DER_SEQUENCE):
+        found, complete = (Certificate(content),), True
+    elif b"-----BEGIN " in content:
+        found = tuple(certificate for _, certificate in read_bundle(content))
+        complete = len(found) == len(_BEGIN.findall(content))
     else:
-        found, complete = (Certificate(content),), content.startswith(_DER_SEQUENCE)
+        textfile.decode(content, path, CertificateError)  # This names a wrong encoding.
+        found, complete = (), False
     if not complete or not all(certificate.is_valid() for certificate in found):
         raise CertificateError(f"{path} is not a valid certificate in PEM or DER format")
     return Source(path, content, found)

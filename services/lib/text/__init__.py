@@ -9,4 +9,5 @@ The parts, from top to bottom:
     plural     counts in messages
     redaction  keeps the secrets of URLs out of messages, logs and files that others can read
     sizes      parses and prints numbers of bytes
+    times      prints times in the format of RFC 3339
 """

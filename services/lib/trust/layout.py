@@ -62,6 +62,7 @@ from services.lib.release.architectures import Architecture
 from services.lib.release.flavors import DEFAULT, qualified
 from services.lib.release.variants import Variant
 from services.lib.release.version import BRANCHES, STABLE, Version, VersionError, parse_version
+from services.lib.text.times import RFC3339, rfc3339
 from services.lib.trust.errors import MetadataError
 from services.lib.trust.file_names import MANIFEST, is_file_name
 
@@ -101,7 +102,6 @@ PINNED_ROOT = Path("/usr/lib/strake/trust/root.json")
 _HASH = re.compile(r"[0-9a-f]{64}", re.ASCII)
 _DELTA = re.compile(r".*\.(?:(?P<flavor>[a-z]+)-)?difference", re.S)
 _DELTA_LABELS = {architectures.ARM64.name: "arm"}
-_TIME = "%Y-%m-%dT%H:%M:%SZ"
 
 
 @dataclass(frozen=True, slots=True)
@@ -200,7 +200,7 @@ class Offer:
                 "version": str(self.version),
                 "slot": _blob_fields(self.slot),
                 "uki": _blob_fields(self.uki),
-                "since": format_time(self.since),
+                "since": rfc3339(self.since),
                 "floor": str(self.barrier) if self.barrier else None,
                 "rollout": self.rollout,
                 **({"cohort": str(self.cohort)} if self.cohort else {}),
@@ -220,7 +220,7 @@ class Withdrawal:
 
     def as_fields(self) -> dict[str, str]:
         """Return the JSON entry for the channel role's list of withdrawals."""
-        return {"version": str(self.version), "why": self.why, "when": format_time(self.when)}
+        return {"version": str(self.version), "why": self.why, "when": rfc3339(self.when)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -359,11 +359,6 @@ def custom_fields(custom: object) -> Mapping[str, Any]:
     return fields if isinstance(fields, dict) else {}
 
 
-def format_time(time: datetime.datetime) -> str:
-    """Format a time as TUF does: in UTC, in whole seconds."""
-    return time.astimezone(datetime.UTC).strftime(_TIME)
-
-
 def parse_time(text: object) -> datetime.datetime:
     """Parse a time in TUF's format.
 
@@ -371,7 +366,7 @@ def parse_time(text: object) -> datetime.datetime:
         MetadataError: `text` has a different format.
     """
     try:
-        return datetime.datetime.strptime(str(text), _TIME).replace(tzinfo=datetime.UTC)
+        return datetime.datetime.strptime(str(text), RFC3339).replace(tzinfo=datetime.UTC)
     except ValueError as error:
         raise MetadataError(f"{text!r} is not a time such as 2026-01-01T00:00:00Z") from error
 

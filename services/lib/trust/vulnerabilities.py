@@ -15,8 +15,9 @@ from dataclasses import asdict, dataclass, fields
 from functools import cached_property
 
 from services.lib.release.version import Version
+from services.lib.text.times import rfc3339
 from services.lib.trust.errors import MetadataError
-from services.lib.trust.layout import format_time, parse_time
+from services.lib.trust.layout import parse_time
 from services.lib.trust.session import Session, Target
 
 IMAGE = "image"
@@ -95,7 +96,7 @@ class Assessment:
         """Return the published file. Raises MetadataError if readers would refuse its size."""
         document = {
             "format": _FORMAT,
-            "as_of": format_time(self.as_of),
+            "as_of": rfc3339(self.as_of),
             "vulnerabilities": [asdict(each) for each in self.vulnerabilities],
             "cleared": self.cleared,
             "gaps": self.gaps,

@@ -12,6 +12,7 @@ from typing import Any
 from services.lib.errors import StrakeError
 from services.lib.release import debian_version
 from services.lib.release.version import Version
+from services.lib.text.times import rfc3339
 from services.update import settings
 from services.update.ctl.local import Releases
 from services.update.extensions.host import ExtensionHost
@@ -109,8 +110,7 @@ def package_diff(
 
 def _deployment_lines(deployment: Mapping[str, Any]) -> Iterator[str]:
     yield f"{'●' if deployment['booted'] else ' '} {deployment['origin']}"
-    time = datetime.datetime.fromtimestamp(deployment["timestamp"], datetime.UTC)
-    published = f" ({time:%Y-%m-%dT%H:%M:%SZ})" if deployment["timestamp"] else ""
+    published = f" ({rfc3339(deployment['timestamp'])})" if deployment["timestamp"] else ""
     fields = {"Version": deployment["version"] + published, "Commit": deployment["checksum"]}
     fields |= {key.capitalize(): "yes" for key in ("staged", "pinned") if deployment[key]}
     yield from (f"{label:>{_LABEL_WIDTH}}: {value}" for label, value in fields.items())

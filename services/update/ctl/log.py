@@ -12,7 +12,7 @@ from services.lib.cli.table import format_table
 from services.lib.errors import StrakeError
 from services.lib.release.version import Version
 from services.lib.text.sizes import megabytes
-from services.lib.trust.layout import format_time
+from services.lib.text.times import rfc3339
 from services.update import settings
 from services.update.ctl import local, show
 from services.update.ctl.local import Releases
@@ -103,4 +103,4 @@ def _installed(state: State, version: Version) -> str | None:
         for each in state.history
         if each.version == version and each.result is not Result.DROPPED
     ]
-    return format_time(times[-1]) if times else None
+    return rfc3339(times[-1]) if times else None

@@ -17,7 +17,7 @@ from services.lib.release import architectures, variants
 from services.lib.release.version import Version, parse_version
 from services.lib.text.controls import printable
 from services.lib.text.plural import counted
-from services.lib.trust.layout import format_time
+from services.lib.text.times import rfc3339
 from services.lib.trust.vulnerabilities import IMAGE, STALE_AFTER, Assessment, decode, is_id
 from services.update.ctl import local
 from services.update.errors import NotOfferedError, UpdateError
@@ -141,7 +141,7 @@ def describe(
         "version": str(knowledge.version),
         "flavor": variant.flavor,
         "architecture": variant.architecture.name,
-        "as_of": format_time(own.as_of),
+        "as_of": rfc3339(own.as_of),
         "age": int(age.total_seconds()),
         "vulnerabilities": shown,
         "notes": [*notes, *own.gaps],

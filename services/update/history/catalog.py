@@ -15,7 +15,7 @@ from typing import TypeVar
 
 from services.lib import files, trust
 from services.lib.release.version import Version, VersionError, parse_version
-from services.lib.trust import layout
+from services.lib.text.times import rfc3339
 from services.update.history.store import HistoryStore
 
 _FILE = "channel.json"
@@ -37,7 +37,7 @@ class Catalog:
 
     def after(self, channel: trust.Channel) -> Catalog:
         """Return the catalog after a check. Releases that moved to the archive stay listed."""
-        offered = {offer.version: layout.format_time(offer.since) for offer in channel.offers}
+        offered = {offer.version: rfc3339(offer.since) for offer in channel.offers}
         withdrawn = {**self.withdrawn, **{each.version: each.why for each in channel.withdrawn}}
         archived = {
             version: time

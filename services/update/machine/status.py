@@ -22,6 +22,7 @@ from services.lib import files
 from services.lib.errors import StrakeError
 from services.lib.release.version import Version, parse_version
 from services.lib.text import textfile
+from services.lib.text.times import rfc3339
 from services.update.errors import UpdateError
 
 WORK = Path("/var/lib/strake/update")
@@ -412,7 +413,7 @@ def _history(entries: Iterable[Mapping[str, str]]) -> Iterable[Installation]:
 
 def _text(value: Version | datetime.datetime | None) -> str | None:
     if isinstance(value, datetime.datetime):
-        return value.astimezone(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+        return rfc3339(value)
     return None if value is None else str(value)
 
 

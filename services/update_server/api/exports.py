@@ -10,7 +10,6 @@ import csv
 import io
 import json
 import re
-import time
 from collections.abc import AsyncIterator, Iterable, Sequence
 from itertools import starmap
 from typing import Any, Literal
@@ -19,6 +18,7 @@ import sqlalchemy as sa
 from pydantic import BaseModel
 from starlette.responses import StreamingResponse
 
+from services.lib.text.times import rfc3339
 from services.update_server.store.database import Database
 
 Format = Literal["csv", "json"]
@@ -87,7 +87,7 @@ async def _csv(model: type[BaseModel], batches: _Batches) -> AsyncIterator[str]:
 
 def _column(name: str, value: Any) -> str:
     if value is not None and name.endswith(("time", "_at", "_seen")):
-        return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(value))
+        return rfc3339(value)
     return cell(value)
 
 

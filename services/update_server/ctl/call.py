@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import json
 import sys
-import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -19,6 +18,7 @@ from services.lib.cli.table import table_lines
 from services.lib.cli.values import integer
 from services.lib.errors import StrakeError
 from services.lib.text.controls import printable
+from services.lib.text.times import rfc3339
 from services.update_server.ctl.client import Client, path
 from services.update_server.ctl.flags import CLEAR, UsageError
 
@@ -151,8 +151,7 @@ def text(value: object) -> str:
 
 def when(key: str) -> Callable[[Record], str]:
     """Return a column that shows a time in UTC."""
-    layout = "%Y-%m-%dT%H:%M:%SZ"
-    return lambda row: "" if row[key] is None else time.strftime(layout, time.gmtime(row[key]))
+    return lambda row: "" if row[key] is None else rfc3339(row[key])
 
 
 def span(seconds: float) -> str:

@@ -1,18 +1,20 @@
 """Reading the names and the validity of an X.509 certificate (RFC 5280, section 4.1).
 
-This is for the cluster's own certificates, and verifies nothing.
+This is for the cluster's own certificates, and verifies nothing. `cryptography` would add 15 MB to
+fleetd, and double the time that fleetctl takes to start.
 """
 
 from __future__ import annotations
 
 import ssl
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import datetime
 
 from services.fleet.cluster.ca import token
 from services.lib.certificates import der
 
-_UTC_TIME_TAG = 0x17
+_TIME_FORMATS = {0x17: "%y%m%d%H%M%S%z", 0x18: "%Y%m%d%H%M%S%z"}
+"""The formats of UTCTime and GeneralizedTime, by their tags."""
 _COMMON_NAME_OID = b"\x55\x04\x03"
 
 
@@ -47,17 +49,10 @@ def read(text: str) -> Certificate:
         fields = der.certificate_fields(ssl.PEM_cert_to_DER_cert(pem))
         _serial, _algorithm, issuer, validity, subject = fields[:5]
         starts, expires = (_time(*element) for element in der.elements(validity))
-    except (StopIteration, ValueError):
+    except (StopIteration, KeyError, ValueError):
         raise ValueError("not a certificate in PEM format") from None
     return Certificate(issuer, subject, starts, expires)
 
 
 def _time(tag: int, content: bytes) -> float:
-    """Decode an ASN.1 time: a GeneralizedTime is `20270104231600Z`, a UTCTime `270104231600Z`.
-
-    The two digits of a UTCTime's year stand for 1950 to 2049.
-    """
-    text = content.decode()
-    if tag == _UTC_TIME_TAG:
-        text = ("20" if text < "50" else "19") + text
-    return datetime.fromisoformat(f"{text[:8]}T{text[8:14]}").replace(tzinfo=UTC).timestamp()
+    return datetime.strptime(content.decode(), _TIME_FORMATS[tag]).timestamp()

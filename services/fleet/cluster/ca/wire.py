@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
-
 from services.fleet.api.routes import Json, RequestError
+from services.lib.text.times import rfc3339
 
 _MAX_COUNT = 100 * 366 * 86400
 
@@ -19,4 +18,4 @@ def count(fields: Json, name: str, default: int) -> int:
 
 def timestamp(seconds: float) -> str | None:
     """Format seconds since the epoch as in RFC 3339. Return None for 0, which means no time."""
-    return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%SZ}" if seconds > 0 else None
+    return rfc3339(seconds) if seconds > 0 else None

@@ -9,7 +9,6 @@ runs, and its *target* has the layers that the leader has ordered it to run. A r
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
-from datetime import UTC, datetime
 from typing import Any
 
 from services.fleet.cluster.group_config import groups
@@ -17,6 +16,7 @@ from services.fleet.cluster.group_config.history import History, Outcome, Revisi
 from services.fleet.cluster.group_config.model import Layer, State
 from services.fleet.cluster.group_config.snapshot import Node, Snapshot, awaits
 from services.fleet.model import FleetMachine
+from services.lib.text.times import rfc3339
 
 Json = dict[str, Any]
 
@@ -27,7 +27,7 @@ _BUSY = ("queued", "applying", "reverting")
 def revision_json(revision: Revision) -> Json:
     fields = {
         "revision": revision.number,
-        "time": datetime.fromtimestamp(revision.time, UTC).strftime("%Y-%m-%dT%H:%M:%SZ"),
+        "time": rfc3339(revision.time),
         "author": revision.author,
         "outcome": revision.outcome,
     }
