@@ -5,7 +5,7 @@ It is compatible with the commands, unit files and HTTP API of CoreOS fleet 1.0.
 The parts, from top to bottom:
 
     daemon, ctl    fleetd, which runs the scheduler and the cluster's services; fleetctl
-    closing, sim   the steps of `fleetctl secure` on a machine; the real engine and reconciler in a
+    securing, sim  the steps of `fleetctl secure` on a machine; the real engine and reconciler in a
                    deterministic simulation with fault injection
     cluster        the cluster's services: the CA, setting up and securing a cluster, backups, the
                    container network, service discovery and group configs

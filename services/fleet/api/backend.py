@@ -21,10 +21,6 @@ class Unavailable(StrakeError):
     """The registry is unreachable. The API responds with status 503."""
 
 
-class NoGoals(StrakeError):
-    """The cluster cannot carry out an update by itself. The API responds with status 501."""
-
-
 class MachineTimeout(StrakeError):
     """A machine did not respond to a journal or status request in time."""
 
@@ -149,7 +145,7 @@ class Backend(Protocol):
         """Return the latest report on a machine's drain, or None if there is none."""
 
     async def update(self, units: Sequence[UnitUpdate], timeout: float) -> Update:
-        """Have existing units replaced, one at a time. Raises NoGoals."""
+        """Have existing units replaced, one at a time."""
 
     async def find_update(self, update_id: str) -> Update | None:
         """Return an update with its progress, or None if it is unknown."""

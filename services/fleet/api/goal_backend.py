@@ -1,15 +1,11 @@
 """The part of the API's backend that stores goals in etcd, and reads their progress.
 
-A *goal* is a drain, a rolling update or a rebalancing. The scheduler, or *engine*, carries it out
-on the machine that is its leader. For example, `drain` stores the request under `changed/MACHINE`,
-polls until the leader has written its first report, and returns that report.
+For example, `drain` stores the request under `changed/MACHINE`, polls until the engine's leader has
+written its first report, and returns that report.
 
-In a cluster of mixed releases, the leader may be too old to know goals. Normally a newer machine
-then takes the lead. That cannot happen if all newer machines have `disable_engine`, and so:
-
-- For a drain or a rebalancing, this backend makes the plan itself, and stops the units that should
-  move. The older leader then starts them again elsewhere.
-- An update is refused with `NoGoals`, and the client replaces the units one at a time.
+A leader of base 2027-01-03 or earlier knows no goals. It stays the leader only if all newer members
+have `disable_engine`. Updates and rebalancing are then refused. But a machine has to be able to
+drain itself for an OS update, so this backend stops the units, and the leader starts them again.
 """
 
 from __future__ import annotations
@@ -17,17 +13,16 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from typing import TypeVar
 
-from services.fleet.api.backend import NoGoals, Unavailable
+from services.fleet.api.backend import Unavailable
+from services.fleet.api.routes import RequestError
 from services.fleet.engine import ClusterState, drains, pursue
 from services.fleet.engine.moves import describe
 from services.fleet.engine.preview import preview
 from services.fleet.goals import (
     DrainReport,
     Goal,
-    GoalChange,
     Intent,
     PlannedMove,
     Progress,
@@ -73,13 +68,10 @@ class GoalBackend:
     async def interruptions(self, intent: Intent) -> dict[str, str]:
         """Return the units that a request would take down for a moment, each with the reason.
 
-        Nothing is changed. Under an older leader, a drain or a rebalancing interrupts every unit
-        that it moves.
+        Nothing is changed.
         """
         # This has each affected unit, with an empty reason if the unit would stay available.
         moving = preview(await self._snapshot(), intent)
-        if not isinstance(intent, Update) and await self._has_older_leader():
-            return dict.fromkeys(moving, OLDER_LEADER)
         return {name: reason for name, reason in moving.items() if reason}
 
     # Drains
@@ -122,9 +114,9 @@ class GoalBackend:
 
         The report has no request ID, which tells the client that no further reports follow.
         """
-        reports = (
-            decision for decision in await self._dry_run() if isinstance(decision, DrainReport)
-        )
+        view = await self._snapshot()
+        view.goals, view.ready = {}, True
+        reports = (decision for decision in pursue(view) if isinstance(decision, DrainReport))
         report = next((found for found in reports if found.machine == machine), None)
         held = {item.key.partition("/")[2] for item in await self._holders(machine)}
         units = report.units if report else ()
@@ -142,8 +134,7 @@ class GoalBackend:
 
     async def rebalance(self) -> Sequence[PlannedMove]:
         goal = Rebalance(goal_keys.new_id())
-        if await self._has_older_leader():
-            return await self._rebalance_by_stopping(goal)
+        await self._refuse_older_leader()
         await self._registry.store.commit([goal_keys.store(goal)])
 
         async def planned() -> Sequence[PlannedMove] | None:
@@ -152,28 +143,14 @@ class GoalBackend:
 
         return await self._answer(planned)
 
-    async def _rebalance_by_stopping(self, goal: Rebalance) -> Sequence[PlannedMove]:
-        (planned,) = (
-            decision.goal.moves or ()
-            for decision in await self._dry_run(goal)
-            if isinstance(decision, GoalChange) and isinstance(decision.goal, Rebalance)
-        )
-        await self._registry.write(
-            [Removal(move.name, move.source, move.reason) for move in planned]
-        )
-        note = f"; it stops first, because {OLDER_LEADER}"
-        # If the engine has added a note of its own after a semicolon, this note replaces it.
-        return [replace(move, reason=move.reason.partition(";")[0] + note) for move in planned]
-
     # Updates
 
     async def update(self, units: Sequence[UnitUpdate], timeout: float) -> Update:
-        """Store an update, and return it. Raises NoGoals if the engine cannot carry it out."""
+        """Store an update, and return it. Raises RequestError if it is too large."""
         goal = Update(goal_keys.new_id(), tuple(units), timeout)
         if goal.is_too_large:
-            raise NoGoals("the update is too large", "replace the units one at a time")
-        if await self._has_older_leader():
-            raise NoGoals(OLDER_LEADER, "replace the units one at a time")
+            raise RequestError(413, "the update is too large", "replace fewer units at a time")
+        await self._refuse_older_leader()
         await self._registry.store.commit([goal_keys.store(goal)])
         return goal
 
@@ -199,6 +176,10 @@ class GoalBackend:
 
     # The leader
 
+    async def _refuse_older_leader(self) -> None:
+        if await self._has_older_leader():
+            raise RequestError(501, OLDER_LEADER, "update the members that can run the scheduler")
+
     async def _has_older_leader(self) -> bool:
         """Return whether the leader is of an older release, and stays so for `TAKEOVER_S`."""
         loop = asyncio.get_running_loop()
@@ -220,13 +201,6 @@ class GoalBackend:
             await asyncio.sleep(pause)
             pause = min(2 * pause, 0.5)
         return found
-
-    async def _dry_run(self, *goals: Goal) -> Sequence[object]:
-        """Return what the engine would decide now, given only these goals and the drains."""
-        view = await self._snapshot()
-        view.goals = {goal.id: goal for goal in goals}
-        view.ready = True  # The engine decides nothing until its view is marked as complete.
-        return pursue(view)
 
 
 def _explain(goal: Update) -> list[str]:

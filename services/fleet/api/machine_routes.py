@@ -86,12 +86,9 @@ class MachineRoutes:
             force=schema.read_switch(request.body, "force"),
             keep_single_writers=schema.read_switch(request.body, "keepSingleWriters"),
         )
-        body = schema.drain_json(report)
-        # A current client asks for the whole report. A client of an earlier release does not, and
-        # expects only the units that cannot move, or no body if there are none.
         if schema.read_switch(request.body, "report"):
-            return reply(body)
-        return reply({"staying": body["staying"]}) if "staying" in body else no_content()
+            return reply(schema.drain_json(report))
+        return no_content()
 
     async def _preview_drain(self, request: Request) -> HttpResponse:
         """List the units that a drain would interrupt."""

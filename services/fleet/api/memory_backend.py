@@ -14,7 +14,6 @@ from dataclasses import replace
 from services.fleet.api.backend import (
     Event,
     MetadataChange,
-    NoGoals,
     QueryResult,
     ScheduledUnit,
     UnitQuery,
@@ -22,6 +21,7 @@ from services.fleet.api.backend import (
 from services.fleet.goals import (
     DrainReport,
     Intent,
+    Phase,
     PlannedMove,
     Progress,
     RemainingUnit,
@@ -30,6 +30,7 @@ from services.fleet.goals import (
 )
 from services.fleet.model import CutOff, FleetMachine, JobState, Unit, UnitState
 from services.fleet.registry.members import MemberHealth
+from services.fleet.unit import unit as parsed_unit
 
 _MAX_BACKLOG = 10_000
 """A subscriber with this many unread events is disconnected."""
@@ -141,7 +142,9 @@ class MemoryBackend:
         return None  # A drain has ended by the time that it returns.
 
     async def update(self, units: Sequence[UnitUpdate], timeout: float) -> Update:
-        raise NoGoals("a simulated cluster has no scheduler", "replace the units one at a time")
+        for step in units:
+            await self.put(parsed_unit(step.name, step.new.contents, step.new.desired))
+        return Update("", tuple(replace(step, phase=Phase.UPDATED) for step in units), done=True)
 
     async def find_update(self, update_id: str) -> Update | None:
         return None

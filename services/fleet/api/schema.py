@@ -9,7 +9,7 @@ from typing import Any
 
 from services.fleet.api.backend import Event, ScheduledUnit
 from services.fleet.engine import failures
-from services.fleet.goals import DrainReport, Failure, Progress, Update
+from services.fleet.goals import DrainReport, Failure, Update
 from services.fleet.model import FleetMachine, JobState, Option, Resources, UnitState
 from services.fleet.unit import parse
 from services.lib.errors import StrakeError
@@ -95,23 +95,14 @@ def state_json(state: UnitState) -> Json:
 
 
 def drain_json(report: DrainReport, obstacle: str = "") -> Json:
-    """Encode a drain's report. `obstacle` says why no scheduler is working on the drain.
-
-    `staying` repeats the units that cannot move, for clients of earlier releases.
-    """
+    """Encode a drain's report. `obstacle` says why no scheduler is working on the drain."""
     units = [
         {"name": unit.name, "progress": unit.progress, "reason": unit.reason}
         for unit in report.units
     ]
-    staying = [
-        {"name": unit.name, "reason": unit.reason}
-        for unit in report.units
-        if unit.progress is Progress.STAYING
-    ]
     return _without_empty(
         id=report.request,
         units=units,
-        staying=staying,
         interruptions=report.interruptions,
         obstacle=obstacle,
     )

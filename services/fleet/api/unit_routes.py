@@ -8,7 +8,6 @@ from services.fleet.api import causes, schema
 from services.fleet.api.access import Role
 from services.fleet.api.backend import (
     Backend,
-    NoGoals,
     ScheduledUnit,
     UnitQuery,
 )
@@ -107,10 +106,7 @@ class UnitRoutes:
         versions = [UnitUpdate(new.name, Version(new.contents, new.desired)) for new in units]
         for new in units:
             await self._launch_wants(new)
-        try:
-            return reply(schema.update_json(await self._cluster.update(versions, timeout)), 202)
-        except NoGoals as error:
-            raise RequestError(501, error.message, error.hint) from error
+        return reply(schema.update_json(await self._cluster.update(versions, timeout)), 202)
 
     async def _preview_update(self, request: Request) -> HttpResponse:
         """List the units that a rolling update would interrupt."""

@@ -74,7 +74,7 @@ class Client:
         )
 
     def act(self, name: str, action: str) -> bool:
-        """Request an action such as `stop` for a unit. Return False if the server lacks it."""
+        """Request an action such as `stop` for a unit. Return False if the server is fleet 1.0."""
         try:
             self.call("POST", f"units/{quote(name)}/{action}", {})
         except ApiError as error:
@@ -163,8 +163,7 @@ class Client:
         """Return the units that a request would take down for a moment, each with the reason.
 
         `path` is a preview route, such as `preview-update`. A status from 400 to 499 gives an empty
-        result. Either the server is too old to have previews, or the real request will be refused
-        too, and can report the error itself.
+        result, because the real request can report the error itself.
         """
         try:
             return dict(self.call("POST", path, request).get("interruptions", {}))

@@ -87,7 +87,9 @@ class MachineDrain:
     def _work_out(self) -> list[Json]:
         """Return the units that are left, judging by the lists of all units and states."""
         units, states = self._client.units(), self._client.states()
-        staying = self._first.get("staying") or ()
+        rows = self._first.get("units", ())
+        staying = [row for row in rows if row["progress"] == Progress.STAYING]
+        staying += self._first.get("staying", ())
         return older_servers.remaining(self._machine_id, units, states, staying)
 
 

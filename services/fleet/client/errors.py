@@ -15,3 +15,11 @@ class ApiError(FleetError):
     def __init__(self, message: str, code: int = 0, hint: str = "") -> None:
         super().__init__(message, hint)
         self.code = code
+
+
+def too_old() -> FleetError:
+    """Return the refusal for a server that lacks a route which the command needs."""
+    return FleetError(
+        "fleet on the cluster's members is too old for this command",
+        "update the members to base 2027-01-04 or later",
+    )

@@ -146,7 +146,7 @@ def activate(
         )
     set_desired(client, changing, state)
     for name in dead:
-        if not (client.act(name, "start") or client.act(name, "restart")):
+        if not client.act(name, "start"):
             raise FleetError(f"Unable to start unit {name} again", "stop it first")
     placed = _report_globals(client, triggered, command)
     if not wait.block:

@@ -1,9 +1,7 @@
 """Submitting new units, and having existing units replaced.
 
-A unit is *scheduled* if the cluster has it with the desired state `loaded` or `launched`. If a
-command names no scheduled unit, the files are simply stored. If it names one, all the named units
-that exist already are replaced in one rolling update, and only the new ones are simply stored. The
-scheduler carries the update out, or the client itself if the cluster is too old.
+If a command names no loaded or launched unit, the files are simply stored. If it names one, all the
+named units that exist already are replaced in one rolling update, which the scheduler carries out.
 """
 
 from __future__ import annotations
@@ -12,7 +10,7 @@ from collections.abc import Sequence
 from enum import Enum, auto
 from typing import NamedTuple
 
-from services.fleet.client import older_servers, updates, waiting
+from services.fleet.client import updates, waiting
 from services.fleet.client.api import Client, Json
 from services.fleet.client.errors import FleetError
 from services.fleet.client.units import options_json
@@ -74,10 +72,7 @@ def _replace(client: Client, units: Sequence[Submission], state: str, wait: Wait
     versions = [_version(unit, state if _is_scheduled(unit) else "inactive") for unit in units]
     warned_units = updates.announce(client, versions)  # Warns of units that will be interrupted.
     update = updates.begin(client, versions, wait)
-    if update is None:
-        # The cluster cannot carry the update out, so this client replaces the units itself.
-        older_servers.replace(client, [unit.existing or {} for unit in units], versions, wait)
-    elif wait.block:
+    if wait.block:
         updates.follow(client, update, warned_units)
 
 

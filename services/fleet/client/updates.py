@@ -12,17 +12,11 @@ from collections.abc import Collection, Sequence
 
 from services.fleet.client import waiting
 from services.fleet.client.api import Client, Json
-from services.fleet.client.errors import ApiError, FleetError
+from services.fleet.client.errors import ApiError, FleetError, too_old
 from services.fleet.client.units import machine_label_for
 from services.fleet.client.waiting import Wait
 from services.fleet.goals import Phase
 
-_NOT_OFFERED = (404, 405, 413, 501)
-"""The HTTP statuses which mean that the cluster cannot carry an update out.
-
-The server is too old (404, 405), the update is too large (413, 501), or the scheduler is too old
-(501).
-"""
 _CHANGED = (Phase.UPDATED, Phase.UNSCHEDULED, Phase.STILL_DOWN)
 """The phases in which a unit has ended up with the new version."""
 _POLL_S = 0.1
@@ -40,9 +34,7 @@ def unsettled_units(client: Client) -> Collection[str]:
     try:
         updates = client.call("GET", "updates").get("updates", ())
     except ApiError as error:
-        if error.code in _NOT_OFFERED:
-            return ()
-        raise
+        raise too_old() if error.code == 404 else error from None
     return {unit["name"] for update in updates for unit in update["units"]}
 
 
@@ -54,14 +46,12 @@ def announce(client: Client, units: Sequence[Json]) -> Collection[str]:
     return interruptions.keys()
 
 
-def begin(client: Client, units: Sequence[Json], wait: Wait) -> Json | None:
-    """Request an update of units, and return it. Return None if the cluster cannot carry it out."""
+def begin(client: Client, units: Sequence[Json], wait: Wait) -> Json:
+    """Request an update of units, and return it."""
     request = {"units": units, "timeout": max(0, wait.attempts) * waiting.ATTEMPT_S}
     try:
         return client.call("POST", "updates", request)
     except ApiError as error:
-        if error.code in _NOT_OFFERED:
-            return None
         raise FleetError(f"Error replacing units: {error.message}", error.hint) from error
 
 

@@ -38,10 +38,6 @@ That is much longer than an election takes, even after the leader's machine has 
 """
 
 
-class NoMachineError(FleetError):
-    """A unit cannot run, because no machine fits it or because its machine is down."""
-
-
 class Wait(NamedTuple):
     """How long an operation waits for its result."""
 
@@ -192,7 +188,7 @@ def _check_obstacles(client: Client, names: Collection[str]) -> None:
         is_down = unit.get("machineID", "") not in ("", *machines)
         stays = requirements_of(unit).cut_off is CutOff.STAY
         if is_down and stays and unit.get("desiredState") != "inactive":
-            raise NoMachineError(
+            raise FleetError(
                 f"Unit {name} stays on machine {unit['machineID'][:8]}, which is down",
                 "if that machine is powered off for good, unload the unit and start it again",
             )
@@ -305,7 +301,7 @@ class _Watch:
         return True
 
     def _on_missing_states(self, states: Sequence[Json]) -> None:
-        """Explain once why a machine has not reported. Raises NoMachineError if none fits."""
+        """Explain once why a machine has not reported. Raises FleetError if none fits."""
         found = reasons(self._client, self._name)
         self._targets = found.get("machineIDs")
         unit = self._client.cache.units([self._name])[self._name] or {}
@@ -321,7 +317,7 @@ class _Watch:
             # The first reason is only a summary. The second says what rules machines out.
             details = "".join(f": {reason}" for reason in found.get("reasons", ())[1:2])
             message = f"Unit {self._name} fits no machine{details}"
-            raise NoMachineError(message, command=f"fleetctl explain {self._name}")
+            raise FleetError(message, command=f"fleetctl explain {self._name}")
         if not self._explained:
             self._explained = True
             explain(self._client, self._name)
@@ -377,7 +373,7 @@ def _check_stopping(client: Client, state: Json, gone: bool, deadline: Deadline)
     elif gone or state.get("since"):
         return  # The agent has yet to act on the request.
     else:
-        cause = "something has started it again, or the machine's fleetd is too old to stop it"
+        cause = "something has started it again"
     where = machine_label_for(client, state.get("machineID", ""))
     message = f"Unit {name} is still running on {where}: {cause}"
     raise FleetError(message, command=f"fleetctl status {name}")

@@ -270,71 +270,6 @@ def test_changed_unit_is_replaced_only_with_the_flag(transcript, tmp_path):
     """)  # noqa: E501
 
 
-def test_failed_replacement_is_rolled_back(transcript, cluster, tmp_path):
-    transcript("""
-        $ fleetctl start hello.service
-        Unit hello.service inactive
-        Unit hello.service launched on 113f16a7.../172.17.8.103
-    """)
-    cluster.outcome = lambda unit: (
-        ("failed", "failed") if "/bin/new" in unit.contents else ("active", "running")
-    )
-    (tmp_path / "hello.service").write_text("[Service]\nExecStart=/bin/new\n")
-    transcript("""
-        $ fleetctl start --replace hello.service
-        ! Unit hello.service failed on 113f16a7.../172.17.8.103: rolled back to the previous version of hello.service
-        ! hint: fleetctl journal hello.service
-        [1]
-        $ fleetctl list-units --fields=unit,hash,active --no-legend
-        hello.service	e55c0ae	active
-    """)  # noqa: E501
-
-
-CRASHES = {
-    "failed": ("failed", "failed", "failed on {}"),
-    "restarts": (
-        "activating",
-        "auto-restart",
-        "is in a restart loop on {}: its program ended, and systemd will restart it",
-    ),
-    "exits with 0": ("inactive", "dead", "did not stay up on {}"),
-}
-
-
-@pytest.mark.parametrize(("active", "sub", "message"), CRASHES.values(), ids=CRASHES)
-def test_replacement_that_ends_after_starting_is_rolled_back(
-    transcript, cluster, tmp_path, monkeypatch, active, sub, message
-):
-    def outcome(unit):
-        if "new" in unit.contents:
-            return active, sub
-        monkeypatch.setattr(waiting, "MIN_HEALTHY_S", 0.0)
-        return "active", "running"
-
-    def end_while_watched(deadline, overtime=False, pause=waiting.Deadline.pause):
-        cluster.outcome = outcome
-        main(["restart", "--no-block", "hello"])
-        monkeypatch.setattr(waiting.Deadline, "pause", pause)
-        return True
-
-    transcript("""
-        $ fleetctl start hello.service
-        Unit hello.service inactive
-        Unit hello.service launched on 113f16a7.../172.17.8.103
-    """)
-    monkeypatch.setattr(waiting, "MIN_HEALTHY_S", 60.0)
-    monkeypatch.setattr(waiting.Deadline, "pause", end_while_watched)
-    (tmp_path / "hello.service").write_text("[Service]\nExecStart=/bin/new\n")
-    failure = message.format("113f16a7.../172.17.8.103")
-    transcript(f"""
-        $ fleetctl start --replace hello.service
-        ! Unit hello.service {failure}: rolled back to the previous version of hello.service
-        ! hint: fleetctl journal hello.service
-        Triggered unit hello.service restart
-        [1]
-    """)
-
-
 def test_replacing_instances_also_replaces_their_template(transcript, tmp_path):
     transcript("""
         $ fleetctl submit web@.service
@@ -461,33 +396,6 @@ def test_etcd_is_not_blamed_if_the_server_is_not_reached(transcript):
         $ fleetctl --endpoint unix:///absent list-machines
         ! Error retrieving list of active machines from fleet API (cannot connect to /absent: No such file or directory)
         ! hint: check `systemctl status fleet`, or pass --endpoint or --tunnel
-        [1]
-    """)  # noqa: E501
-
-
-def test_instances_are_replaced_one_at_a_time(transcript, cluster, tmp_path):
-    transcript("""
-        $ fleetctl start --no-block web@1 web@2
-        Unit web@1.service inactive
-        Unit web@2.service inactive
-        Triggered unit web@1.service start
-        Triggered unit web@2.service start
-    """)
-    (tmp_path / "web@.service").write_text("[Service]\nExecStart=/bin/new %i\n")
-    transcript("""
-        $ fleetctl start --replace 'web@*'
-        Unit web@1.service launched on 113f16a7.../172.17.8.103
-        Unit web@2.service launched on d16f9669.../10.0.33.214
-    """)
-    cluster.outcome = (
-        lambda unit: ("failed", "failed") if "bad" in unit.contents else ("active", "")
-    )
-    (tmp_path / "web@.service").write_text("[Service]\nExecStart=/bin/bad %i\n")
-    transcript("""
-        $ fleetctl start --replace 'web@*'
-        ! 0 units were changed, 1 were skipped
-        ! Unit web@1.service failed on 113f16a7.../172.17.8.103: rolled back to the previous version of web@1.service
-        ! hint: fleetctl journal web@1.service
         [1]
     """)  # noqa: E501
 

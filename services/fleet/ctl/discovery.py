@@ -49,7 +49,7 @@ def list_endpoints(client: Client, flags: Arguments) -> int:
 
 def print_name(client: Client, unit: str) -> None:
     """Print the DNS name of a unit, if it has one."""
-    with suppress(ApiError):  # An older fleetd has no names.
+    with suppress(ApiError):  # A cluster without DNS has no names.
         for row in client.call("GET", f"endpoints?unitName={quote(unit)}")["endpoints"][:1]:
             print(f"Unit {unit} has the DNS name {row['name']}")
 

@@ -12,7 +12,6 @@ import sys
 from urllib.parse import quote
 
 from services.fleet.client.api import Client
-from services.fleet.client.errors import FleetError
 from services.fleet.cluster.ca import grants
 from services.fleet.ctl import arguments
 from services.fleet.ctl.command_table import JSON, NO_LEGEND, Command
@@ -36,10 +35,6 @@ COMMANDS = (
 def add(client: Client, flags: Arguments) -> int:
     prefix = arguments.expect(flags, "prefix")
     others = granted(client)
-    try:  # An older member does not check this.
-        grants.check_overlaps(prefix, flags.read_only, others)
-    except grants.GrantError as error:
-        raise FleetError(error.message, error.hint) from error
     arguments.call(client, "PUT", _path(prefix), {"readOnly": flags.read_only})
     access = "read" if flags.read_only else "read and write"
     print(f"Workers may {access} the keys that start with {prefix}")

@@ -1,7 +1,7 @@
 """`fleetctl health`: the state of the cluster, and for each problem the next step.
 
 A fleetd reports on etcd and the scheduler, also without a quorum. The rest comes from the ordinary
-routes. If no fleetd can report, because it is down or too old, fleetctl asks etcd itself.
+routes. If no fleetd can report, fleetctl asks etcd itself.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from services.etcd.client.gateway import GatewayConfig
 from services.fleet.client import settings
 from services.fleet.client.api import Client, Json
 from services.fleet.client.endpoint import connect, is_local
-from services.fleet.client.errors import ApiError, FleetError
+from services.fleet.client.errors import ApiError, FleetError, too_old
 from services.fleet.client.labels import machine_label
 from services.fleet.client.options import Options
 from services.fleet.client.units import is_global
@@ -60,19 +60,13 @@ class _Server(NamedTuple):
     error: FleetError | None = None
 
     @property
-    def is_older(self) -> bool:
-        """Whether its fleetd responds, but is of a release without the health report."""
-        return isinstance(self.error, ApiError) and self.error.code == _NOT_FOUND
-
-    @property
     def rank(self) -> tuple[bool, ...]:
         """The sort key that puts the most useful server first.
 
         Best is a report that names the scheduler, which shows that the server can read the
-        registry. Then come any other report, an older fleetd, and last a server that cannot be
-        used.
+        registry. Then comes any other report.
         """
-        return "scheduler" not in (self.report or {}), not self.report, not self.is_older
+        return "scheduler" not in (self.report or {}), not self.report
 
 
 @dataclass
@@ -125,7 +119,7 @@ def _ask_all(options: Options, cleanup: ExitStack) -> list[_Server]:
         try:
             return _Server(url, client, client.call("GET", "health", wait=_WAIT_S))
         except ApiError as error:
-            return _Server(url, client, error=error)
+            return _Server(url, client, error=too_old() if error.code == _NOT_FOUND else error)
 
     with ThreadPoolExecutor() as pool:
         return sorted(pool.map(ask, urls[:1] if options.tunnel else urls), key=lambda s: s.rank)
@@ -134,7 +128,7 @@ def _ask_all(options: Options, cleanup: ExitStack) -> list[_Server]:
 def _examine(options: Options, servers: Sequence[_Server]) -> _Health:
     """Collect the best server's report, the other servers' errors, and what the registry shows."""
     best, found = servers[0], _Health()
-    local_fleetd_fails = best.error and not best.is_older and is_local(options)
+    local_fleetd_fails = best.error and is_local(options)
     if local_fleetd_fails and (not_joined := _why_not_joined()):
         return _Health(problems=[not_joined])
     if best.report:
@@ -142,10 +136,10 @@ def _examine(options: Options, servers: Sequence[_Server]) -> _Health:
         found.members = list(map(EtcdMember.from_json, best.report["members"]))
         found.secure = best.report["cluster"] is not None
     else:
-        _examine_without_report(options, best, found)
-    responds = bool(best.report) or best.is_older
+        _examine_without_report(options, found)
+    responds = bool(best.report)
     for server in servers:
-        if server.error and not server.is_older:
+        if server.error:
             message = f"fleet's API at {server.url} cannot be used: {server.error.message}"
             hint = server.error.hint or "check `systemctl status fleet` there"
             found.problems.append(
@@ -153,7 +147,7 @@ def _examine(options: Options, servers: Sequence[_Server]) -> _Health:
             )
     is_readable = not found.members or diagnosis.has_quorum(found.members)
     if best.client and responds and is_readable:
-        _examine_registry(best.client, found, is_older=best.is_older)
+        _examine_registry(best.client, found)
     return found
 
 
@@ -172,15 +166,10 @@ def _why_not_joined() -> Problem | None:
     return None
 
 
-def _examine_without_report(options: Options, server: _Server, found: _Health) -> None:
-    """Ask etcd directly if there are credentials for it, or else use an older fleetd's summary."""
-    rows: list[Json] = []
-    if server.client and server.is_older:
-        with suppress(ApiError):
-            rows = server.client.call("GET", "etcd", wait=_WAIT_S)["members"]
-    if config := _etcd_config(options, [row["url"] for row in rows]):
+def _examine_without_report(options: Options, found: _Health) -> None:
+    """Ask etcd directly, if there are credentials for it."""
+    if config := _etcd_config(options):
         found.members = tasks.run(Surveyor(config).survey(config.servers))
-    found.members = max(found.members, list(map(_from_summary, rows)), key=_completeness)
     if all(member.state is State.DENIED for member in found.members):
         # Only an administrator may use etcd, so a refusal says nothing about the cluster.
         found.members = ()
@@ -189,18 +178,7 @@ def _examine_without_report(options: Options, server: _Server, found: _Health) -
         found.problems += diagnosis.of_etcd(found.members, is_secure)
 
 
-def _completeness(members: Sequence[EtcdMember]) -> tuple[bool, ...]:
-    """Rank a view of etcd, so that the more informative of two views is chosen.
-
-    One view comes from asking etcd directly, and the other from an older fleetd's summary. Best is
-    a view with a healthy member, then one with a member that runs without a quorum, and then one
-    with a member that is down.
-    """
-    states = {member.state for member in members}
-    return State.HEALTHY in states, State.NO_QUORUM in states, State.DOWN in states
-
-
-def _etcd_config(options: Options, known: Sequence[str]) -> GatewayConfig | None:
+def _etcd_config(options: Options) -> GatewayConfig | None:
     """Return the settings for asking etcd directly, or None if there are no credentials for it."""
     if options.tunnel:
         return None
@@ -216,7 +194,7 @@ def _etcd_config(options: Options, known: Sequence[str]) -> GatewayConfig | None
         return None
     urls = map(urlsplit, map(str.strip, options.endpoint.split(",")))
     hosts = [url.hostname or "" for url in urls if url.port == API_PORT and url.scheme == "https"]
-    servers = tuple(known or (member_url(host, CLIENT_PORT) for host in hosts))
+    servers = tuple(member_url(host, CLIENT_PORT) for host in hosts)
     if not (servers and options.cert_file):
         return None
     files = map(os.path.expanduser, (options.ca_file, options.cert_file, options.key_file))
@@ -224,27 +202,8 @@ def _etcd_config(options: Options, known: Sequence[str]) -> GatewayConfig | None
     return GatewayConfig(servers, max(options.request_timeout, 3.0), ca, certfile, keyfile)
 
 
-def _from_summary(row: Json) -> EtcdMember:
-    """Convert a row of the route `etcd`, which has only the result of etcd's `/health`.
-
-    The state is guessed from the text of the error. An alarm, as in "ALARM NOSPACE", comes from a
-    member that works. "RAFT NO LEADER" and a failed read (RANGE or QGET) come from a member that
-    runs without a quorum. Any other error means that the member is down.
-    """
-    error, host = row.get("error", ""), urlsplit(row["url"]).hostname or ""
-    alarms = tuple(name for name in ("CORRUPT", "NOSPACE") if name in error)
-    lacks_quorum = "LEADER" in error.upper() or "RANGE" in error or "QGET" in error
-    state = State.NO_QUORUM if lacks_quorum else State.DOWN
-    if alarms or not error:
-        state, error = State.HEALTHY, ""
-    return EtcdMember(row["url"], state, error, name=row["name"], host=host, alarms=alarms)
-
-
-def _examine_registry(client: Client, found: _Health, is_older: bool) -> None:
-    """Add to `found` what the ordinary routes say of machines, units, configs and access.
-
-    `is_older` says that the server has no health report, so its scheduler is judged here too.
-    """
+def _examine_registry(client: Client, found: _Health) -> None:
+    """Add to `found` what the ordinary routes say of machines, units, configs and access."""
 
     def attempt(what: str, call: Callable[[], _T]) -> _T | None:
         try:
@@ -270,7 +229,7 @@ def _examine_registry(client: Client, found: _Health, is_older: bool) -> None:
         units = [unit for unit in attempt("the units", client.units) or () if not is_global(unit)]
         found.problems += diagnosis.of_units(units, found.machines)
     if configs:
-        found.problems += _of_configs(configs, judge_scheduler=is_older and is_writable)
+        found.problems += _of_configs(configs)
     if (found.secure is not False) and (enrolled := get("cluster/machines")):
         found.secure, found.enrolled = True, enrolled["machines"]
         # A member whose etcd is unhealthy has been reported already.
@@ -279,15 +238,7 @@ def _examine_registry(client: Client, found: _Health, is_older: bool) -> None:
         found.problems += diagnosis.of_enrolled(rows if is_writable else ())
         listed = (get("cluster/grants") or {}).get("grants", ())
         found.problems += diagnosis.of_grants(_ineffective_grants(listed))
-        # A worker that can choose its own config groups is a problem. A recent fleetd reports that
-        # problem itself, and is recognized by the field "backup" in its report. Any other fleetd is
-        # asked for the route `group-claims`. If it lacks the route, it cannot stop such workers.
-        is_recent = "backup" in found.facts
-        if not is_recent and not get("cluster/group-claims"):
-            found.problems.append(diagnosis.open_claims("a member's fleetd is too old"))
         found.open_claims = any(problem.kind == "group-claims" for problem in found.problems)
-    elif is_older and found.machines is not None and found.is_good:
-        found.secure = False  # Its other routes work, but it has none of a secure cluster.
     if found.secure is False:
         message = "this cluster has no CA, so any writer to its etcd is root on all machines"
         found.problems.append(Problem("open-cluster", message, "see `fleetctl help secure`"))
@@ -307,16 +258,10 @@ def _ineffective_grants(listed: Sequence[Json]) -> dict[str, str]:
     }
 
 
-def _of_configs(configs: Json, judge_scheduler: bool) -> Iterator[Problem]:
-    """Yield the reason why rollouts of configs are `stalled`, if they are.
-
-    The reason "no machine leads the engine" means that there is no scheduler. A health report
-    includes that problem, so it is yielded only with `judge_scheduler`.
-    """
-    if configs["stalled"].startswith("no machine"):
-        if judge_scheduler:
-            yield diagnosis.no_scheduler()
-    elif configs["stalled"] and configs["groups"]:
+def _of_configs(configs: Json) -> Iterator[Problem]:
+    """Yield the reason why rollouts of configs are `stalled`, unless the report has it already."""
+    lacks_scheduler = configs["stalled"].startswith("no machine")
+    if configs["stalled"] and configs["groups"] and not lacks_scheduler:
         message = f"rollouts of configs are paused: {configs['stalled']}"
         yield Problem("configs-paused", message, "see `fleetctl config status`")
 

@@ -16,7 +16,6 @@ from services.fleet.cluster.setup import markers
 from services.fleet.ctl import health
 from services.fleet.ctl.__main__ import main
 from services.fleet.model import FleetMachine
-from services.fleet.registry.members import MemberHealth
 from services.lib.machine.identity import Paths
 
 MACHINES = [FleetMachine(str(n) * 32, f"10.0.0.{n}") for n in (1, 2, 3)]
@@ -24,7 +23,7 @@ GOOD, LOST, DOWN = State.HEALTHY, State.NO_QUORUM, State.DOWN
 
 
 @contextmanager
-def server(*states, backend=None):
+def server(*states):
     """Without `states`, it is a server of an older release."""
     members = [EtcdMember(state=s, host=f"10.0.0.{n}") for n, s in enumerate(states, 1)]
     report = {"cluster": None, "members": [each.to_json() for each in members]}
@@ -35,7 +34,7 @@ def server(*states, backend=None):
         return reply(report)
 
     routes = [Route("GET", path, Role.VIEWER, respond) for path in ("health", "problems") if states]
-    with serving(Api(backend or MemoryBackend(MACHINES), more_routes=routes)) as url:
+    with serving(Api(MemoryBackend(MACHINES), more_routes=routes)) as url:
         yield url
 
 
@@ -92,23 +91,10 @@ def test_a_machine_outside_its_cluster_says_so(run, tmp_path, monkeypatch, file,
     assert (status, problem["kind"]) == (1, "not-joined") and text in problem["message"]
 
 
-@pytest.mark.parametrize(
-    ("errors", "status", "text"),
-    [
-        (("", ""), 0, "yes: 2 of 2"),
-        (("ALARM NOSPACE",) * 2, 1, "etcdctl alarm disarm"),
-        (("RAFT NO LEADER", "request timed out"), 1, "etcd has no quorum"),
-        (("QGET ERROR:request timed out", "request timed out"), 1, "has no quorum"),
-    ],
-)
-def test_an_older_server_gives_a_summary(run, errors, status, text):
-    class Backend(MemoryBackend):
-        async def etcd_health(self):
-            return [MemberHealth("", f"http://10.0.0.{n}:2379", e) for n, e in enumerate(errors)]
-
-    with server(backend=Backend(MACHINES)) as url:
-        found, out, _ = run(url, "health")
-    assert found == status and text in out
+def test_a_server_without_a_health_report_is_too_old(run):
+    with server() as url:
+        status, out, _ = run(url, "health")
+    assert status == 1 and "hint: update the members" in out
 
 
 def test_an_expired_certificate_is_not_blamed_on_the_members(run, monkeypatch):

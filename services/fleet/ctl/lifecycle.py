@@ -58,11 +58,10 @@ def stop(client: Client, flags: Arguments) -> int:
     running = [unit for unit in loaded if any(map(verdicts.is_running, reported[unit["name"]]))]
     lifecycle.set_desired(client, launched, "loaded")
     for unit in loaded:
-        # `act` returns False if the server is too old to have this action.
         if not client.act(unit["name"], "stop") and unit in running:
             raise FleetError(
                 f"Unable to stop unit {unit['name']}, which fleet did not start",
-                "this server is too old for that: unload the unit instead",
+                "fleet 1.0 cannot do that: unload the unit instead",
             )
     if first_inactive < len(units):
         raise FleetError(f"Unable to stop unit {units[first_inactive]['name']} in state inactive")

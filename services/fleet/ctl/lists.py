@@ -71,7 +71,7 @@ def _warn_about_problems(client: Client) -> list[Json]:
     """Print and return the critical problems that the server has found in its last check."""
     try:
         found = client.call("GET", "problems").get("problems", ())
-    except ApiError:  # An older server does not look for any.
+    except ApiError:  # fleet 1.0 does not look for any.
         return []
     critical = [p for p in found if p["severity"] == "critical" and p["kind"] not in _OVER]
     for each in critical:

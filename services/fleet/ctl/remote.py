@@ -173,10 +173,6 @@ def _journal_via_api(client: Client, flags: Arguments, name: str, machine_id: st
     text, cursor = client.query_machine(path, machine_id, lines=max(1, flags.lines), output=output)
     sys.stdout.write(text if flags.lines else "")
     while flags.follow:
-        if text and not cursor:
-            raise FleetError(
-                f"machine {machine_id} runs an older fleetd that does not support --follow"
-            )
         sys.stdout.flush()
         time.sleep(_POLL_S)
         try:

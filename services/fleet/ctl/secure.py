@@ -39,9 +39,11 @@ from services.lib.text.controls import printable
 _TOO_OLD = 86
 """The exit status of `_REMOTE` on a release that lacks the program for the steps."""
 _REMOTE = (
-    f"test -d /usr/lib/strake/python/services/fleet/closing || exit {_TOO_OLD};"
-    " sudo -n /usr/lib/strake/configure services.fleet.closing"
+    "for name in securing closing; do test -d /usr/lib/strake/python/services/fleet/$name &&"
+    " exec sudo -n /usr/lib/strake/configure services.fleet.$name {step}; done;"
+    f" exit {_TOO_OLD}"
 )
+"""The command that runs a step. The last base whose package is called `closing` is 2027-01-04."""
 _SSH_OPTIONS = ("-T", "-o", "ServerAliveInterval=10")
 _JSON_BLOCK = re.compile(r"^( +)\{\n.*?^\1\}$", re.MULTILINE | re.DOTALL)
 """A JSON object in a YAML block scalar. fleetctl may be installed without a YAML parser."""
@@ -65,8 +67,8 @@ def secure(flags: Arguments) -> int:
             return 0
         resume_hint = "remove the cause, and run the same command again to continue"
         procedure.prepare(survey)
-        is_closing_already = survey.cluster.has_auth  # an earlier run has got that far
-        if flags.keep_open and not is_closing_already:
+        requires_auth_already = survey.cluster.has_auth  # an earlier run has got that far
+        if flags.keep_open and not requires_auth_already:
             _say(
                 "All machines use TLS. The cluster is open until you run this without --keep-open."
             )
@@ -119,7 +121,8 @@ def _report(found: Mapping[str, list[str]], directory: Path, seed: MemberSeed) -
 
 def _call(flags: Arguments, host: str, step: str, arguments: Mapping[str, Any]) -> dict[str, Any]:
     """Run one step on a host, with JSON as its input and output. Raises SecuringError."""
-    argv = [*ssh.command(flags.options, host, flags.ssh_port, _SSH_OPTIONS), f"{_REMOTE} {step}"]
+    remote = _REMOTE.format(step=step)
+    argv = [*ssh.command(flags.options, host, flags.ssh_port, _SSH_OPTIONS), remote]
     try:
         done = subprocess.run(
             argv,

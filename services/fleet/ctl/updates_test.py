@@ -156,6 +156,19 @@ def test_a_failure_of_a_later_instance_rolls_the_whole_template_back(
     assert "its latest update was rolled back" in fleetctl("explain a@1")
 
 
+@pytest.mark.parametrize(
+    ("marker", "what"),
+    [(testkit.FAILURE_MARKER, "failed"), (testkit.CRASH_MARKER, "is in a restart loop")],
+)
+def test_a_failed_version_is_rolled_back(fleetctl, tmp_path, marker, what):
+    (tmp_path / "a.service").write_text(OLD)
+    fleetctl("start a")
+    (tmp_path / "a.service").write_text(f"{NEW}ExecStartPre={marker}\n")
+    output = fleetctl("start --replace a", 1)
+    assert f"Unit a.service {what} on" in output and "hint: fleetctl journal a.service" in output
+    assert "/bin/old" in fleetctl("cat a")
+
+
 def test_an_update_is_rolled_back_without_its_client(fleetctl, tmp_path):
     (tmp_path / "a.service").write_text(OLD)
     fleetctl("start a")
@@ -323,7 +336,7 @@ def test_an_interruption_is_announced_once_and_before_the_goal_is_stated(
 
 
 @pytest.mark.parametrize("older", ["server", "leader"])
-def test_an_older_cluster_is_updated_and_drained(fleetctl, tmp_path, monkeypatch, older):
+def test_an_older_cluster_is_drained_but_refuses_an_update(fleetctl, tmp_path, monkeypatch, older):
     if older == "server":
         testkit.serve_only(monkeypatch, lambda path: "update" not in path and "preview" not in path)
     else:
@@ -335,7 +348,7 @@ def test_an_older_cluster_is_updated_and_drained(fleetctl, tmp_path, monkeypatch
     output = fleetctl("drain 10.0.0.1")
     assert "moved to" in output and ("older release" in output) == (older == "leader")
     (tmp_path / "a.service").write_text(f"{NEW}ExecStartPre={testkit.FAILURE_MARKER}\n")
-    assert "rolled back" in fleetctl("start --replace a", 1)
+    assert "hint: update the members" in fleetctl("start --replace a", 1)
     assert "/bin/old" in fleetctl("cat a")
 
 

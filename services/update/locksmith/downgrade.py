@@ -2,7 +2,8 @@
 
 Such a release knows nothing of the record. Before a downgrade, `downgrade_script` is thus copied
 to /var and enabled in /etc. It runs only if the older release lacks `locksmithctl`. Otherwise that
-release's `locksmith-release.service` removes it.
+release's `locksmith-release.service` removes it. The last base that needs this module is
+2026-12-26.
 """
 
 from __future__ import annotations

@@ -308,8 +308,7 @@ def open_claims(why: str = "") -> Problem:
     """Return the problem that workers can choose their own config groups.
 
     If `why` is empty, the cause is that the cluster's setting allows such claims. Otherwise the
-    setting denies them but is not enforced, and `why` is the cause, such as "a member's fleetd is
-    too old".
+    setting denies them but is not enforced, and `why` is the cause, such as an old scheduler.
     """
     message = "root on a worker can claim any group in its fleet.conf, and read that group's config"
     if why:

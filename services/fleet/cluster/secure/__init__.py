@@ -7,7 +7,7 @@ all keys. Securing it adds TLS and authentication.
 their `facts`, refuses a cluster that fails the `checks`, and runs one step after another over SSH.
 Every step may be repeated, so the procedure resumes by starting again.
 
-On a machine, `services.fleet.closing` runs a step.
+On a machine, `services.fleet.securing` runs a step.
 
 The parts, from top to bottom:
 
