@@ -13,7 +13,7 @@ from contextlib import suppress
 from graphlib import TopologicalSorter
 from typing import Any
 
-from services.containers.api.errors import Invalid, NotFound
+from services.containers.api.errors import Invalid
 from services.containers.client.client import Client
 from services.containers.client.locator import LOCAL, Host, Locator
 from services.containers.model.container import NAME_LABEL
@@ -135,8 +135,5 @@ def _instances(deployment: Any) -> Iterator[tuple[str, set[str]]]:
 
 
 def _survey(client: Client, host: Host) -> Any:
-    """Return the names of a host's containers, and its records. An older host reports none."""
-    try:
-        return client.request(host, "GET", "/deployments").data
-    except NotFound:
-        return {"Containers": [], "Deployments": {}}
+    """Return the names of a host's containers, and its records."""
+    return client.request(host, "GET", "/deployments").data

@@ -1,5 +1,9 @@
 """`gear deploy`: run a set of linked containers on several hosts, as one change.
 
+A *component* is an entry of the deployment's file, such as web, and its *instances* are its
+containers, such as web-1. A *job* is a component that runs once, such as a migration. The *record*
+is what the hosts store about a deployment: its last two versions, and where its data is.
+
 The command does the work, and hosts only answer its requests. It goes through these steps:
 
 1. `source` reads the file, and `file_format` or `compose` turns it into a `description`.
@@ -18,6 +22,10 @@ The command does the work, and hosts only answer its requests. It goes through t
 The parts, from top to bottom:
 
     on_hosts, on_fleet    deploy to hosts, or to a fleet cluster
+    record_updates        the record during a run, after it, and after its undo
+    image_plan            which image each instance gets, and from where
+    checks                refuses a plan that the hosts could not store or start
+    inspection            fetches the details for a plan, and each machine's address
     notices               the warnings about a plan
     rollout               makes the changes
     undo                  reverses the changes of a rollout that has failed

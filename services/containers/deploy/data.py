@@ -8,14 +8,6 @@ remembers those that containers have written to.
 For example, db-1 has the volume pgdata on host1. `--move db-1=host2` gives a `Transfer` of pgdata
 from host1. Afterwards the record names host2, and lists host1's pgdata as an outdated copy, which a
 move back may overwrite. If host2 had a pgdata of its own, the move would be refused.
-
-A *component* is an entry of the deployment's file, such as db, and an *instance* is one of its
-containers, such as db-1. `wanted` describes what is to be deployed, and `record.deployed` what was
-deployed last. An instance's `on` is the ID of its machine, or "" if none is chosen yet. A `key` is
-a machine ID too, and `sites` are the machines on which instances may run.
-
-The record has two sets of pairs (machine ID, volume or directory). `current_hosts` says where the
-current data is, and `copies` says where outdated copies are.
 """
 
 from __future__ import annotations
@@ -32,7 +24,7 @@ from services.containers.deploy.record import Record
 from services.containers.deploy.survey import SurveyedHost
 from services.containers.model import data_rules
 from services.containers.model.container import Container, Volume
-from services.containers.model.data_rules import Contents, Facts, Verdict
+from services.containers.model.data_rules import Contents, Facts, Override
 from services.containers.model.names import repository_of, volume_name, volume_owner
 
 
@@ -41,7 +33,7 @@ class Transfer(NamedTuple):
 
     volume: str
     source: SurveyedHost
-    is_tracked: bool = True
+    is_written: bool = True
     """Whether the record names the new host as the one with the volume's current data.
 
     This is false for a volume that the deployment only reads. Such a volume is simply duplicated,
@@ -97,8 +89,7 @@ class Data:
     record: Record
     machines: Mapping[str, SurveyedHost]
     """What each host has reported, by machine ID."""
-    overrides: Collection[str] = ()
-    """The flags with which the user overrides refusals, such as `--use-outdated`."""
+    overrides: Collection[Override] = ()
 
     def volumes_of(self, instance: Instance) -> list[str]:
         """Return the volumes that an instance mounts, and all that gear has named after it.
@@ -147,20 +138,30 @@ class Data:
         For example, host1 and host2 each have a pgdata that no deployment has used. Both are
         returned, because gear cannot tell which is current.
         """
-        holders = [key for key, machine in self.machines.items() if volume in machine.volumes]
-        if recorded := [key for key in holders if (key, volume) in self.record.current_hosts]:
+        holders = [
+            machine_id for machine_id, machine in self.machines.items() if volume in machine.volumes
+        ]
+        if recorded := [
+            machine_id
+            for machine_id in holders
+            if (machine_id, volume) in self.record.current_hosts
+        ]:
             return recorded
-        not_outdated = [key for key in holders if (key, volume) not in self.record.copies]
+        not_outdated = [
+            machine_id for machine_id in holders if (machine_id, volume) not in self.record.copies
+        ]
         placed = {(instance.on, instance.id) for instance in self.record.deployed.instances}
         running = [
-            key for key in holders if any(user.is_running for user in self._users(key, volume))
+            machine_id
+            for machine_id in holders
+            if any(user.is_running for user in self._users(machine_id, volume))
         ]
         installed = [
-            key
-            for key in not_outdated
-            if any((key, user.name) in placed for user in self._users(key, volume))
+            machine_id
+            for machine_id in not_outdated
+            if any((machine_id, user.name) in placed for user in self._users(machine_id, volume))
         ]
-        accepts_copy = data_rules.OVERRIDES[Verdict.OUTDATED] in self.overrides
+        accepts_copy = Override.USE_OUTDATED in self.overrides
         return running or installed or not_outdated or (holders if accepts_copy else [])
 
     def groups(self, sites: Collection[str], moves: Mapping[str, str]) -> list[Group]:
@@ -190,7 +191,12 @@ class Data:
                     " is current",
                     f"choose one with --move {ids[0]}=HOST, or remove the others",
                 )
-            candidates = [key for keys in current_hosts.values() for key in keys if key in sites]
+            candidates = [
+                machine_id
+                for keys in current_hosts.values()
+                for machine_id in keys
+                if machine_id in sites
+            ]
             if not is_placed:
                 # A directory cannot be copied, so its host comes before the hosts of volumes.
                 candidates[:0] = self._directory_host(members, sites, claimed)
@@ -225,13 +231,20 @@ class Data:
                 # A volume that is only read is copied from the instance's previous host, unless the
                 # new host has a volume of that name already.
                 sources = [
-                    key for key in was_on if key in current_hosts and volume not in target.volumes
+                    machine_id
+                    for machine_id in was_on
+                    if machine_id in current_hosts and volume not in target.volumes
                 ]
-                found += (Transfer(volume, self.machines[key], is_tracked=False) for key in sources)
+                found += (
+                    Transfer(volume, self.machines[machine_id], is_written=False)
+                    for machine_id in sources
+                )
                 continue
             if len(current_hosts) > 1:
                 # Several hosts have such a volume. The instance keeps the one that it has used.
-                current_hosts = [key for key in was_on if key in current_hosts] or current_hosts
+                current_hosts = [
+                    machine_id for machine_id in was_on if machine_id in current_hosts
+                ] or current_hosts
             if not current_hosts and volume in target.volumes:
                 # Only an outdated copy is left, and the instance would start on it. `enforce`
                 # refuses that, unless the user has passed `--use-outdated`.
@@ -309,9 +322,9 @@ class Data:
         """
         current_hosts = set(self.record.current_hosts)
         names = {name for instance in self.wanted.instances for name in self.volumes_of(instance)}
-        for key, mount in self._written_mounts():
+        for machine_id, mount in self._written_mounts():
             if mount.is_host_path:
-                current_hosts.add((key, mount.source))
+                current_hosts.add((machine_id, mount.source))
             else:
                 names.add(mount.source)
         only_read = {
@@ -322,18 +335,20 @@ class Data:
         }
         for name in names - only_read:
             keys = self.hosts_with(name)
-            used = [key for key in keys if self._users(key, name)]
+            used = [machine_id for machine_id in keys if self._users(machine_id, name)]
             chosen = [
                 instance.on
                 for instance in self.wanted.instances
                 if instance.on in keys and name in self.volumes_of(instance)
             ]
-            current_hosts -= {(key, name) for key in self.machines}
-            current_hosts |= {(key, name) for key in (keys if len(keys) == 1 else {*used, *chosen})}
+            current_hosts -= {(machine_id, name) for machine_id in self.machines}
+            current_hosts |= {
+                (machine_id, name) for machine_id in (keys if len(keys) == 1 else {*used, *chosen})
+            }
         current_hosts = {
-            (key, source)
-            for key, source in current_hosts
-            if source.startswith("/") or self._may_have(key, source)
+            (machine_id, source)
+            for machine_id, source in current_hosts
+            if source.startswith("/") or self._may_have(machine_id, source)
         }
         copies = {copy for copy in self.record.copies - current_hosts if self._may_have(*copy)}
         return replace(
@@ -342,19 +357,23 @@ class Data:
 
     def _written_mounts(self) -> Iterator[tuple[str, Volume]]:
         """Yield the writable mounts of the deployment's containers, each with its machine."""
-        for key, machine in self.machines.items():
+        for machine_id, machine in self.machines.items():
             for installed in machine.containers.values():
                 yield from (
-                    (key, mount) for mount in installed.container.mounts if not mount.read_only
+                    (machine_id, mount)
+                    for mount in installed.container.mounts
+                    if not mount.read_only
                 )
 
-    def _may_have(self, key: str, volume: str) -> bool:
+    def _may_have(self, machine_id: str, volume: str) -> bool:
         """Return whether a machine has a volume, or has not been asked."""
-        return key not in self.machines or volume in self.machines[key].volumes
+        return machine_id not in self.machines or volume in self.machines[machine_id].volumes
 
     def _volume_warnings(self, volume: str, machine: SurveyedHost) -> Iterator[str]:
         current_hosts = self.hosts_with(volume)
-        holders = [key for key, machine in self.machines.items() if volume in machine.volumes]
+        holders = [
+            machine_id for machine_id, machine in self.machines.items() if volume in machine.volumes
+        ]
         was_deployed = self.record.current or self.record.origin
         if len(current_hosts) > 1:
             yield f"{self._labels(current_hosts)} each have a volume {volume}, with different data"
@@ -367,9 +386,9 @@ class Data:
                 " an outdated copy, which --use-outdated would have used"
             )
         elif not current_hosts and was_deployed:
-            for key, name in sorted(self.record.current_hosts):
-                if name == volume and key in self.machines:
-                    yield f"the volume {volume} is gone from {self._labels([key])}"
+            for machine_id, name in sorted(self.record.current_hosts):
+                if name == volume and machine_id in self.machines:
+                    yield f"the volume {volume} is gone from {self._labels([machine_id])}"
 
     def _check_transfer(self, instance: Instance, volume: str, source: SurveyedHost) -> None:
         """Raise Conflict if another container uses the volume, or the copy would destroy data."""
@@ -412,15 +431,15 @@ class Data:
         }
         known = {instance.id for instance in self.record.deployed.instances}
         written = {*self.record.current_hosts}
-        written |= {(key, mount.source) for key, mount in self._written_mounts()}
+        written |= {(machine_id, mount.source) for machine_id, mount in self._written_mounts()}
         unused = sorted(written - used - claimed)
         new_members = (instance for instance in members if instance.id not in known)
         for instance in new_members:
             for mount in self._mounts(instance):
-                holders = [key for key, source in unused if source == mount.source]
+                holders = [machine_id for machine_id, source in unused if source == mount.source]
                 if mount.read_only or not mount.is_host_path or not holders:
                     continue
-                if not (usable := [key for key in holders if key in sites]):
+                if not (usable := [machine_id for machine_id in holders if machine_id in sites]):
                     host = self.record.contacts[holders[0]].locator
                     raise Conflict(
                         f"{instance.id} keeps data in {mount.source}, which is on {host}",
@@ -435,7 +454,7 @@ class Data:
         groups: list[_TiedGroup] = []
         for instance in self.wanted.instances:
             networks = self.wanted.components[instance.component].template.settings.networks
-            ties = ["the project"] if self.wanted.one_host else []
+            ties = ["the project"] if self.wanted.is_project else []
             ties += (
                 f"the volume {volume}"
                 for volume in self.volumes_of(instance)
@@ -461,9 +480,9 @@ class Data:
             for installed in machine.containers.values()
         )
 
-    def _users(self, key: str, volume: str) -> list[_VolumeUser]:
+    def _users(self, machine_id: str, volume: str) -> list[_VolumeUser]:
         """Return the deployment's containers that mount a volume, and whether each one runs."""
-        containers = self.machines[key].containers.items()
+        containers = self.machines[machine_id].containers.items()
         return [
             _VolumeUser(name, installed.running)
             for name, installed in containers
@@ -471,4 +490,4 @@ class Data:
         ]
 
     def _labels(self, keys: Sequence[str]) -> str:
-        return " and ".join(str(self.machines[key].host) for key in keys)
+        return " and ".join(str(self.machines[machine_id].host) for machine_id in keys)

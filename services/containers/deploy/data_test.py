@@ -6,6 +6,7 @@ from services.containers.api.errors import ApiError, Conflict, Invalid, Unreacha
 from services.containers.client import Host
 from services.containers.deploy import images, rollout, undo
 from services.containers.deploy.testkit import FakeHosts, component
+from services.containers.model.data_rules import Override
 from services.containers.model.names import volume_name
 
 DB = component("db", 5432, Volumes=["/data"])
@@ -67,7 +68,7 @@ def test_a_renamed_container_does_not_start_empty_unasked(hosts):
     assert f'"{VOLUME}:/data"' in raised.value.hint
     hosts.deploy(named(DB | {"Volumes": [f"{VOLUME}:/data"]}, prefix="x-"), "two one")
     assert (hosts.names()[0], list(hosts.one.volumes)) == (["x-db-1"], [VOLUME])
-    hosts.deploy(named(DB, prefix="y-"), "one", overrides={"--allow-empty"})
+    hosts.deploy(named(DB, prefix="y-"), "one", overrides={Override.ALLOW_EMPTY})
     assert len(hosts.one.volumes) == 2
 
 
@@ -136,7 +137,7 @@ def test_an_outdated_copy_is_used_only_on_request(hosts, named_at_the_move):
     hosts.two.is_up = False
     with pytest.raises(Conflict, match=f"{VOLUME} on one is an outdated copy"):
         hosts.deploy([DB], "one", abandoned=[Host("two")])
-    report = hosts.deploy([DB], "one", abandoned=[Host("two")], overrides={"--use-outdated"})
+    report = hosts.deploy([DB], "one", abandoned=[Host("two")], overrides={Override.USE_OUTDATED})
     assert "is now the current one" in report.warnings[-1]
     assert hosts.deploy([DB], "one").warnings == []
 
@@ -211,12 +212,10 @@ def test_a_failed_release_step_switches_nothing(hosts):
     assert hosts.changes == ["one POST /container/bad-1/run"]
 
 
-def test_an_older_host_gets_only_what_it_understands(hosts):
-    hosts.two.is_old = True
-    hosts.deploy([DB, WEB])
-    assert hosts.two.records["app"]["Format"] == 1
-    with pytest.raises(Conflict, match="gear on two is too old for Command"):
-        hosts.deploy([DB, WEB | {"Command": ["serve"]}])
+def test_an_older_host_is_refused(hosts):
+    hosts.two.level = 2
+    with pytest.raises(Conflict, match="gear on two is too old"):
+        hosts.deploy([DB, WEB])
     assert hosts.changes == []
 
 

@@ -1,7 +1,6 @@
 """The model of a deployment: its components, their links and their instances.
 
-A *component* is an entry in the list `Containers` of a deployment file, or a service of a Compose
-file. An *instance* is one container that is made from it. For example, `{"Name": "web", "Image":
+For example, `{"Name": "web", "Image":
 "nginx", "Count": 2}` is the component web, with the instances web-1 and web-2.
 
 A description comes from the user's file. gear adds the instances with their hosts and ports, and
@@ -184,7 +183,7 @@ class Description:
     """The start of each instance's name, such as `shop-` for shop-web-1."""
     randomize_ids: bool = False
     name: str = ""
-    one_host: bool = False
+    is_project: bool = False
     """Whether all instances stay on one host, as those of a Compose project do."""
     external_volumes: frozenset[str] = frozenset()
     """The volumes that must exist already. This concerns only one run, and is not stored."""

@@ -101,12 +101,12 @@ def _check_addresses(components: Iterable[Component]) -> None:
                 seen.add((network.name, address))
 
 
-def newer_fields(description: Description) -> list[str]:
-    """Return the fields of a description that a gear of API level 1 would not obey."""
-    found = ["OneHost"] if description.one_host else []
+def format_2_fields(description: Description) -> list[str]:
+    """Return the fields of a description that record format 1 lacks."""
+    found = ["OneHost"] if description.is_project else []
     for component in description.components.values():
         found += [
-            *documents.newer_fields(component.template),
+            *documents.format_2_fields(component.template),
             *_newer_json(component, stored=False),
         ]
         found += (
@@ -115,13 +115,13 @@ def newer_fields(description: Description) -> list[str]:
     return list(dict.fromkeys(found))
 
 
-def level_3_fields(description: Description) -> list[str]:
-    """Return the fields of a description that a gear of API level 2 would not obey."""
+def format_3_fields(description: Description) -> list[str]:
+    """Return the fields of a description that record format 2 lacks."""
     components = description.components.values()
     return [
         name
         for component in components
-        for name in settings.level_3_fields(component.template.settings)
+        for name in settings.format_3_fields(component.template.settings)
     ]
 
 
@@ -140,7 +140,7 @@ def to_json(description: Description, *, stored: bool = False) -> dict[str, Any]
         ],
         "IdPrefix": description.id_prefix,
         "RandomizeIds": description.randomize_ids,
-        **_without_empty(OneHost=description.one_host),
+        **_without_empty(OneHost=description.is_project),
     }
 
 

@@ -152,10 +152,8 @@ def _unsupported(component: Component) -> Iterator[str]:
         "Address",
         "Protocol",
     )
-    # Both functions name the fields that the container sets, among those that later levels of
-    # gear's API have added. `--fleet` lacks those in `refused`, and all that level 3 has added.
-    yield from (name for name in documents.newer_fields(template) if name in refused)
-    yield from settings.level_3_fields(template.settings)
+    yield from (name for name in documents.format_2_fields(template) if name in refused)
+    yield from settings.format_3_fields(template.settings)
     flags = {
         "SocketActivation": template.socket_activated,
         "Once": component.is_job,

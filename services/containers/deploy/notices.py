@@ -2,11 +2,6 @@
 
 Some warnings hold for as long as the file stays the same. Each of those is given only once, and the
 deployment's stored record remembers it by its `key_of`. Others concern only this run.
-
-In this module, `order` is the user's request, and `one_host` marks a Compose project. A machine's
-`level` is the version of its gear's API, so a level below 3 means an older gear. An `origin` is
-the path or URL of the deployed file. A *release step* is a one-off command, such as a database
-migration, that runs before a new version starts.
 """
 
 from __future__ import annotations
@@ -32,30 +27,25 @@ def key_of(warning: str) -> str:
     return f"{zlib.crc32(text.encode(errors='replace')):08x}"
 
 
-def about_project(wanted: Description, steps: Sequence[Step]) -> Iterator[str]:
+def about_project(steps: Sequence[Step]) -> Iterator[str]:
     """Yield the warnings that hold for as long as the file and its hosts stay as they are."""
     for machine in dict.fromkeys(
         step.machine for step in steps if step.action is not Action.DELETE
     ):
         yield from plan.ambiguous_names(steps, machine)
-        if wanted.one_host and machine.level < 3:
-            yield (
-                f"gear on {machine.host} is older: it does not look for other writers, keep"
-                " addresses and host names, or follow depends_on at a reboot"
-            )
 
 
 def about_changes(
-    order: DeployRequest, record: Record, wanted: Description, steps: Sequence[Step]
+    request: DeployRequest, record: Record, wanted: Description, steps: Sequence[Step]
 ) -> Iterator[str]:
     """Yield the warnings about this run."""
-    yield from order.ignored_images(record)
+    yield from request.ignored_images(record)
     deleted = {step.name for step in steps if step.action is Action.DELETE}
-    if wanted.one_host and not order.rollback:
+    if wanted.is_project and not request.rollback:
         for instance in record.deployed.instances:
             if instance.id in deleted and instance.component not in wanted.components:
                 yield f"{instance.id} has left the file, so gear deletes it; its volumes stay"
-    if order.pull and any(component.build for component in wanted.components.values()):
+    if request.pull and any(component.build for component in wanted.components.values()):
         yield "--pull leaves out the base images of builds; pull those on the host with podman"
     # An older gear left the containers' IP addresses to podman. One update gives them fixed ones.
     if any("stable address" in step.reasons for step in steps):
@@ -65,8 +55,8 @@ def about_changes(
         )
     yield from plan.lost_variables(steps, record)
     for step in steps:
-        yield from _dropped_volumes(step, dry_run=order.dry_run)
-    if order.rollback and any(
+        yield from _dropped_volumes(step, dry_run=request.dry_run)
+    if request.rollback and any(
         component.is_job or component.template.settings.release
         for component in record.deployed.components.values()
     ):
@@ -76,12 +66,12 @@ def about_changes(
 def _dropped_volumes(step: Step, *, dry_run: bool) -> Iterator[str]:
     """Warn of the data that a container no longer mounts at the same path after a step.
 
-    From level 2 on, a host gives this warning itself when it updates a container. It does that
+    A host gives this warning itself when it updates a container. It does that
     better, because it sees which volumes the new image declares. So the command warns only in a dry
-    run, for an older host, and when the container moves away from the machine `step.source`.
+    run, and when the container moves away from the machine `step.source`.
     """
     holder = step.source or step.machine  # The machine that has the container now.
-    host_does_not_warn = dry_run or step.source or holder.level < 2
+    host_does_not_warn = dry_run or step.source
     if host_does_not_warn and step.action in (Action.UPDATE, Action.MOVE):
         old = holder.containers[step.name].container
         # Assume that the new image declares the same volumes as the old one.
@@ -92,7 +82,7 @@ def _dropped_volumes(step: Step, *, dry_run: bool) -> Iterator[str]:
         yield from guards.dropped_volumes(old, new, {*holder.volumes, *directories})
 
 
-def former_project(order: DeployRequest, scope: Scope) -> Record | None:
+def former_project(request: DeployRequest, scope: Scope) -> Record | None:
     """Return the record of a project that may be this new one under an earlier name, or None.
 
     For example, the user renames the directory shop to store. The Compose project is then called
@@ -105,7 +95,7 @@ def former_project(order: DeployRequest, scope: Scope) -> Record | None:
     A project that has been removed is a candidate only if it has left volumes. Nothing is looked
     for if this project is deployed already, or if the user has passed `--name`.
     """
-    if scope.stored.current or order.has_chosen_name or not scope.wanted.one_host:
+    if scope.stored.current or request.has_chosen_name or not scope.wanted.is_project:
         return None
     for machine in scope.survey.machines.values():
         for other in readable_records(machine):
@@ -116,7 +106,7 @@ def former_project(order: DeployRequest, scope: Scope) -> Record | None:
             has_moved = is_gone and services == scope.wanted.components.keys()
             # `current_hosts` has a machine with each volume's name or directory's path.
             has_volumes = any(not place.startswith("/") for _, place in other.current_hosts)
-            is_related = other.origin == order.origin or (has_moved and order.has_derived_name)
+            is_related = other.origin == request.origin or (has_moved and request.has_derived_name)
             if other.name != scope.stored.name and is_related and (other.current or has_volumes):
                 return other
     return None

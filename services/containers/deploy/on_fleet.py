@@ -15,8 +15,6 @@ not to its current version, such as those that a killed run has left behind. The
 For example, a file changes the images of db-1, which has a volume, and of web-1, which links to it.
 If the new web-1 exits, both get their old units back. If the new db-1 still runs at the timeout,
 but is not healthy, it keeps running, and web-1 stays as it was.
-
-In this module, `order` is the user's request, and `wanted` is the deployment that should run.
 """
 
 from __future__ import annotations
@@ -68,29 +66,31 @@ class _Step(NamedTuple):
         return {"Action": self.action.value, "Id": self.id, "On": FLEET, "Changes": []}
 
 
-def deploy(order: DeployRequest, say: Progress, cluster: FleetCluster | None = None) -> Report:
+def deploy(request: DeployRequest, say: Progress, cluster: FleetCluster | None = None) -> Report:
     """Carry out a request. On any error but `Slow`, the cluster gets back its earlier units."""
-    if order.description.one_host:
+    if request.description.is_project:
         raise Invalid("--fleet supports neither Compose files nor OneHost", "name a host instead")
-    order = replace(order, timeout=order.timeout or DEFAULT_TIMEOUT_S)
+    request = replace(request, timeout=request.timeout or DEFAULT_TIMEOUT_S)
     cluster = cluster or FleetCluster()
     units = cluster.units()
-    record = _find_record(order, units)
-    wanted = _placed(order.target(record), record, units, cluster.machine_count())
+    record = _find_record(request, units)
+    wanted = _placed(request.target(record), record, units, cluster.machine_count())
     has_links = any(component.links for component in wanted.components.values())
     steps = _steps(wanted, record, units, cluster.domain() if has_links else "")
-    if not order.remove:
+    if not request.remove:
         _check_size(wanted, record)
     for facts in _renamed_volumes(wanted, record.deployed):
-        data_rules.enforce(facts, order.overrides)
-    if not order.dry_run:
-        _roll_out(cluster, order, record, wanted, steps, units, say)
+        data_rules.enforce(facts, request.overrides)
+    if not request.dry_run:
+        _roll_out(cluster, request, record, wanted, steps, units, say)
     return Report(
-        wanted, [step.summary() for step in steps], [*order.warnings, *order.ignored_images(record)]
+        wanted,
+        [step.summary() for step in steps],
+        [*request.warnings, *request.ignored_images(record)],
     )
 
 
-def _find_record(order: DeployRequest, units: Mapping[str, Unit]) -> Record:
+def _find_record(request: DeployRequest, units: Mapping[str, Unit]) -> Record:
     """Return the record of the deployment that the request means, or a new record."""
     stored = []
     for unit_name, unit in units.items():
@@ -104,7 +104,7 @@ def _find_record(order: DeployRequest, units: Mapping[str, Unit]) -> Record:
         for record in stored
         if any(fleet_unit.name_of(instance) in units for _, instance in record.containers)
     }
-    name = records.find_name(order.description, order.file_name, stored, alive, order.origin)
+    name = records.find_name(request.description, request.file_name, stored, alive, request.origin)
     if (unit_name := fleet_unit.record_name(name)) in units:
         return fleet_unit.read_record(unit_name, units[unit_name].text)
     return Record(name)
@@ -257,7 +257,7 @@ def _early_deletions(
 
 def _roll_out(
     cluster: FleetCluster,
-    order: DeployRequest,
+    request: DeployRequest,
     record: Record,
     wanted: Description,
     steps: Sequence[_Step],
@@ -275,7 +275,7 @@ def _roll_out(
         if version.current or version.claims:
             cluster.put(name, fleet_unit.record_text(replace(version, serial=record.serial + 1)))
         else:
-            cluster.destroy([name], order.timeout)
+            cluster.destroy([name], request.timeout)
 
     deletions = [step for step in steps if step.action is Action.DELETE]
     early_deletions = _early_deletions(wanted, steps, units)
@@ -283,9 +283,9 @@ def _roll_out(
     claims = frozenset((FLEET, step.id) for step in steps)
     # The unwanted units stay claimed until they have been deleted, at the end of this function.
     after = replace(record, claims=frozenset((FLEET, step.id) for step in deletions))
-    if not order.rollback:
-        after = replace(after, origin=order.origin)
-    after = replace(after, current=None) if order.remove else after.advanced(Revision(wanted))
+    if not request.rollback:
+        after = replace(after, origin=request.origin)
+    after = replace(after, current=None) if request.remove else after.advanced(Revision(wanted))
     begun: list[_Step] = []
     try:
         if not claims <= record.containers:  # Rule 1: some of the units are new.
@@ -293,7 +293,7 @@ def _roll_out(
         for step in (*early_deletions, *changes):
             say(plan.describe(step.summary()))
             begun.append(step)
-            _apply(cluster, step, order.timeout)
+            _apply(cluster, step, request.timeout)
         if after != record:
             save(after)
     except Slow as error:
@@ -302,11 +302,11 @@ def _roll_out(
         with uninterrupted():
             save(after)
         has_changed = any(step.action is not Action.START for step in begun)
-        raise explain_slow(error, order, after, has_changed=has_changed) from None
+        raise explain_slow(error, request, after, has_changed=has_changed) from None
     except BaseException as error:
         # If a step cannot be undone, the claims stay stored, so that the next run can clean up.
         with uninterrupted():
-            if not (failures := _undo(cluster, begun, units, order.timeout, say)):
+            if not (failures := _undo(cluster, begun, units, request.timeout, say)):
                 with suppress(FleetError):
                     save(record)
         if begun:
@@ -315,7 +315,7 @@ def _roll_out(
     for step in deletions:
         if step not in early_deletions:
             say(plan.describe(step.summary()))
-            _apply(cluster, step, order.timeout)
+            _apply(cluster, step, request.timeout)
     if deletions:
         save(replace(after, claims=frozenset()))
 

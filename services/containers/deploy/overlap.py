@@ -1,8 +1,4 @@
-"""Tell whether a step's container needs what another container has: an endpoint, or its data.
-
-A step's `upcoming` is its new container. A container's `placed_mounts` are its mounts with their
-symbolic links resolved, and its `given_name` is Compose's `container_name`.
-"""
+"""Tell whether a step's container needs what another container has: an endpoint, or its data."""
 
 from __future__ import annotations
 
@@ -22,7 +18,7 @@ def takes_endpoint(step: Step, machine: SurveyedHost, other: Container) -> bool:
         for network in step.container.settings.networks
         if (attachment := other.attachment(network.name))
     )
-    has_name = step.container.given_name == other.given_name != ""
+    has_name = step.container.container_name == other.container_name != ""
     return machine is step.machine and (has_port or has_address or has_name)
 
 
@@ -34,6 +30,6 @@ def shares_data(step: Step, machine: SurveyedHost, other: Container) -> bool:
     """
     return any(
         mount.shares_writes(other_mount) and (mount.is_host_path or machine is step.machine)
-        for mount in {*step.upcoming.mounts, *step.upcoming.placed_mounts}
-        for other_mount in {*other.mounts, *other.placed_mounts}
+        for mount in {*step.new_container.mounts, *step.new_container.resolved_mounts}
+        for other_mount in {*other.mounts, *other.resolved_mounts}
     )

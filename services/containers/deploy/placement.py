@@ -8,9 +8,7 @@ For example, web-1 runs on host1 with port 4000, and the count of web rises to 2
 host and port. web-2 goes to host2, which has the fewest instances of web, and gets the lowest free
 port there from 4000 up.
 
-A *site* is a host, or a whole fleet cluster. An instance's `on` is the key of its site, or "" if it
-has none yet. A *component*, such as web, is a service of the description, and web-1 is one of its
-instances. A port's `external` is the port on the host, and 0 means that gear chooses it.
+A *site* is a host, or a whole fleet cluster.
 """
 
 from __future__ import annotations
@@ -255,10 +253,10 @@ def _gives_up(wanted: Description, owner: str, external: int) -> bool:
     """Return whether the container `owner` releases an external port in this run.
 
     For example, a Compose file moves port 80 from the service web to the service proxy. shop-web-1
-    still has the port, but proxy may take it. This applies only to Compose projects (`one_host`).
+    still has the port, but proxy may take it. This applies only to Compose projects (`is_project`).
     A service of an `inactive` profile is left alone, and so keeps its ports.
     """
-    if not wanted.one_host:
+    if not wanted.is_project:
         return False
     for instance in wanted.instances:
         if instance.id == owner and instance.component not in wanted.inactive:
@@ -270,7 +268,7 @@ def _gives_up(wanted: Description, owner: str, external: int) -> bool:
 def _port_hint(wanted: Description, component: str, port: int) -> str:
     if port == DNS_PORT:
         return DNS_PORT_HINT
-    if wanted.one_host:
+    if wanted.is_project:
         return (
             f"publish {component} on another port of the host; if Compose still runs the"
             " project, end it with `docker compose down`"

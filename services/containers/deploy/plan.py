@@ -4,14 +4,8 @@ Each instance has its host and ports already. It gets one step, and so does each
 to go. For example, the hosts run db-1, web-1 and web-2. The file now has a new image for web, and a
 count of 1. The steps are KEEP for db-1, UPDATE for web-1, and DELETE for web-2.
 
-The *record* is what gear has stored about the last deployment. It tells which containers belong to
+The record tells which containers belong to
 the deployment, and which variables and links the user has added by hand, which are kept.
-
-A machine's `level` is the version of its gear's API. A host with an older gear, below level 3, is
-not sent the fields that it would refuse, such as the start order (`after`) and `AllowShared`.
-
-An instance's `on` is its machine ID, and its *holder* is the machine that has its container now. A
-*job* is a release step, such as a migration: it runs once, and is not installed.
 """
 
 from __future__ import annotations
@@ -32,6 +26,7 @@ from services.containers.deploy.survey import Installed, NetworkMember, Surveyed
 from services.containers.host.storage import data_directories
 from services.containers.model import documents, settings
 from services.containers.model.container import Container, Port
+from services.containers.model.data_rules import Override
 from services.containers.model.environment import Variables
 
 _SETTINGS = {
@@ -83,8 +78,7 @@ class Step:
     is_job: bool = False
     """Whether the container is a release step, which is not installed."""
     create_paths: Sequence[str] = ()
-    overrides: Collection[str] = ()
-    """The flags with which the user overrides refusals, such as `--allow-empty`."""
+    overrides: Collection[Override] = ()
     keeps_image: bool = False
     """Whether the container keeps its image, which is then asked for by ID and not by tag.
 
@@ -101,12 +95,12 @@ class Step:
         return self.machine.host
 
     @property
-    def before(self) -> Installed | None:
+    def installed(self) -> Installed | None:
         """What the machine has under this name."""
         return self.machine.containers.get(self.name)
 
     @property
-    def upcoming(self) -> Container:
+    def new_container(self) -> Container:
         """The container as it will be installed, as far as that is known.
 
         Two fields are added to `container`. `data_places` says where its directories lead through
@@ -114,7 +108,7 @@ class Step:
         image declares as volumes. They are taken from the installed version, because only the host
         can look into the new image.
         """
-        old = self.before or (self.source and self.source.containers[self.name])
+        old = self.installed or (self.source and self.source.containers[self.name])
         places = tuple(
             (source, self.machine.places[source])
             for source in data_directories(self.container)
@@ -134,18 +128,10 @@ class Step:
 
     def body(self, exact: bool) -> dict[str, Any]:
         """Return the request that installs or runs the container. `exact` names its image by ID."""
-        body = request(self.upcoming, self.variables, exact or self.keeps_image)
-        # `CreatePaths` are directories that the host creates if they are missing. When a container
-        # with /srv/db moves, the user must copy that directory. A host below level 3 cannot report
-        # whether it is there, so it is not asked to create it. A forgotten /srv/db is then an
-        # error, and the container does not start with an empty one.
-        is_move_to_old_host = self.machine.level < 3 and bool(self.source)
-        if self.create_paths and not is_move_to_old_host:
+        body = request(self.new_container, self.variables, exact or self.keeps_image)
+        if self.create_paths:
             body["CreatePaths"] = list(self.create_paths)
-        for flag, name in (("--allow-shared", "AllowShared"), ("--allow-empty", "AllowEmpty")):
-            if flag in self.overrides and self.machine.level >= 3:
-                body[name] = True
-        return body
+        return body | documents.overrides_to_json(self.overrides)
 
     def summary(self) -> dict[str, Any]:
         """Return the step for `--json`. It holds no values of variables."""
@@ -255,7 +241,7 @@ def steps(
                 )
             container, variables = definition(wanted, instance, network.locate)
             container = replace(container, image_id=image_ids[instance.id])
-            if machine.level >= 3 and not component.is_job:
+            if not component.is_job:
                 container = replace(container, after=_started_before(wanted, instance))
             targets = frozenset((*(rule.to for rule in component.links), *component.depends_on))
             step = Step(
@@ -269,14 +255,14 @@ def steps(
                 is_job=component.is_job,
                 create_paths=component.create_paths,
             )
-            holders = [
+            candidates = [
                 machines[on] for on, name in owned if name == instance.id and not component.is_job
             ]
-            step = _compared(step, _holder(step, holders, record), network)
+            step = _compared(step, _current_host(step, candidates, record), network)
             # A Compose service whose profile is not active is left as it is, unless it moves.
-            if component_name in wanted.inactive and step.before and not step.source:
+            if component_name in wanted.inactive and step.installed and not step.source:
                 step = replace(
-                    step, action=Action.KEEP, container=step.before.container, reasons=()
+                    step, action=Action.KEEP, container=step.installed.container, reasons=()
                 )
             found.append(_with_renamed_peers(step, found))
     # Whether a job runs, or a container restarts, depends on the other steps.
@@ -303,8 +289,8 @@ def _with_renamed_peers(step: Step, earlier: Sequence[Step]) -> Step:
     are the same, but its unit has db's podman name, and must be written again. `earlier` are the
     steps before this one in start order.
     """
-    if step.action is Action.KEEP and step.before and not step.before.container.has_finished:
-        old = step.before.container
+    if step.action is Action.KEEP and step.installed and not step.installed.container.has_finished:
+        old = step.installed.container
         for other in earlier:
             if (
                 other.name in old.peers
@@ -332,7 +318,7 @@ def _started_before(wanted: Description, instance: Instance) -> tuple[str, ...]:
 
 def _must_restart(step: Step, restarts_with: Collection[str], earlier: Sequence[Step]) -> bool:
     """Return whether an unchanged container restarts because a dependency is replaced or run."""
-    if step.action is not Action.KEEP or not (step.before and step.before.running):
+    if step.action is not Action.KEEP or not (step.installed and step.installed.running):
         return False
     return any(
         other.component in restarts_with
@@ -435,10 +421,12 @@ def _has_run(job: Step, record: Record) -> bool:
     return (old, variables) == (job.container, job.variables)
 
 
-def _holder(step: Step, holders: Sequence[SurveyedHost], record: Record) -> SurveyedHost | None:
+def _current_host(
+    step: Step, candidates: Sequence[SurveyedHost], record: Record
+) -> SurveyedHost | None:
     """Return the machine with an instance's container and data, or None if the instance is new.
 
-    `holders` are the machines that have a container of this name. After an unfinished move, there
+    `candidates` are the machines with a container of this name. After an unfinished move, there
     are two. The machine on which the container runs is chosen. If it runs on both or on neither,
     the machine that the record names is chosen.
     """
@@ -447,16 +435,16 @@ def _holder(step: Step, holders: Sequence[SurveyedHost], record: Record) -> Surv
     def rank(machine: SurveyedHost) -> tuple[bool, bool]:
         return machine.containers[step.name].running, machine.id in recorded
 
-    return max(holders, key=rank) if holders else None
+    return max(candidates, key=rank) if candidates else None
 
 
-def _compared(step: Step, holder: SurveyedHost | None, network: Network) -> Step:
-    """Return the step with the action that follows from the container that `holder` has."""
-    if not holder:
+def _compared(step: Step, current_host: SurveyedHost | None, network: Network) -> Step:
+    """Return the step with the action that follows from the installed container."""
+    if not current_host:
         return step
-    installed = holder.containers[step.name]
+    installed = current_host.containers[step.name]
     old, running = installed.container, installed.running
-    step = _with_additions(step, holder, network)
+    step = _with_additions(step, current_host, network)
     new = step.container
     # The host chooses the backend ports of socket activation, so they are no difference.
     old = replace(old, ports=tuple(port._replace(backend=0) for port in old.ports))
@@ -473,15 +461,15 @@ def _compared(step: Step, holder: SurveyedHost | None, network: Network) -> Step
         reasons.insert(0, f"image {before} -> {after or new.image}")
     reasons += settings.differences(old.settings, new.settings)
     # An older gear left a container's addresses to podman. One update makes them stable.
-    if holder.level >= 3 and old.settings.networks and not old.has_identity:
+    if old.settings.networks and not old.has_stable_address:
         reasons.append("stable address")
     if installed.variables != step.variables:
         reasons.append("variables")
     # The host reports further reasons for a restart, such as an unfinished change.
     reasons += (reason for reason in installed.pending if running and reason not in reasons)
     relinked = set(old.links) != set(new.links)
-    if holder is not step.machine:
-        return replace(step, action=Action.MOVE, source=holder, reasons=reasons)
+    if current_host is not step.machine:
+        return replace(step, action=Action.MOVE, source=current_host, reasons=reasons)
     if reasons:
         if relinked:
             reasons = [*reasons, "links"]
@@ -491,13 +479,13 @@ def _compared(step: Step, holder: SurveyedHost | None, network: Network) -> Step
     return replace(step, action=Action.RELINK if relinked else Action.KEEP)
 
 
-def _with_additions(step: Step, holder: SurveyedHost, network: Network) -> Step:
+def _with_additions(step: Step, current_host: SurveyedHost, network: Network) -> Step:
     """Keep the variables and links that were set with `gear set-env` and `gear link`.
 
     Those are what the installed container has beyond what the deployment gave it. A link is
     identified by its local address and port.
     """
-    old, variables, *_ = holder.containers[step.name]
+    old, variables, *_ = current_host.containers[step.name]
     deployed, deployed_variables = _definition_of(network.record, step.name)
     own_addresses = {
         (link.from_host, link.from_port)
@@ -507,7 +495,7 @@ def _with_additions(step: Step, holder: SurveyedHost, network: Network) -> Step:
     }
     added = (link for link in old.links if (link.from_host, link.from_port) not in own_addresses)
     # `followed` corrects a link's target if this deployment moves either of its ends.
-    kept_links = (network.followed(link, holder.id, step.machine.id) for link in added)
+    kept_links = (network.followed(link, current_host.id, step.machine.id) for link in added)
     # Suppose that version 2 of the file drops DEBUG=1, and its deployment ends early because db is
     # slow. web then still has DEBUG=1 from version 1. That is no addition by the user, so the
     # variables of the previous version are not kept either.

@@ -21,6 +21,7 @@ from services.containers.deploy import (
 from services.containers.deploy.request import DeployRequest
 from services.containers.deploy.testkit import FakeHosts
 from services.containers.model import data_rules
+from services.containers.model.data_rules import Override
 
 DATABASE = {"db": {"volumes": ["./data:/data"]}}
 TO_TWO = {"hosts": "one two", "moves": {"shop": Host("two")}}
@@ -84,7 +85,7 @@ def test_a_second_checkout_starts_empty_only_on_request(hosts, deploy, tmp_path,
     deploy(DATABASE, remove=is_removed)
     with pytest.raises(Conflict, match="b/data on one is empty"):
         deploy(DATABASE, "b", dry_run=True)
-    deploy(DATABASE, "b", overrides={"--allow-empty"})
+    deploy(DATABASE, "b", overrides={Override.ALLOW_EMPTY})
     assert hosts.changes[-1] == "one PUT /container/shop-db-1"
 
 
@@ -154,25 +155,16 @@ def test_a_name_that_leads_to_two_projects_is_named(deploy, order):
 def test_what_can_be_deployed_can_be_updated(hosts, deploy, tmp_path):
     (tmp_path / "conf").write_text("x" * 42_000)
 
-    def services(tag):
+    def services(tag, count=10):
         return {
-            f"s{n}": {"image": f"app:{tag}", "volumes": ["../conf:/conf:ro"]} for n in range(10)
+            f"s{n}": {"image": f"app:{tag}", "volumes": ["../conf:/conf:ro"]} for n in range(count)
         }
 
-    hosts.two.level = 2
     with pytest.raises(Conflict, match="two versions of shop take"):
-        deploy(services(1), hosts="two", dry_run=True)
+        deploy(services(1, 200), hosts="two", dry_run=True)
     for tag in (1, 2):
         deploy(services(tag))
     assert len(json.dumps(hosts.one.records["shop"])) > 1 << 20
-
-
-def test_an_older_host_gets_what_it_can_run_with_a_warning(hosts, deploy):
-    hosts.one.level = 2
-    (warning,) = deploy({"db": {}, "web": {"depends_on": ["db"]}, "cache": {}}).warnings
-    assert "is older" in warning and hosts.one.records["shop"]["Format"] == 2
-    with pytest.raises(Conflict, match="too old for Groups"):
-        deploy({"db": {"group_add": ["video"]}})
 
 
 def test_no_history_of_a_project_loses_a_row():

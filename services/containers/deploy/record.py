@@ -4,9 +4,6 @@ A record has the current and the previous version of the deployment, and says wh
 containers and data. Each of those hosts has a copy, so the command works from any machine. This
 module also merges such copies, and finds the record that a deployment file belongs to.
 
-A *component* is an entry of a deployment file, such as web, and its *instances* are its containers,
-such as web-1 and web-2. A *run* is one execution of `gear deploy`.
-
 A machine is always given by its machine ID. For example, after the volume pgdata has moved from
 machine A to B, `current_hosts` has (B, "pgdata"), and `copies` has (A, "pgdata").
 """
@@ -29,8 +26,8 @@ from services.lib.errors import StrakeError
 FORMAT = 3
 """The highest format that this gear reads.
 
-A record is written in the lowest format that can express its settings. An older gear can thus read
-a simple record, and refuses one whose settings it would drop.
+A record is written in the lowest format that can express its settings. After a rollback of the OS,
+the gear of a base before 2027-01-03 can thus read a simple record, and refuses any other.
 """
 
 
@@ -84,11 +81,7 @@ class Record:
     copies: frozenset[tuple[str, str]] = frozenset()
     """The outdated volumes that moves have left, as (machine, volume). They may be overwritten."""
     current_hosts: frozenset[tuple[str, str]] = frozenset()
-    """Where the current data is, as (machine, volume or directory), even after `--remove`.
-
-    An older gear drops this field when it saves the record. The next run then fills it in again
-    from the volumes that the deployment's containers mount.
-    """
+    """Where the current data is, as (machine, volume or directory), even after `--remove`."""
     former: frozenset[str] = frozenset()
     """The components that a deployment had before it was removed, or its first run was undone.
 
@@ -186,16 +179,23 @@ def to_json(record: Record) -> dict[str, Any]:
 
 
 def _format(record: Record) -> int:
-    """Return the lowest format that can express the record. `newer_fields` need format 2."""
-    if any(map(file_format.level_3_fields, record.descriptions)):
+    """Return the lowest format that can express the record. `format_2_fields` need format 2."""
+    if any(map(file_format.format_3_fields, record.descriptions)):
         return 3
-    return 2 if any(map(file_format.newer_fields, record.descriptions)) else 1
+    return 2 if any(map(file_format.format_2_fields, record.descriptions)) else 1
+
+
+def upgrade(document: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a stored record with the keys that earlier releases did not write."""
+    lists = ("Homes", "Former", "Mounts", "FormerPlaces", "OwnVolumes", "RejectedImages")
+    return {**{key: [] for key in lists}, "Warned": [], "DueJobs": [], "Origin": "", **document}
 
 
 def from_json(document: Any) -> Record:
     """The inverse of `to_json`. Raises ApiError."""
     try:
         if document["Format"] <= FORMAT:
+            document = upgrade(document)
             return Record(
                 document["Name"],
                 document["Id"],
@@ -205,15 +205,15 @@ def from_json(document: Any) -> Record:
                 {machine: Contact(*pair) for machine, pair in document["Contacts"].items()},
                 frozenset((machine, name) for machine, name in document["Claims"]),
                 frozenset((machine, name) for machine, name in document["Copies"]),
-                frozenset((machine, name) for machine, name in document.get("Homes", ())),
-                frozenset(document.get("Former", ())),
-                document.get("Origin", ""),
-                frozenset(DataMount(*fields) for fields in document.get("Mounts", ())),
-                frozenset((machine, name) for machine, name in document.get("FormerPlaces", ())),
-                frozenset(document.get("OwnVolumes", ())),
-                frozenset(document.get("RejectedImages", ())),
-                frozenset(document.get("Warned", ())),
-                frozenset(document.get("DueJobs", ())),
+                frozenset((machine, name) for machine, name in document["Homes"]),
+                frozenset(document["Former"]),
+                document["Origin"],
+                frozenset(DataMount(*fields) for fields in document["Mounts"]),
+                frozenset((machine, name) for machine, name in document["FormerPlaces"]),
+                frozenset(document["OwnVolumes"]),
+                frozenset(document["RejectedImages"]),
+                frozenset(document["Warned"]),
+                frozenset(document["DueJobs"]),
             )
     except (LookupError, TypeError, ValueError, AttributeError, StrakeError) as error:
         raise ApiError("the record is damaged") from error

@@ -9,21 +9,6 @@ storage that both hosts share.
 For example, a file changes db's directory from /srv/a to /srv/b. The deployment's stored record
 says that db-1 has had its data in /srv/a, so both *places* are compared. If /srv/b is empty, the
 deployment is refused. If it has older or fewer files, there is a warning.
-
-These names come from other modules:
-
-    order                 the user's request
-    step                  what the plan does to one container on one machine
-    step.before           the container that this machine has under that name, if any
-    step.upcoming         the container as it will be installed
-    step.source           in a move, the machine that the container leaves
-    step.transfers        the volumes that gear copies from another host
-    placed_mounts         a container's mounts, with their symbolic links resolved
-    wanted.one_host       whether the deployment is a Compose project
-    record.current        the deployed version, which is missing after a removal
-    record.mounts         the place that each instance has used, for each path in the container
-    record.current_hosts  the places that have current data
-    record.former_places  the places that the data has left
 """
 
 from __future__ import annotations
@@ -58,7 +43,7 @@ def mounts_of(steps: Iterable[Step]) -> frozenset[DataMount]:
     return frozenset(
         DataMount(step.name, mount.path, step.machine.id, mount.source)
         for step in steps
-        for mount in step.upcoming.placed_mounts
+        for mount in step.new_container.resolved_mounts
         if step.action is not Action.DELETE and not mount.read_only
     )
 
@@ -76,7 +61,7 @@ def updated_mounts(
         DataMount(name, mount.path, machine.id, machine.resolved_path(mount.source))
         for machine in machines
         for name, installed in machine.containers.items()
-        for mount in installed.container.placed_mounts
+        for mount in installed.container.resolved_mounts
         if not mount.read_only
     )
     moved = {
@@ -95,9 +80,9 @@ class Relocations:
 
     data: Data
     steps: Sequence[Step]
-    order: DeployRequest
-    ask: Callable[[SurveyedHost, str], Contents | None]
-    """Returns what a place on a machine has now, or None if its gear is too old to say."""
+    request: DeployRequest
+    ask: Callable[[SurveyedHost, str], Contents]
+    """Returns what a place on a machine has now."""
     inherited: Sequence[DataMount] = ()
     """Where the project has kept its data under a former name."""
 
@@ -106,12 +91,12 @@ class Relocations:
         found = [*self.data.renamed_volumes(), *self._second_databases()]
         for step in self.steps:
             if step.action not in (Action.KEEP, Action.DELETE):
-                for mount in step.upcoming.mounts:
+                for mount in step.new_container.mounts:
                     if not is_system_path(mount.source):
                         found += self._facts(step, mount)
                         yield from self._hidden_files(step, mount)
         for facts in found:
-            yield from data_rules.enforce(facts, self.order.overrides)
+            yield from data_rules.enforce(facts, self.request.overrides)
 
     def copies_for(self, step: Step) -> list[tuple[Volume, DataPlace]]:
         """Return each writable mount of a step with the earlier place of its data, if it has one.
@@ -121,27 +106,27 @@ class Relocations:
         """
         return [
             (mount, place)
-            for mount in step.upcoming.mounts
+            for mount in step.new_container.mounts
             if not (step.action is Action.KEEP or mount.read_only or is_system_path(mount.source))
             for place in self._earlier_places(step, mount)
         ]
 
     def check_copy(self, step: Step, mount: Volume, original: DataPlace) -> list[str]:
         """Compare two places again, and return the warnings. Raises Conflict."""
-        return data_rules.enforce(self._compared(step, mount, original), self.order.overrides)
+        return data_rules.enforce(self._compared(step, mount, original), self.request.overrides)
 
     def _facts(self, step: Step, mount: Volume) -> Iterator[Facts]:
         """Yield the facts about one mount: its disk, its earlier places, and Docker's copy."""
-        machine, place = step.machine, step.upcoming.place_of(mount.source)
+        machine, place = step.machine, step.new_container.place_of(mount.source)
         if place in machine.unmounted:
             yield Facts(container=step.name, place=place, contents=Contents(is_unmounted=True))
         if not mount.read_only:
             for earlier in self._earlier_places(step, mount):
                 yield self._compared(step, mount, earlier)
-        is_new = not step.before or mount not in step.before.container.mounts
+        is_new = not step.installed or mount not in step.installed.container.mounts
         if is_new:
             yield from self._of_new_mount(step, mount)
-        is_stopped = not (step.before and step.before.running)
+        is_stopped = not (step.installed and step.installed.running)
         # podman does not see the volumes of Docker Engine. If Docker has one of the same name, the
         # project has probably run there, and the two volumes are compared.
         if mount.source in machine.docker_volumes and not step.transfers and (is_new or is_stopped):
@@ -223,21 +208,21 @@ class Relocations:
         """
         theirs = {mount.volume for mount in step.machine.mounts if mount.container == other}
         is_same = all(mount.read_only or mount in theirs for mount in step.container.volumes)
-        return self.data.wanted.one_host and is_same
+        return self.data.wanted.is_project and is_same
 
     def _second_databases(self) -> Iterator[Facts]:
         """Yield the facts about two of the plan's database servers that have one directory."""
         servers = [
             (step, mount)
             for step in self.steps
-            for mount in step.upcoming.placed_mounts
+            for mount in step.new_container.resolved_mounts
             if data_rules.is_database_directory(mount.path)
             if not (step.is_job or step.action is Action.DELETE)
         ]
         for (one, mount), (other, other_mount) in combinations(servers, 2):
             is_pair = one.machine is other.machine and one is not other
             # Two servers that both run already, and keep their volumes, are not refused now.
-            is_new = not all(step.before and step.before.running for step in (one, other))
+            is_new = not all(step.installed and step.installed.running for step in (one, other))
             is_new |= any("volumes" in step.reasons for step in (one, other))
             if is_pair and is_new and mount.shares_writes(other_mount):
                 yield Facts(
@@ -255,7 +240,7 @@ class Relocations:
         """
         record, machine = self.data.record, self.data.machines.get(earlier.machine)
         host = machine.host if machine else record.contacts[earlier.machine].locator
-        place = step.upcoming.place_of(mount.source)
+        place = step.new_container.place_of(mount.source)
         # A volume that gear has yet to copy is examined where it is now.
         holders = (transfer.source for transfer in step.transfers if transfer.volume == place)
         holder = next(holders, step.machine)
@@ -265,7 +250,7 @@ class Relocations:
             contents=self.ask(holder, place),
             earlier_place=f"{earlier.source} on {host}",
             earlier_contents=self.ask(machine, earlier.source) if machine else None,
-            is_left_behind=self.order.rollback or (holder.id, place) in record.former_places,
+            is_left_behind=self.request.rollback or (holder.id, place) in record.former_places,
         )
 
     def _hidden_files(self, step: Step, mount: Volume) -> Iterator[str]:
@@ -274,7 +259,7 @@ class Relocations:
         For example, a container has /srv/app at /app, and now also gets a volume at /app/uploads.
         It can then no longer see the files in /srv/app/uploads.
         """
-        old_mounts = step.before.container.mounts if step.before else ()
+        old_mounts = step.installed.container.mounts if step.installed else ()
         for old_mount in old_mounts:
             is_inside = old_mount.is_host_path and mount.path.startswith(f"{old_mount.path}/")
             if is_inside and mount not in old_mounts:
@@ -342,7 +327,7 @@ class Relocations:
             return True
         if earlier.source == volume.source:
             return False
-        return self.data.wanted.one_host or not self.data.record.current
+        return self.data.wanted.is_project or not self.data.record.current
 
     def _mounted_places(self, step: Step, mount: Volume) -> set[DataPlace]:
         """Return what the container's installed version writes to at a mount's path.
@@ -359,7 +344,7 @@ class Relocations:
         return {
             self._place(machine.id, old_mount.source)
             for machine, container in predecessors
-            for old_mount in container.placed_mounts
+            for old_mount in container.resolved_mounts
             if old_mount.path == mount.path and not old_mount.read_only
         }
 
@@ -385,7 +370,7 @@ class Relocations:
         If that file was /srv/v1/compose.yaml, and this one is /srv/v2/compose.yaml, /srv/v2/data
         gives /srv/v1/data. If either file is not a local one, `source` is returned as it is.
         """
-        now, last = map(posixpath.dirname, (self.order.origin, self.data.record.origin))
+        now, last = map(posixpath.dirname, (self.request.origin, self.data.record.origin))
         if not (now.startswith("/") and last.startswith("/")):
             return source
         return posixpath.normpath(posixpath.join(last, posixpath.relpath(source, now)))

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
-from services.containers.api.errors import ApiError, Conflict
+from services.containers.api.errors import Conflict
 from services.containers.api.messages import Progress
 from services.containers.deploy.record import Record
 from services.containers.deploy.record_store import RecordStore
@@ -24,14 +24,14 @@ _Volumes = list[tuple[SurveyedHost, str]]
 
 
 def choose_volumes(
-    order: DeployRequest, record: Record, machines: Mapping[str, SurveyedHost], say: Progress
+    request: DeployRequest, record: Record, machines: Mapping[str, SurveyedHost], say: Progress
 ) -> _Volumes:
     """Return the volumes that only this deployment has. Tell the user which go and which stay."""
     declared = (
-        record.own_volumes | order.description.own_volumes
-    ) - order.description.external_volumes
+        record.own_volumes | request.description.own_volumes
+    ) - request.description.external_volumes
     chosen = []
-    for key, machine in machines.items():
+    for machine_id, machine in machines.items():
         # `containers` has only the deployment's own, while `mounts` covers the whole host.
         foreign_containers = {
             mount.container for mount in machine.mounts
@@ -39,7 +39,7 @@ def choose_volumes(
         # These are the volumes on this machine that the record lists, as current or outdated, and
         # those that the deployment's containers mount.
         recorded = record.current_hosts | record.copies
-        known = {volume for recorded_key, volume in recorded if recorded_key == key}
+        known = {volume for recorded_key, volume in recorded if recorded_key == machine_id}
         known.update(
             mount.source for mount in machine.mounts if mount.container not in foreign_containers
         )
@@ -52,7 +52,7 @@ def choose_volumes(
             if foreign_users:
                 say(f"keep {label}, which {min(foreign_users)} uses")
             elif volume in declared or is_named_after_container:
-                say(f"{'would' if order.dry_run else 'will'} remove {label}")
+                say(f"{'would' if request.dry_run else 'will'} remove {label}")
                 chosen.append((machine, volume))
             else:
                 say(f"keep {label}, which is external, or not known to be the project's own")
@@ -74,14 +74,6 @@ def remove_volumes(store: RecordStore, volumes: _Volumes, say: Progress) -> None
             except Conflict as error:
                 say(f"warning: {error.message}")
                 continue
-            except ApiError as error:
-                # An older gear lacks this route, and responds with one of these statuses.
-                if error.http_status not in (404, 405):
-                    raise
-                message = f"gear on {machine.host} is too old to remove volumes"
-                raise Conflict(
-                    message, "do it there", command=f"sudo podman volume rm {volume}"
-                ) from None
             removed.add((machine.id, volume))
     finally:
         record = store.record

@@ -1,10 +1,4 @@
-"""What the user asks of `gear deploy`, and what came of it, whether on hosts or with fleet.
-
-A `Description` is one version of a deployment. Its *components* are the entries of the deployment
-file, such as web, and its *instances* are their containers, such as web-1 and web-2. A `Record` is
-what gear has stored about the deployment: its current and its previous version, and its *claims*,
-which are further containers, such as those of an unfinished run.
-"""
+"""What the user asks of `gear deploy`, and what came of it, whether on hosts or with fleet."""
 
 from __future__ import annotations
 
@@ -17,6 +11,7 @@ from services.containers.client import Host
 from services.containers.deploy import record as records
 from services.containers.deploy.description import Description
 from services.containers.deploy.record import Record
+from services.containers.model.data_rules import Override
 from services.lib.errors import StrakeError
 
 DEFAULT_TIMEOUT_S = 300
@@ -50,8 +45,7 @@ class DeployRequest:
     has_chosen_name: bool = False
     """Whether the user has passed `--name`."""
     pull: bool = False
-    overrides: frozenset[str] = frozenset()
-    """The flags of `data_rules.OVERRIDES` that the user has passed."""
+    overrides: frozenset[Override] = frozenset()
     warnings: Sequence[str] = ()
     """The warnings that reading the file has given."""
     rollback_command: str = ""
@@ -127,7 +121,7 @@ class Report(NamedTuple):
     warnings: Sequence[str] = ()
 
 
-def explain_slow(error: Slow, order: DeployRequest, after: Record, *, has_changed: bool) -> Slow:
+def explain_slow(error: Slow, request: DeployRequest, after: Record, *, has_changed: bool) -> Slow:
     """Return an error that says how to go on, and how to go back.
 
     `after` is the record that has been saved. `has_changed` is false if the run has only started
@@ -135,7 +129,7 @@ def explain_slow(error: Slow, order: DeployRequest, after: Record, *, has_change
     previous version, so its way back is `--remove`.
     """
     hint = "when it is healthy, deploy again to finish, perhaps with --timeout"
-    way_back = order.rollback_command if has_changed else ""
+    way_back = request.rollback_command if has_changed else ""
     if not after.previous:
         way_back = way_back.replace("--rollback", "--remove")
     return Slow(error.message, f"{hint}; or go back" if way_back else hint, command=way_back)

@@ -1,7 +1,6 @@
 """Carry out a plan's steps, and note each change in a `Journal`, so that it can be undone.
 
-A step creates, updates, moves or deletes one container on one host. A *component* is an entry of
-the deployment file, such as web for the containers web-1 and web-2. The rules are:
+The rules are:
 
 1. A component changes after those that it depends on. Its new containers start together, and its
    existing ones are replaced one at a time.
@@ -14,19 +13,6 @@ the deployment file, such as web for the containers web-1 and web-2. The rules a
 
 For example, a plan moves db-1 from host1 to host2, and updates web-1. gear stops db-1, copies its
 volume, starts it on host2, and replaces web-1.
-
-A *release step* is a command that runs once before a new version starts, such as a migration. It
-cannot be undone. It is either a setting of a container, or a component of its own, called a *job*.
-
-The code uses these names from other modules:
-
-- A step's `before` is the installed container, and `upcoming` is the new one. `links_to` are the
-  components that it needs, and `transfers` are the volumes to copy first. A RELINK step changes
-  only a container's links to others, without a restart.
-- A container's `after` names the containers that start before it. Its `placed_mounts` are its
-  mounts with their symbolic links resolved. `may_finish` says that it may be meant to do some work
-  and exit, because it has no port, no health check, and not the restart policy `always`.
-- `one_host` marks a Compose project, and a machine's `level` is the version of its gear's API.
 """
 
 from __future__ import annotations
@@ -53,9 +39,6 @@ from services.containers.deploy.survey import SurveyedHost, each
 from services.containers.deploy.undo import Journal, Place, Undo
 from services.containers.transfer.copy import copy_volume
 from services.lib.errors import StrakeError
-
-_LEVEL_WITH_NO_WAIT = 3
-"""The first version of gear's API that can start a container unattended."""
 
 
 @dataclass
@@ -163,9 +146,7 @@ class Rollout:
         except Slow:
             raise
         except StrakeError:
-            # Either the host's gear is too old for this check, or the undo will meet the same
-            # problem and report it.
-            pass
+            pass  # The undo will meet the same problem, and report it.
 
     def _apply(self) -> list[str]:
         """Change one component after another, and then check the containers that stay."""
@@ -218,7 +199,7 @@ class Rollout:
                 continue
             is_affected = step.action is Action.KEEP and changed & step.links_to
             # As `docker compose up --wait` does, a run without changes waits for health too.
-            is_awaited = self.wanted.one_host and not changes and _has_check(step)
+            is_awaited = self.wanted.is_project and not changes and _has_check(step)
             if is_affected or is_awaited or step.action is Action.RELINK:
                 affected.append(step)
             elif step.container.links or step.name not in self._healthy:
@@ -270,7 +251,7 @@ class Rollout:
         must_keep_order = any(step.action is Action.DELETE for step in self.steps) and any(
             steps[0].is_job for steps in pending.values()
         )
-        if self.wanted.one_host and not must_keep_order:
+        if self.wanted.is_project and not must_keep_order:
             for name, steps in pending.items():
                 if busy.isdisjoint(needs[name]) and all(map(_is_first_start, steps)):
                     return name
@@ -283,7 +264,7 @@ class Rollout:
         it may exit because a peer is not up yet (`may_need_others`). On a first start or an update,
         it may exit because its work is done (`may_finish`).
         """
-        if not self.wanted.one_host or step.machine.level < _LEVEL_WITH_NO_WAIT:
+        if not self.wanted.is_project:
             return False
         if _is_first_start(step):
             return may_need_others or step.container.may_finish
@@ -304,7 +285,7 @@ class Rollout:
 
     def _await_unchanged(self, components: Collection[str]) -> None:
         """Wait for the health checks of a project's dependencies that this run leaves alone."""
-        if self.wanted.one_host and not self.is_rollback:
+        if self.wanted.is_project and not self.is_rollback:
             unchanged = [
                 step
                 for step in self.steps
@@ -357,9 +338,9 @@ class Rollout:
         # Each change is noted for the undo before its request is sent. The host may carry out the
         # request even if the response gets lost.
         for other in self.steps:
-            if not other.before or (other.machine, other.name) == (step.machine, step.name):
+            if not other.installed or (other.machine, other.name) == (step.machine, step.name):
                 continue
-            old = other.before.container
+            old = other.installed.container
             is_leaving = other.action is Action.DELETE
             is_outdated = other.action is Action.UPDATE and other not in self._journal.changed
             if (is_leaving or is_outdated) and takes_endpoint(step, other.machine, old):
@@ -369,7 +350,7 @@ class Rollout:
             elif shares_data(step, other.machine, old):
                 # An old version must not write while a job changes its data.
                 is_migrated = is_outdated and step.action is Action.RUN
-                keeps_sharing = shares_data(step, other.machine, other.upcoming)
+                keeps_sharing = shares_data(step, other.machine, other.new_container)
                 if is_leaving or is_migrated or not keeps_sharing:
                     self._stop(other.machine, other.name)
         self._check_copies(step)
@@ -396,16 +377,16 @@ class Rollout:
         """Stop the running containers that mount a place, if the plan replaces or deletes them."""
         for step in reversed(self.steps):
             is_ending = step.action in (Action.UPDATE, Action.DELETE)
-            if is_ending and step.before and step.machine.id == place.machine:
-                mounts = step.before.container.placed_mounts
+            if is_ending and step.installed and step.machine.id == place.machine:
+                mounts = step.installed.container.resolved_mounts
                 sources = {step.machine.resolved_path(mount.source) for mount in mounts}
-                if step.before.running and place.source in sources:
+                if step.installed.running and place.source in sources:
                     self._stop(step.machine, step.name)
 
     def _bring(self, transfer: Transfer, target: SurveyedHost) -> None:
         """Stop the users of a volume, copy it to `target`, and record where it is now."""
-        volume, source, is_tracked = transfer
-        if is_tracked:  # Otherwise the deployment only reads the volume, and need not stop.
+        volume, source, is_written = transfer
+        if is_written:  # Otherwise the deployment only reads the volume, and need not stop.
             for machine in (source, target):
                 for name, installed in reversed(machine.containers.items()):
                     if volume in installed.container.named_volumes:
@@ -413,12 +394,12 @@ class Rollout:
         self.say(f"copy the volume {volume} from {source.host} to {target.host}")
         try:
             copy_volume(
-                self.client, source.host, target.host, volume, replace=True, live=not is_tracked
+                self.client, source.host, target.host, volume, replace=True, live=not is_written
             )
         except Conflict as error:
             raise Conflict(error.message, "stop that container, and deploy again") from None
         self._journal.copied_volumes[target, volume] = transfer
-        if is_tracked:
+        if is_written:
             self.store.moved(volume, source, target)
 
     def _change(self, step: Step) -> None:
@@ -432,7 +413,7 @@ class Rollout:
             self._hosts.call(step.machine, "POST", f"{step.name}/run", body)
             self._jobs_done.add(step.name)
             return
-        if step.before:
+        if step.installed:
             self._journal.touched[step.machine, step.name] = None
             self._out_of_use.add((step.machine, step.name))
         else:
@@ -467,7 +448,7 @@ class Rollout:
         self._hosts.call(step.machine, "PUT", step.name, body)
         # The host has waited for this health check before it responded, so it is not repeated.
         is_awaited = step.is_new_version and step not in self._unattended
-        if is_awaited and step.container.has_health_check and self.wanted.one_host:
+        if is_awaited and step.container.has_health_check and self.wanted.is_project:
             self._healthy.add(step.name)
 
     def _stop(self, machine: SurveyedHost, name: str) -> None:
@@ -504,7 +485,7 @@ class Rollout:
         started = [step for step in steps if step not in awaited]
         warnings = self._hosts.verify(Started=started, Needed=awaited, **more_roles)
         self._starting = still_starting
-        self._healthy.update(step.name for step in steps if self.wanted.one_host)
+        self._healthy.update(step.name for step in steps if self.wanted.is_project)
         return warnings
 
 
@@ -514,4 +495,6 @@ def _is_first_start(step: Step) -> bool:
 
 def _has_check(step: Step) -> bool:
     """Return whether the step's installed container runs, and has a health check."""
-    return bool(step.before and step.before.running and step.before.container.has_health_check)
+    return bool(
+        step.installed and step.installed.running and step.installed.container.has_health_check
+    )

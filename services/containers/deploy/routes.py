@@ -85,7 +85,7 @@ def inspect(request: Request) -> Response:
 
     These keys of the response help the command to find data:
 
-        Contents    what each volume or directory has; see `_contents_json`
+        Contents    for each volume or directory: [files, 0, identity, 0, [], its entry of Losses]
         LastWrites  the Unix time of the last write to each of those, or 0 if it is unknown
         Places      where each path leads through symbolic links: /srv/db to /var/mnt/disk/db
         Losses      for each path, "the disk of PATH is not mounted", or "" if the disk is mounted
@@ -135,7 +135,7 @@ def inspect(request: Request) -> Response:
                 for joined in container.settings.networks
             ],
             "Contents": {
-                source: _contents_json(source, found.files, found.identity)
+                source: [found.files, 0, found.identity, 0, [], storage.loss(source)]
                 for source, found in contents.items()
             },
             "LastWrites": {source: found.modified for source, found in contents.items()},
@@ -144,18 +144,6 @@ def inspect(request: Request) -> Response:
             "DockerVolumes": storage.docker_volumes(),
         }
     )
-
-
-def _contents_json(source: str, file_count: int, identity: str) -> list[object]:
-    """Describe a volume or a directory, in the list that earlier releases of gear expect.
-
-    Two hosts report the same `identity` if they see the same directory on shared storage.
-
-    The fourth and fifth values are no longer collected. The second is the time of the last write,
-    and is always sent as 0, which means unknown. That keeps an earlier release from judging the
-    data by an incomplete list. A current release reads the time from `LastWrites`.
-    """
-    return [file_count, 0, identity, 0, [], storage.loss(source)]
 
 
 def check(request: Request) -> Response:
@@ -178,10 +166,7 @@ def check(request: Request) -> Response:
         known.add(podman_name(wanted.container.name))
         if wanted.container.links:
             links.check_host()
-        # An older command sends no `Peers`. The deployment's own containers would then look like
-        # conflicts, so this check is skipped.
-        if "Peers" in fields:
-            _check_start(wanted, peers)
+        _check_start(wanted, peers)
     addressing.check_capacity(containers, [record.container for record in store.records()])
     return Response()
 

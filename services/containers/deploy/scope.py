@@ -1,22 +1,12 @@
 """Find the deployment that a request means, and contact every machine that it involves.
 
-Each host of a deployment stores its *record*, which names all of its hosts. So the user needs to
+Each host of a deployment stores its record, which names all of its hosts. So the user needs to
 name only one. For example, shop runs on host1 and host2, and the user runs `gear deploy shop.json
 host1`. gear finds the record on host1, and contacts host2 too, to move its instances away. If host2
 does not respond, the command fails. With `--abandon host2`, it goes on, and warns of the containers
 and data that stay there.
 
-In this module, `order` is the user's request, and a `key` is a machine ID.
-
-An *instance* is one container of the deployment, such as web-2, and its `on` is its host. A *result
-file* is the output of an earlier `gear deploy`, which *lists* each instance with its host. If the
-user deploys such a file, the deployment takes the listed containers over.
-
-These fields of the record are used here:
-
-    current_hosts  where the data is, as pairs of a machine ID and a volume or directory
-    contacts       how each machine is reached
-    claims         further containers that belong to the deployment, as (machine ID, name)
+If the user deploys a result file, the deployment takes over the containers that the file lists.
 """
 
 from __future__ import annotations
@@ -57,40 +47,42 @@ class Scope(NamedTuple):
     """The abandoned machines."""
 
 
-def find_scope(client: Client, order: DeployRequest) -> Scope:
+def find_scope(client: Client, request: DeployRequest) -> Scope:
     """Survey the hosts. This changes nothing. Raises StrakeError."""
-    if any(instance.on == FLEET for instance in order.description.instances):
+    if any(instance.on == FLEET for instance in request.description.instances):
         raise Invalid("the file is the result of a deployment with fleet", "pass --fleet")
-    if both := set(order.hosts) & set(order.abandoned):
+    if both := set(request.hosts) & set(request.abandoned):
         raise Invalid(f"{min(both)} is both abandoned and among the hosts")
     survey = Survey(client)
     listed = {
         instance.id: parse_host(instance.on)
-        for instance in order.description.instances
+        for instance in request.description.instances
         if instance.on
     }
-    listed = {name: host for name, host in listed.items() if host not in order.abandoned}
-    named = survey.reach(order.hosts or list(listed.values()) or [LOCAL])
+    listed = {name: host for name, host in listed.items() if host not in request.abandoned}
+    named = survey.reach(request.hosts or list(listed.values()) or [LOCAL])
     found, alive = _all_records(survey)
-    name = records.find_name(order.description, order.file_name, found, alive, order.origin)
-    stored, lost = _follow_record(survey, name, order)
+    name = records.find_name(request.description, request.file_name, found, alive, request.origin)
+    stored, lost = _follow_record(survey, name, request)
     # By default, a Compose project is named after its directory. So /srv/a/app and /srv/b/app are
     # both called app. `check_same` raises Conflict if one would replace the other, unrelated one.
-    if order.has_derived_name and name in alive:
-        records.check_same(order.description, stored, order.origin)
-    sites = _sites(order, stored, named, lost, has_hosts=bool(order.hosts or listed))
-    wanted = order.target(
+    if request.has_derived_name and name in alive:
+        records.check_same(request.description, stored, request.origin)
+    sites = _sites(request, stored, named, lost, has_hosts=bool(request.hosts or listed))
+    wanted = request.target(
         stored, {name for machine in survey.machines.values() for name in machine.names}
     )
-    listed_machines = {} if order.rollback else _listed_machines(survey, listed, stored, order)
-    if not order.rollback:
+    listed_machines = {} if request.rollback else _listed_machines(survey, listed, stored, request)
+    if not request.rollback:
         instances = (
             replace(instance, on=listed_machines.get(instance.id, ""))
             for instance in wanted.instances
         )
         wanted = replace(wanted, instances=tuple(instances))
-    moves = {name: survey.reach([host])[0].id for name, host in order.moves.items()}
-    if order.hosts and (outside := [key for key in moves.values() if key not in sites]):
+    moves = {name: survey.reach([host])[0].id for name, host in request.moves.items()}
+    if request.hosts and (
+        outside := [machine_id for machine_id in moves.values() if machine_id not in sites]
+    ):
         raise Invalid(
             f"{survey.machines[outside[0]].host} is not among the hosts", "add it to them"
         )
@@ -101,7 +93,7 @@ def find_scope(client: Client, order: DeployRequest) -> Scope:
 
 
 def _sites(
-    order: DeployRequest,
+    request: DeployRequest,
     stored: Record,
     named: Sequence[SurveyedHost],
     lost: Collection[str],
@@ -114,12 +106,12 @@ def _sites(
     machines. Otherwise, the deployment keeps its hosts, without the abandoned ones in `lost`. A
     rollback always returns to the hosts of the previous version. A removal has no sites.
     """
-    revision = stored.rollback_target() if order.rollback and stored.current else stored.current
-    if order.remove:
+    revision = stored.rollback_target() if request.rollback and stored.current else stored.current
+    if request.remove:
         return []
-    if not revision or (has_hosts and not order.rollback):
+    if not revision or (has_hosts and not request.rollback):
         return [machine.id for machine in named]
-    if not (sites := [key for key in revision.machines if key not in lost]):
+    if not (sites := [machine_id for machine_id in revision.machines if machine_id not in lost]):
         raise Conflict(f"all hosts of {stored.name} are abandoned", "name other hosts")
     return sites
 
@@ -133,9 +125,9 @@ def _abandoned(stored: Record, lost: Collection[str]) -> list[str]:
     ]
     hosts = {instance.on for instance in stored.deployed.instances}
     warnings += (
-        f"the data in {volume} is abandoned on {stored.contacts[key].locator}"
-        for key, volume in sorted(stored.current_hosts)
-        if key in lost and key not in hosts
+        f"the data in {volume} is abandoned on {stored.contacts[machine_id].locator}"
+        for machine_id, volume in sorted(stored.current_hosts)
+        if machine_id in lost and machine_id not in hosts
     )
     return warnings
 
@@ -167,7 +159,7 @@ def readable_records(machine: SurveyedHost) -> Iterator[Record]:
         yield record
 
 
-def _follow_record(survey: Survey, name: str, order: DeployRequest) -> tuple[Record, set[str]]:
+def _follow_record(survey: Survey, name: str, request: DeployRequest) -> tuple[Record, set[str]]:
     """Reach the machines that the record names. Return it, and the abandoned machines.
 
     Each machine may have a newer copy of the record, which names further machines. So this contacts
@@ -175,22 +167,32 @@ def _follow_record(survey: Survey, name: str, order: DeployRequest) -> tuple[Rec
     """
     while True:
         copies = {
-            key: copy for key, machine in survey.machines.items() if (copy := machine.record(name))
+            machine_id: copy
+            for machine_id, machine in survey.machines.items()
+            if (copy := machine.record(name))
         }
         record = records.newest(copies) if copies else Record(name)
-        needed = _needed_machines(record, order) - survey.machines.keys()
-        unreached = needed | {key for key, _ in record.current_hosts if key not in survey.machines}
-        lost = {key for key in unreached if _is_among(record.contacts[key], order.abandoned)}
+        needed = _needed_machines(record, request) - survey.machines.keys()
+        unreached = needed | {
+            machine_id
+            for machine_id, _ in record.current_hosts
+            if machine_id not in survey.machines
+        }
+        lost = {
+            machine_id
+            for machine_id in unreached
+            if _is_among(record.contacts[machine_id], request.abandoned)
+        }
         if needed <= lost:
             return record, lost
-        key = min(needed - lost)
-        host = parse_host(record.contacts[key].locator)
-        if _reach_other(survey, host) != key:
+        machine_id = min(needed - lost)
+        host = parse_host(record.contacts[machine_id].locator)
+        if _reach_other(survey, host) != machine_id:
             message = f"{host} is no longer the machine on which {name} was deployed"
             raise Conflict(message, f"if that machine is gone for good, pass --abandon {host}")
 
 
-def _needed_machines(record: Record, order: DeployRequest) -> set[str]:
+def _needed_machines(record: Record, request: DeployRequest) -> set[str]:
     """Return the machines that a request must contact.
 
     These are the deployment's hosts, and in a rollback also those of its previous version.
@@ -200,14 +202,16 @@ def _needed_machines(record: Record, order: DeployRequest) -> set[str]:
     slash, is never a reason, because gear does not copy or remove directories.
     """
     needed = {machine for machine, _ in record.containers}
-    for revision in (record.current, record.previous if order.rollback else None):
+    for revision in (record.current, record.previous if request.rollback else None):
         needed.update(revision.machines if revision else ())
     wanted = (
-        record.previous.description if order.rollback and record.previous else order.description
+        record.previous.description if request.rollback and record.previous else request.description
     )
     for machine, volume in record.current_hosts:
         is_needed = (
-            order.remove_volumes if order.remove else data.may_use(wanted, record.deployed, volume)
+            request.remove_volumes
+            if request.remove
+            else data.may_use(wanted, record.deployed, volume)
         )
         if is_needed and not volume.startswith("/"):
             needed.add(machine)
@@ -229,7 +233,7 @@ def _reach_other(survey: Survey, host: Host) -> str:
 
 
 def _listed_machines(
-    survey: Survey, listed: Mapping[str, Host], record: Record, order: DeployRequest
+    survey: Survey, listed: Mapping[str, Host], record: Record, request: DeployRequest
 ) -> dict[str, str]:
     """Return the machine ID of each instance that the file lists with a host.
 
@@ -237,15 +241,17 @@ def _listed_machines(
     the user names only host1, host2 is not contacted, because it may be gone. web-2 is then missing
     from the result, and is placed as if the file named no host for it.
     """
-    known = {parse_host(contact.locator): key for key, contact in record.contacts.items()}
+    known = {
+        parse_host(contact.locator): machine_id for machine_id, contact in record.contacts.items()
+    }
     found = {}
     for name, host in listed.items():
-        is_left_out_by_user = bool(order.hosts) and host not in order.hosts
-        key = known.get(host) if is_left_out_by_user else None
+        is_left_out_by_user = bool(request.hosts) and host not in request.hosts
+        machine_id = known.get(host) if is_left_out_by_user else None
         # A host that the user has left out, and that the record knows, is used only if it has been
         # contacted already. Any other host is contacted now.
-        if key is None or key in survey.machines:
-            found[name] = key or _reach_other(survey, host)
+        if machine_id is None or machine_id in survey.machines:
+            found[name] = machine_id or _reach_other(survey, host)
     return found
 
 
@@ -270,11 +276,11 @@ def _taken_over(survey: Survey, name: str, listed: Mapping[str, str]) -> set[tup
     # web-1 on that host. That container is not taken over.
     recorded -= {
         (on, container)
-        for key, machine in survey.machines.items()
+        for machine_id, machine in survey.machines.items()
         for other in readable_records(machine)
         if other.name != name
         for on, container in other.containers
-        if on == key
+        if on == machine_id
     }
     adopted = {
         (on, container)

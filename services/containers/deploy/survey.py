@@ -33,7 +33,7 @@ class Installed(NamedTuple):
     variables: Variables
     running: bool
     history: Mapping[str, Any] | None = None
-    """The container's previous version, or None from an older host.
+    """The container's previous version.
 
     If a deployment is undone, this document is sent back to the host unchanged. `gear rollback`
     then has the same target as before the deployment.
@@ -94,8 +94,6 @@ class SurveyedHost:
     """The TCP ports that are taken, each with its container, or "" for another program."""
     records: Mapping[str, Any]
     """The JSON record of each deployment on the host, by name."""
-    level: int = 1
-    """The version of its gear's API. Level 3 is the first that reports on directories."""
     containers: dict[str, Installed] = field(default_factory=dict)
     images: dict[str, Image] = field(default_factory=dict)
     addresses: Sequence[IPv4Interface] = ()
@@ -159,17 +157,20 @@ class Survey:
         wanted = set(containers)
 
         def ask(machine: SurveyedHost) -> None:
-            body = {"Containers": sorted(wanted & machine.names), "Images": images, "Names": names}
-            if machine.level >= 3:
-                body["Places"] = paths
+            body = {
+                "Containers": sorted(wanted & machine.names),
+                "Images": images,
+                "Names": names,
+                "Places": paths,
+            }
             data = self._client.request(machine.host, "POST", "/deployments/inspect", body).data
             machine.containers = {
                 name: Installed(
                     documents.from_record(entry["Record"]),
                     entry["Variables"],
                     entry["Running"],
-                    entry.get("History"),
-                    tuple(entry.get("Pending", ())),
+                    entry["History"],
+                    tuple(entry["Pending"]),
                 )
                 for name, entry in data["Containers"].items()
             }
@@ -179,12 +180,11 @@ class Survey:
             }
             machine.addresses = list(map(IPv4Interface, data["Addresses"]))
             machine.resolved, machine.volumes = data["Names"], frozenset(data["Volumes"])
-            machine.mounts = [Mount(*fields) for fields in data.get("Mounts", ())]
-            machine.members = [NetworkMember(*fields) for fields in data.get("Aliases", ())]
-            machine.docker_volumes = data.get("DockerVolumes", ())
-            machine.places = data.get("Places", {})
-            complaints = data.get("Losses", {}).items()
-            machine.unmounted = frozenset(path for path, text in complaints if _is_unmounted(text))
+            machine.mounts = [Mount(*fields) for fields in data["Mounts"]]
+            machine.members = [NetworkMember(*fields) for fields in data["Aliases"]]
+            machine.docker_volumes = data["DockerVolumes"]
+            machine.places = data["Places"]
+            machine.unmounted = frozenset(path for path, loss in data["Losses"].items() if loss)
 
         each(self._client, self.machines.values(), ask)
 
@@ -196,26 +196,11 @@ def volumes_of(client: Client, machine: SurveyedHost) -> frozenset[str]:
     )
 
 
-def contents_of(client: Client, machine: SurveyedHost, source: str) -> Contents | None:
-    """Return what a volume or a directory has now, or None if the host is too old to say."""
-    if machine.level < 3:
-        return None
+def contents_of(client: Client, machine: SurveyedHost, source: str) -> Contents:
+    """Return what a volume or a directory has now."""
     found = client.request(machine.host, "POST", "/deployments/inspect", {"Contents": [source]})
-    # The list is [files, last write, identity, unused, unused, complaint], where the complaint may
-    # be missing. A current host sends 0 as the last write, and has the real time in `LastWrites`.
-    files, modified, identity, *rest = found.data["Contents"][source]
-    modified = found.data.get("LastWrites", {}).get(source, modified)
-    complaint = str(rest[2]) if len(rest) > 2 else ""
-    return Contents(files, modified, identity, is_unmounted=_is_unmounted(complaint))
-
-
-def _is_unmounted(complaint: str) -> bool:
-    """Return whether a host's complaint about a directory is that its disk is not mounted.
-
-    A complaint is a sentence such as "the disk of /srv/db is not mounted", or "". A host with an
-    earlier release also complains of directories that are gone or look smaller, which is ignored.
-    """
-    return complaint.endswith("is not mounted")
+    files, _, identity, *_, loss = found.data["Contents"][source]
+    return Contents(files, found.data["LastWrites"][source], identity, is_unmounted=bool(loss))
 
 
 def each(client: Client, items: Iterable[Item], function: Callable[[Item], Value]) -> list[Value]:
@@ -234,6 +219,8 @@ def each(client: Client, items: Iterable[Item], function: Callable[[Item], Value
 
 
 def _machine(host: Host, data: Mapping[str, Any]) -> SurveyedHost:
+    if data.get("Level", 0) < documents.LEVEL:
+        raise Conflict(f"gear on {host} is too old", "update that host first")
     return SurveyedHost(
         data["Machine"],
         host,
@@ -242,5 +229,4 @@ def _machine(host: Host, data: Mapping[str, Any]) -> SurveyedHost:
         frozenset(data["Containers"]),
         {int(port): owner for port, owner in data["Ports"].items()},
         data["Deployments"],
-        data.get("Level", 1),
     )

@@ -56,8 +56,6 @@ class FakeHost:
     docker_volumes: list[str] = field(default_factory=list)
     level: int = documents.LEVEL
     architecture: str = "x86_64"
-    is_old: bool = False
-    """Whether its gear knows only the first API level."""
 
     def build(self, name: str, version: int) -> None:
         image = {"Id": image_id(f"{name} {version}"), "Created": version, "Built": True}
@@ -132,7 +130,7 @@ class FakeHost:
             **identity,
             **state,
             "Ports": self._ports(),
-            **({} if self.is_old else {"Level": self.level}),
+            "Level": self.level,
         }
 
     def _inspect(self, body: Json) -> Json:
@@ -146,23 +144,27 @@ class FakeHost:
             for name, (installed, variables, running, *_) in self.containers.items()
             if name in body["Containers"]
         }
-        for name, entry in () if self.is_old else containers.items():
+        for name, entry in containers.items():
             entry["History"] = {"Previous": self.previous.get(name)}
             entry["Pending"] = ["variables"] if name in self.pending else []
+        contents = {source: [*self._contents(source), ""] for source in body.get("Contents", ())}
         mounts = [
             [name, installed.container.image, *mount, mount.path == "/data"]
             for name, installed in self.containers.items()
             for mount in installed.container.mounts
         ]
         return {
-            **({} if self.is_old else {"Mounts": mounts}),
+            "Mounts": mounts,
             "Containers": containers,
             "Images": {name: self.images[name] for name in body["Images"] if name in self.images},
             "Names": {},
             "Addresses": [f"{self.address}/24"],
             "Volumes": list(self.volumes),
             "DockerVolumes": self.docker_volumes,
-            "Contents": {source: self._contents(source) for source in body.get("Contents", ())},
+            "Contents": contents,
+            "LastWrites": {source: found[1] for source, found in contents.items()},
+            "Places": {},
+            "Losses": {},
             "Aliases": [
                 [name, network.name, network.aliases]
                 for name, installed in self.containers.items()
@@ -186,8 +188,7 @@ class FakeHost:
 
     def _install(self, name: str, body: Json) -> None:
         request = documents.install_request(name, body)
-        assert self.level >= 3 or body.keys().isdisjoint(("After", "NoWait", "AllowShared"))
-        new = replace(request.container, has_identity=self.level >= 3)
+        new = replace(request.container, has_stable_address=True)
         if any(self._ports().get(port.external, name) != name for port in new.ports):
             raise Conflict("a port is taken")
         if new.image == "bad:1":
@@ -238,9 +239,7 @@ class FakeHosts(Client):
         if path.startswith("/container"):
             self.changes.append(line)
         text = json.dumps(body)
-        assert len(text) <= routes.MAX_JSON_BYTES or (
-            self.named(host).level >= 3 and len(text) <= routes.find(method, path)[0].max_bytes
-        )
+        assert len(text) <= routes.find(method, path)[0].max_bytes
         body = json.loads(text)
         data = self.named(host).answer(method, path.split("/")[1:], body, rest.get("query") or {})
         return Response(json.loads(json.dumps(data)))
@@ -271,12 +270,12 @@ class FakeHosts(Client):
         document = file if isinstance(file, dict) else {"Containers": file}
         name = options.pop("file_name", "app")
         options.setdefault("origin", f"/srv/{name}.json")
-        order = DeployRequest(
+        request = DeployRequest(
             file_format.from_json(document), name, list(map(parse_host, hosts.split()))
         )
         self.changes.clear()
         self.said.clear()
-        return on_hosts.deploy(self, replace(order, **options), self.said.append)
+        return on_hosts.deploy(self, replace(request, **options), self.said.append)
 
     def containers(self) -> list[dict[str, Installed]]:
         return [dict(host.containers) for host in (self.one, self.two, self.three)]

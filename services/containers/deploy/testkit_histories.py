@@ -135,7 +135,7 @@ class _History:
         options: dict[str, Any] = {"moves": {"shop": Host(host)}}
         if operation in ("rollback", "remove"):
             options = {operation: True}
-        order = DeployRequest(
+        request = DeployRequest(
             _description(checkout, data, image),
             "",
             [Host("one"), Host("two")],
@@ -148,7 +148,7 @@ class _History:
         self.hosts.changes.clear()
         self._inject("")
         try:
-            on_hosts.deploy(self.hosts, replace(order, dry_run=True), self.log.append)
+            on_hosts.deploy(self.hosts, replace(request, dry_run=True), self.log.append)
         except (Conflict, NotFound) as error:
             self.log.append(error.message)
             self._check("refusal", not self.hosts.changes, "a refusal has changed a container")
@@ -156,7 +156,7 @@ class _History:
             return
         self._inject(fault)
         try:
-            on_hosts.deploy(self.hosts, order, self.log.append)
+            on_hosts.deploy(self.hosts, request, self.log.append)
         except (ApiError, KeyboardInterrupt, Killed) as error:
             self._check(fault, bool(fault), f"the dry run has passed, but: {error}")
         else:

@@ -3,15 +3,7 @@
 The rollout notes its changes in a `Journal`, and `Undo` reverses them. For example, a rollout has
 moved db-1 and its volume from host1 to host2, and has replaced web-1, whose new version exits. The
 undo deletes db-1 on host2, copies the volume back with all new writes, and restores db-1 and then
-web-1. A *release step*, such as a migration that runs before a new version, cannot be undone.
-
-The code uses these names from other modules:
-
-- A step changes one container on one host. Its `before` is the installed container, and `upcoming`
-  is the new one.
-- A machine's `containers` are those that it had before the rollout.
-- A container's `placed_mounts` are its mounts with their symbolic links resolved.
-- A transfer `is_tracked` if the deployment writes to its volume, and does not only read it.
+web-1. A release step cannot be undone.
 """
 
 from __future__ import annotations
@@ -93,7 +85,7 @@ class Undo:
         stranded_volumes = {
             (transfer.source, volume)
             for (target, volume), transfer in self.journal.copied_volumes.items()
-            if transfer.is_tracked
+            if transfer.is_written
             and not attempt(self._bring_back, transfer, target, still_running)
         }
         for machine, name in self._touched_in_start_order():
@@ -147,11 +139,13 @@ class Undo:
         """
         if any(
             (step.machine, volume) in self.journal.copied_volumes
-            for volume in step.upcoming.named_volumes
+            for volume in step.new_container.named_volumes
         ):
             return True
-        had = step.before.container.mounts if step.before and step.before.running else ()
-        gained = [mount for mount in step.upcoming.mounts if not any(map(mount.shares_writes, had))]
+        had = step.installed.container.mounts if step.installed and step.installed.running else ()
+        gained = [
+            mount for mount in step.new_container.mounts if not any(map(mount.shares_writes, had))
+        ]
         return any(
             mount.shares_writes(other_mount)
             for machine, name in self.journal.touched
@@ -176,7 +170,8 @@ class Undo:
         self.say(f"undo: copy the volume {volume} back from {target.host} to {source.host}")
         try:
             if any(
-                step.machine is target and volume in step.upcoming.named_volumes for step in running
+                step.machine is target and volume in step.new_container.named_volumes
+                for step in running
             ):
                 raise Conflict("its container there could not be stopped")
             copy_volume(self.hosts.client, target.host, source.host, volume, replace=True)
@@ -191,12 +186,9 @@ class Undo:
         """Install a container again as it was before this run."""
         # `running` says whether the container ran, and `container.started` whether it was meant to.
         container, variables, running, history, _ = machine.containers[name]
-        was_replaced = any(
-            (step.machine, step.name) == (machine, name) for step in self.journal.changed
-        )
         self.say(f"undo: restore {name} on {machine.host}")
         unmounted = machine.unmounted.intersection(
-            mount.source for mount in container.placed_mounts
+            mount.source for mount in container.resolved_mounts
         )
         if unmounted:
             reason = f"the disk of {min(unmounted)} is not mounted"
@@ -210,14 +202,8 @@ class Undo:
             body["AllowEmpty"] = True
         # Suppose that version 2 had replaced version 1, and this run's version 3 has failed.
         # Installing version 2 again would make `gear rollback` return to 3. `History` makes it
-        # return to 1, as before this run. An older gear reports no history.
-        if history:
-            body |= {"History": history, "SkipRelease": True}
-        elif was_replaced:
-            self.say(
-                f"warning: gear on {machine.host} is older, so `gear rollback {name}` may now start"
-                " the version of this run"
-            )
+        # return to 1, as before this run.
+        body |= {"History": history, "SkipRelease": True}
         self.hosts.client.request(machine.host, "PUT", f"/container/{name}", body, progress=quiet)
         # The container was meant to run, but was down before this run. It is started again, and is
         # not required to become healthy.
@@ -238,9 +224,9 @@ class Undo:
         """
         old_host = step.source or step.machine
         old = old_host.containers.get(step.name)
-        old_mounts = old.container.placed_mounts if old else ()
+        old_mounts = old.container.resolved_mounts if old else ()
         old_sources = {mount.path: old_host.resolved_path(mount.source) for mount in old_mounts}
-        for mount in step.upcoming.placed_mounts:
+        for mount in step.new_container.resolved_mounts:
             # `step.source` is the host that a moving container has left.
             is_directory_on_other_host = step.source and mount.is_host_path
             has_other_source = old_sources.get(mount.path, mount.source) != mount.source

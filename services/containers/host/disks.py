@@ -4,7 +4,7 @@ Below the mount point of a disk that is not mounted, a directory looks new or em
 
 For example, a container has used /var/mnt/data/db, on a disk at /var/mnt/data. If that disk is
 missing after a reboot, `is_unmounted` is true, and gear does not start the container without its
-data. In this module, a `place` is such a path of the host.
+data.
 """
 
 from __future__ import annotations
@@ -40,10 +40,7 @@ def remember(place: str) -> None:
 
 def was_directory(place: str) -> bool:
     """Return whether a path was a directory when a container last started with it."""
-    document = _read(place)
-    # An earlier release did not store `is_directory`. It stored `size` or `is_volatile`, but only
-    # for a path to which a container writes. Such a path is taken to be a directory.
-    return bool(document.get("is_directory", document.get("size") or document.get("is_volatile")))
+    return bool(_read(place).get("is_directory"))
 
 
 def is_unmounted(place: str) -> bool:
@@ -65,9 +62,14 @@ def _target(place: str) -> Path:
 
 def _read(place: str) -> dict[str, Any]:
     try:
-        return dict(json.loads(_file(place).read_bytes()))
+        return _upgrade(dict(json.loads(_file(place).read_bytes())))
     except (FileNotFoundError, ValueError, TypeError):
         return {}
+
+
+def _upgrade(document: dict[str, Any]) -> dict[str, Any]:
+    """Add `is_directory`. Base 2027-01-03 stored `size` or `is_volatile` for a writable path."""
+    return {"is_directory": bool(document.get("size") or document.get("is_volatile")), **document}
 
 
 def _file(place: str) -> Path:

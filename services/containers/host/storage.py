@@ -4,7 +4,7 @@ A mount's `source` is a volume's name or a path of the host. Its *place* is the 
 leads through symbolic links. For example, if /srv/db links to /var/mnt/disk/db, the source /srv/db
 has the place /var/mnt/disk/db. Paths of the system, such as /run and /dev, never count as data.
 
-A container of a deployment records each source's place in `data_places`. Its `placed_mounts` have
+A container of a deployment records each source's place in `data_places`. Its `resolved_mounts` have
 those places as their sources. `paths.real` only puts the host's root directory before a path.
 """
 
@@ -74,7 +74,7 @@ def directories(container: Container) -> list[Volume]:
     """Return a container's mounts of the host's directories and files, apart from the system's."""
     return [
         mount
-        for mount in container.placed_mounts
+        for mount in container.resolved_mounts
         if mount.is_host_path and not is_system_path(mount.source)
     ]
 

@@ -11,6 +11,11 @@ If a step fails, `change` restores the files and the old container. The exceptio
 that can write data, and is still running but not healthy in time. It may be migrating a database,
 so it keeps running.
 
+A *record* is the file with a container's current and previous settings. An *environment* is a named
+set of variables that containers can share. A *release step* is a command that runs once before a
+new version starts, such as a migration. A *canary* is a temporary copy of a new version, which
+serves a socket-activated container's connections during its restart.
+
 The parts, from top to bottom:
 
     routes, link_routes, report_routes

@@ -56,7 +56,7 @@ def attached(wanted: Container, old: Container | None, others: Sequence[Containe
             choose(_lasting_name(wanted), subnet, preferred, taken) for subnet in subnets
         )
         attachments.append(Attachment(network.name, found.bridge, subnets, addresses))
-    return replace(wanted, attachments=tuple(attachments), has_identity=True)
+    return replace(wanted, attachments=tuple(attachments), has_stable_address=True)
 
 
 def choose(name: str, subnet: Subnet, preferred: Sequence[str], taken: Collection[str]) -> str:
@@ -156,7 +156,7 @@ def _lasting_name(container: Container) -> str:
     That is Compose's `container_name` if there is one, so the address stays if the service is
     renamed.
     """
-    return container.given_name or container.name
+    return container.container_name or container.name
 
 
 def _create(network: Network) -> PodmanNetwork | None:

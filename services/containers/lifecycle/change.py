@@ -8,12 +8,6 @@ For example, web goes from nginx:1.26 to nginx:1.27. If the new version exits, t
 back, and 1.26 runs again. The same happens if it is not healthy in time, unless it can write data.
 It may then be migrating a database, so it keeps running, its record is saved, and the error is
 `Slow`.
-
-A *first start* is the start of a container that was not running before the change, new or not.
-
-Two steps can come before the restart. A *release step* is the user's command, such as a migration,
-in a temporary container. A *canary* is a temporary copy of the new version, which serves the
-connections of a socket-activated container during the restart.
 """
 
 from __future__ import annotations
@@ -51,7 +45,7 @@ def definition(container: Container) -> Container:
         links=(),
         started=False,
         after=(),
-        has_identity=False,
+        has_stable_address=False,
         shared_sources=(),
         data_places=(),
         runtime_directories=(),

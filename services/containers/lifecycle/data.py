@@ -1,7 +1,7 @@
 """Checks a container's data on this host before the container starts.
 
 This module collects the facts, and `model.data_rules` judges them. A start is refused in these
-cases, unless `flags` has the user's override:
+cases, unless the user overrides it:
 
 - The disk of one of its directories is not mounted (`--allow-empty`).
 - A *second server* writes to its data: another copy of the same program, such as a PostgreSQL that
@@ -12,10 +12,6 @@ A *place* is the directory to which a mounted path leads through symbolic links.
 container mounts the place that gear has last checked. For example, the user changes the link
 /srv/db from /mnt/a to /mnt/b. A reboot still mounts /mnt/a. `gear restart` compares both places,
 and moves to /mnt/b unless that would lose the data.
-
-A *writer* is another container or a process that can write to a container's data. A container's
-`shared_sources` are the writers that the user has allowed. A *server directory* is a mount at a
-path that the container's image declares as a volume, or at a database's usual data directory.
 """
 
 from __future__ import annotations
@@ -32,17 +28,19 @@ from services.containers.host.writers import Writer
 from services.containers.lifecycle import deployments, store
 from services.containers.model import data_rules
 from services.containers.model.container import Container, Volume
-from services.containers.model.data_rules import Contents, Facts, Verdict
+from services.containers.model.data_rules import Contents, Facts, Override, Verdict
 from services.containers.model.names import PREFIX
 
 _TEMPORARY = ("gear-run-", "gear-release-")
 """The prefixes of the temporary containers of `gear run` and of release steps."""
 
 
-def require_disks(container: Container, flags: Collection[str] = (), *, command: str = "") -> None:
+def require_disks(
+    container: Container, overrides: Collection[Override] = (), *, command: str = ""
+) -> None:
     """Raise Conflict if the disk of one of a container's directories is not mounted."""
     for facts in _disk_facts(container):
-        data_rules.enforce(facts, flags, command=command)
+        data_rules.enforce(facts, overrides, command=command)
 
 
 def require_startable(container: Container) -> None:
@@ -51,10 +49,12 @@ def require_startable(container: Container) -> None:
         data_rules.enforce(facts, command=f"gear start {container.name}")
 
 
-def admit(new: Container, flags: Collection[str], peers: Collection[str] = ()) -> Container:
+def admit(
+    new: Container, overrides: Collection[Override], peers: Collection[str] = ()
+) -> Container:
     """Check that no second server writes to a container's data. Raises Conflict.
 
-    With `--allow-shared` in `flags`, second servers are accepted. They are added to the returned
+    With `--allow-shared`, second servers are accepted. They are added to the returned
     container's `shared_sources`, so that later starts need no flag.
 
     Args:
@@ -79,7 +79,7 @@ def admit(new: Container, flags: Collection[str], peers: Collection[str] = ()) -
             if is_allowed_by_other or mount in mounts_in_use or not new.is_server_directory(mount):
                 continue
         name = other.name if other else writer.name
-        data_rules.enforce(_writer_facts(new, mount, writer, name), flags)
+        data_rules.enforce(_writer_facts(new, mount, writer, name), overrides)
         allowed.add(_allowance(mount, writer))
     return replace(new, shared_sources=tuple(sorted(allowed)))
 
@@ -106,7 +106,7 @@ def follow_links(
     old: Container,
     new: Container,
     progress: Progress,
-    flags: Collection[str] = (),
+    overrides: Collection[Override] = (),
     *,
     is_rollback: bool = False,
 ) -> Container:
@@ -123,9 +123,9 @@ def follow_links(
         return replace(new, data_places=())
     places = {source: storage.resolved(source) for source in storage.data_directories(new)}
     new = replace(new, data_places=tuple(places.items()))
-    # `placed_mounts` are the mounts with each source replaced by its place.
-    old_places = {mount.path: mount.source for mount in old.placed_mounts}
-    for path, place, read_only in new.placed_mounts:
+    # `resolved_mounts` are the mounts with each source replaced by its place.
+    old_places = {mount.path: mount.source for mount in old.resolved_mounts}
+    for path, place, read_only in new.resolved_mounts:
         if not read_only and old_places.get(path, place) != place:
             facts = Facts(
                 container=new.name,
@@ -135,7 +135,7 @@ def follow_links(
                 earlier_contents=storage.contents(old_places[path]),
                 is_left_behind=is_rollback or deployments.is_left_behind(place),
             )
-            for warning in data_rules.enforce(facts, flags, command="gear deploy"):
+            for warning in data_rules.enforce(facts, overrides, command="gear deploy"):
                 progress(f"warning: {warning}")
     return new
 
@@ -145,7 +145,7 @@ def warnings(container: Container) -> Iterator[str]:
     name = container.name
     for verdict, reason in map(data_rules.judge, _start_facts(container)):
         if verdict is not Verdict.FINE:
-            flag = data_rules.OVERRIDES[verdict]
+            flag = data_rules.OVERRIDES[verdict].flag
             yield f"{reason}; that also holds at boot, unless you use `gear start {name} {flag}`"
     for source in storage.replaced(container):
         yield f"{source} has been replaced, but {name} has the old one until it is restarted"
@@ -158,7 +158,7 @@ def describe(container: Container) -> dict[str, Any]:
     relinked = storage.relinked(container)
     shared = _other_writers(container)
     found: dict[str, Any] = {source: {"SharedWith": names} for source, names in shared.items()}
-    for mount, placed in zip(container.mounts, container.placed_mounts, strict=True):
+    for mount, placed in zip(container.mounts, container.resolved_mounts, strict=True):
         if placed in storage.directories(container):
             found.setdefault(mount.source, {}).update(
                 Place=storage.real_path(placed.source),
@@ -238,11 +238,11 @@ def _second_servers(container: Container, *, with_stopped: bool) -> Iterator[tup
         # `is_exact` means that the writer mounts this very directory. One that mounts a parent or a
         # subdirectory is a second server only if the mount is a server directory.
         is_same_data = writer.is_exact or container.is_server_directory(mount)
-        is_allowed = _allowance(mount, writer) in container.shared_sources
-        # Earlier releases stored some allowed writers by their image, as `SOURCE:image NAME`.
-        is_allowed |= any(
-            f"{mount.source}:image {name}" in container.shared_sources for name in theirs
-        )
+        allowances = {
+            _allowance(mount, writer),
+            *(f"{mount.source}:image {name}" for name in theirs),
+        }
+        is_allowed = not allowances.isdisjoint(container.shared_sources)
         is_same_server = bool(ours & theirs)
         is_one_off = writer.name.startswith(_TEMPORARY)
         if is_same_server and is_same_data and not (is_allowed or is_one_off):

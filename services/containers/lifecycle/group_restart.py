@@ -47,9 +47,8 @@ def _only_needs_restart(container: Container) -> bool:
     # `relinked`: a mounted path leads through a symbolic link that now points elsewhere.
     # `is_unfinished`: the unit file does not match the stored container, as after a power cut.
     is_outdated = storage.relinked(container) or is_unfinished(container, variables)
-    # A container from an older gear lacks `has_identity`, and must first get a stable host name and
-    # address. A socket-activated one must have its connections diverted during the restart.
-    is_plain = container.has_identity and not container.socket_activated
+    # The connections of a socket-activated container must be diverted during its restart.
+    is_plain = container.has_stable_address and not container.socket_activated
     return bool(
         is_running and is_plain and not (is_outdated or storage.missing_directories(container))
     )

@@ -2,9 +2,6 @@
 
 The operations that install, start and stop a container call these functions. A refusal is a
 Conflict, and each string that a function yields is a warning for the user.
-
-A container's `Record` has its current and its previous settings. The parameter `existing` names the
-volumes that the host has.
 """
 
 from __future__ import annotations
@@ -31,16 +28,15 @@ def removed_volumes(record: Record, new: Container, existing: Collection[str]) -
         yield f"the volume {volume} has been removed, so {new.name} starts with an empty one"
 
 
-def check_given_name(
+def check_container_name(
     container: Container, others: Sequence[Container], peers: Collection[str]
 ) -> None:
     """Raise Conflict if another container already has this container's `container_name`.
 
     podman would replace that other container at the start. The name may be taken over from one of
-    the `peers`, which are the containers of the same deployment. The code calls Compose's
-    `container_name` the *given name*.
+    the `peers`, which are the containers of the same deployment.
     """
-    if not (name := container.given_name):
+    if not (name := container.container_name):
         return
     owner = next((other.name for other in others if other.podman_name == name), "")
     if owner and owner not in peers:

@@ -8,18 +8,6 @@ restarts the container, and undoes that if it fails.
 For example, `gear install nginx:1.27 web` replaces a web that runs nginx:1.26. `install` pulls the
 image, and `_completed` adds what gear chooses, such as ports and addresses. When the new version is
 healthy, the record has 1.27 as current and 1.26 as previous. `roll_back` exchanges the two.
-
-Some terms:
-
-- `overrides` are the flags with which the user overrides a refusal, such as `--allow-empty`.
-- A container is `started` if it is meant to run, now and after a reboot. Whether it really runs is
-  a separate question, which `network.process_of` answers.
-- A *release step* is a command that runs once before a new version starts, such as a migration.
-- A *canary* is a temporary container that answers requests while the real one is replaced.
-- A *hold* is a container that never runs, and keeps `podman system prune` away from images and
-  volumes. To *pin* an image is to give it a tag for the same purpose.
-- A volume is *used* once the container has run with it. If a used volume is missing at a later
-  start, the user is warned.
 """
 
 from __future__ import annotations
@@ -57,6 +45,7 @@ from services.containers.lifecycle.store import Record
 from services.containers.lifecycle.transaction import Transaction, read
 from services.containers.links import runtime as link_runtime
 from services.containers.model.container import Container, Port, checked_volumes, normal_path
+from services.containers.model.data_rules import Override
 from services.containers.model.documents import InstallRequest
 from services.containers.model.environment import Variables
 from services.containers.model.link import Link
@@ -218,7 +207,7 @@ def start(
     progress: Progress,
     *,
     restart: bool = False,
-    overrides: Collection[str] = (),
+    overrides: Collection[Override] = (),
 ) -> Result:
     """Start a container, or its sockets, now and after every reboot.
 
@@ -241,15 +230,14 @@ def start(
                 progress(f"warning: {warning}")
         if not old.started and not local_images.find_image(new.image_id):
             raise NotFound(f"the image of {name}, {new.image}, is gone", f"install {name} again")
-        if overrides or not is_running:
+        if Override.ALLOW_SHARED in overrides or not is_running:
             new = data.admit(new, overrides)
         elif restart:
             # The unit makes this check at each start too. But by then, the running container
             # would have been stopped for nothing.
             data.require_startable(new)
         # Give the container its addresses, unless this only restarts one that has them already.
-        # `has_identity` is false if an older gear has installed it, and left the choice to podman.
-        if launches and not (is_running and old.has_identity):
+        if launches and not (is_running and old.has_stable_address):
             new = addressing.attached(new, old, _others(name))
         variables = store.find_variables(new.environment_id) or {}
         # The user may start web before the db that it needs, so a start does not wait for health.
@@ -466,7 +454,7 @@ def _admitted(
         new = addressing.attached(new, before.previous or before.container, others)
     data.require_disks(new, request.overrides)
     runs_release_step = bool(new.settings.release) and not request.skip_release
-    if new.started or runs_release_step or request.overrides:
+    if new.started or runs_release_step or Override.ALLOW_SHARED in request.overrides:
         return data.admit(new, request.overrides)
     return new
 
@@ -572,9 +560,9 @@ def _completed(
         runtime_directories=storage.runtime_directories(wanted),
         shared_sources=old.shared_sources if old else (),
         peer_names=tuple(
-            (other.name, other.given_name)
+            (other.name, other.container_name)
             for other in others
-            if other.given_name and other.name in wanted.peers
+            if other.container_name and other.name in wanted.peers
         ),
         has_finished=wanted.has_finished and not wanted.started,
     )
@@ -624,7 +612,7 @@ def check_host(
     created: Collection[str] = (),
     peers: Collection[str] = (),
     *,
-    overrides: Collection[str] = (),
+    overrides: Collection[Override] = (),
 ) -> None:
     """Check that the host has what a container names, and that its unit is gear's to write.
 
@@ -640,7 +628,7 @@ def check_host(
     addressing.check(
         container, installed.container if installed else None, _others(container.name), peers
     )
-    guards.check_given_name(container, _others(container.name), peers)
+    guards.check_container_name(container, _others(container.name), peers)
     data.require_disks(container, overrides)
     storage.check_volume_options(container)
     for device in (mapping.partition(":")[0] for mapping in container.settings.devices):

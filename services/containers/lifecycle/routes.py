@@ -1,7 +1,6 @@
 """The API's routes that change containers and environments.
 
-An *environment* is a named set of variables, which several containers can share. The routes are
-those of geard, an earlier container daemon whose API gear implements.
+The routes are those of geard, an earlier container daemon whose API gear implements.
 """
 
 from __future__ import annotations
@@ -18,7 +17,8 @@ from services.containers.lifecycle import (
 )
 from services.containers.lifecycle.change import has_newer_variables
 from services.containers.lifecycle.operations import Result
-from services.containers.model import data_rules, documents
+from services.containers.model import documents
+from services.containers.model.data_rules import Override
 from services.lib import files
 
 
@@ -141,14 +141,9 @@ def set_environment(request: Request) -> Response:
     return Response()
 
 
-def _overrides(request: Request) -> frozenset[str]:
-    """Return the flags `--allow-shared` and `--allow-empty`, as far as the request sets them.
-
-    Without the first, gear refuses to start a container if another copy of the same server writes
-    to its data. Without the second, it refuses an empty mount whose earlier place still has files.
-    """
-    shared, empty = request.flag("shared"), request.flag("empty")
-    return data_rules.given_flags(allow_shared=shared, allow_empty=empty)
+def _overrides(request: Request) -> set[Override]:
+    parameters = {"shared": Override.ALLOW_SHARED, "empty": Override.ALLOW_EMPTY}
+    return {override for name, override in parameters.items() if request.flag(name)}
 
 
 def _state(result: Result) -> str:

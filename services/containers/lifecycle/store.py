@@ -24,7 +24,10 @@ from services.lib.errors import StrakeError
 from services.lib.runtime import locks
 
 FORMAT = 3
-"""A record has the lowest format that has its settings, so that an older gear cannot drop them."""
+"""A record has the lowest format that has its settings.
+
+After a rollback of the OS, the gear of a base before 2027-01-03 thus cannot drop any of them.
+"""
 _PREVIOUS_KEYS = {1: "Previous", 2: "NewerPrevious", 3: "Previous3"}
 """The field for a previous version, by the format that it needs."""
 _Value = TypeVar("_Value")
@@ -116,7 +119,7 @@ def find_variables(identifier: str) -> Variables | None:
 
 def record_text(record: Record) -> str:
     return _text(
-        documents.level_of(record.container),
+        documents.format_of(record.container),
         Container=documents.to_record(record.container),
         **history(record),
         **({"Volumes": sorted(record.volumes)} if record.volumes else {}),
@@ -126,7 +129,7 @@ def record_text(record: Record) -> str:
 def history(record: Record) -> dict[str, Any]:
     """Return a record's previous version. An older gear sees none, if it would misread it."""
     previous = record.previous
-    key = _PREVIOUS_KEYS[documents.level_of(previous) if previous else 1]
+    key = _PREVIOUS_KEYS[documents.format_of(previous) if previous else 1]
     return {
         "Previous": None,
         key: previous and documents.to_record(previous),
@@ -134,12 +137,17 @@ def history(record: Record) -> dict[str, Any]:
     }
 
 
+def upgrade(document: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a record or a history with its previous version under `Previous`."""
+    versions = (document[key] for key in _PREVIOUS_KEYS.values() if document.get(key))
+    return {**document, "Previous": next(versions, document["Previous"])}
+
+
 def with_history(record: Record, document: Mapping[str, Any]) -> Record:
     """Return a record with the previous version from `history`. Raises Invalid."""
     try:
-        stored = next(
-            filter(None, map(document.get, _PREVIOUS_KEYS.values())), document["Previous"]
-        )
+        document = upgrade(document)
+        stored = document["Previous"]
         previous = documents.from_record(stored) if stored else None
         variables = document["PreviousVariables"]
         variables = variables and environment.checked(variables)

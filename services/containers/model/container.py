@@ -1,9 +1,4 @@
-"""The definition of a container, and the forms of its parts on the command line.
-
-gear, the program that runs containers as systemd units, stores one `Container` for each. Its API
-comes from geard, an earlier container daemon. A *deployment* is a group of containers that `gear
-deploy` installs together, such as a Compose project.
-"""
+"""The definition of a container, and the forms of its parts on the command line."""
 
 from __future__ import annotations
 
@@ -168,7 +163,7 @@ class Container:
     podman fails if it is given such a limit without the controllers.
     """
     attachments: tuple[Attachment, ...] = ()
-    has_identity: bool = False
+    has_stable_address: bool = False
     """Whether its host name and addresses stay the same at each start.
 
     It is false for a container that an older gear has installed. podman then chooses the host name
@@ -177,7 +172,7 @@ class Container:
     shared_sources: tuple[str, ...] = ()
     """The other programs that may write to its data, because the user passed `--allow-shared`.
 
-    Each is `SOURCE:WRITER`, such as `/srv/db:old-db`.
+    Each is `SOURCE:WRITER`, such as `/srv/db:old-db`, or `SOURCE:image NAME`.
     """
     runtime_directories: tuple[str, ...] = ()
     """The mounted directories of the host that must be made again after a reboot."""
@@ -198,7 +193,7 @@ class Container:
             self,
             settings=replace(self.settings, networks=networks, labels=labels),
             attachments=tuple(attachment._replace(addresses=()) for attachment in self.attachments),
-            has_identity=False,
+            has_stable_address=False,
         )
 
     def attachment(self, network: str) -> Attachment | None:
@@ -209,7 +204,7 @@ class Container:
     @property
     def hostname(self) -> str:
         """The host name inside, or an empty string if podman chooses it."""
-        if self.settings.hostname or not self.has_identity or self.shares_network:
+        if self.settings.hostname or not self.has_stable_address or self.shares_network:
             return self.settings.hostname
         return names.host_name(self.name)
 
@@ -246,10 +241,10 @@ class Container:
 
     @property
     def podman_name(self) -> str:
-        return self.given_name or names.podman_name(self.name)
+        return self.container_name or names.podman_name(self.name)
 
     @property
-    def given_name(self) -> str:
+    def container_name(self) -> str:
         """The name that the user has chosen for podman's container, if any."""
         labels = (label for label in self.settings.labels if label.startswith(NAME_LABEL))
         return next(labels, "").removeprefix(NAME_LABEL)
@@ -295,7 +290,7 @@ class Container:
         )
 
     @property
-    def placed_mounts(self) -> tuple[Volume, ...]:
+    def resolved_mounts(self) -> tuple[Volume, ...]:
         """The mounts as podman gets them: each path in `data_places` is replaced by its target."""
         return tuple(mount._replace(source=self.place_of(mount.source)) for mount in self.mounts)
 

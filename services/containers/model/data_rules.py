@@ -2,7 +2,7 @@
 
 A *place* is a directory, a file or a volume that a container mounts. `gear deploy` and the
 container's host both collect `Facts` about a mount, and `judge` gives the verdict. Only four
-verdicts refuse a start, and `OVERRIDES` has the flag that overrides each:
+verdicts refuse a start, and `OVERRIDES` has the override of each:
 
 1. UNMOUNTED: the place's disk is not mounted.
 2. SECOND_SERVER: a second copy of the same server writes there.
@@ -39,11 +39,23 @@ class Verdict(Enum):
     OUTDATED = auto()
 
 
-OVERRIDES: Mapping[Verdict, str] = {
-    Verdict.UNMOUNTED: "--allow-empty",
-    Verdict.SECOND_SERVER: "--allow-shared",
-    Verdict.EMPTY: "--allow-empty",
-    Verdict.OUTDATED: "--use-outdated",
+class Override(Enum):
+    """The user's decision to go on in spite of a refusal."""
+
+    ALLOW_EMPTY = auto()
+    ALLOW_SHARED = auto()
+    USE_OUTDATED = auto()
+
+    @property
+    def flag(self) -> str:
+        return f"--{self.name.lower().replace('_', '-')}"
+
+
+OVERRIDES: Mapping[Verdict, Override] = {
+    Verdict.UNMOUNTED: Override.ALLOW_EMPTY,
+    Verdict.SECOND_SERVER: Override.ALLOW_SHARED,
+    Verdict.EMPTY: Override.ALLOW_EMPTY,
+    Verdict.OUTDATED: Override.USE_OUTDATED,
 }
 _COPY = "stop the containers, and copy the data with its owners and times"
 _REMEDIES = {
@@ -83,7 +95,7 @@ class Facts:
     container: str
     place: str
     contents: Contents | None = None
-    """None if nobody has looked, or the host is too old to say."""
+    """None if nobody has looked."""
     second_server: str = ""
     """If a second server uses the place, the words for the error, as in `shop-db-1 also writes`."""
     earlier_place: str = ""
@@ -133,30 +145,18 @@ def judge(facts: Facts) -> tuple[Verdict, str]:
     return Verdict.FINE, ""
 
 
-def enforce(facts: Facts, flags: Collection[str] = (), *, command: str = "") -> list[str]:
-    """Return the warnings about a mount. Raises Conflict unless `flags` override the verdict.
+def enforce(facts: Facts, overrides: Collection[Override] = (), *, command: str = "") -> list[str]:
+    """Return the warnings about a mount. Raises Conflict unless the verdict is overridden.
 
     Args:
         command: the command that the hint recommends, such as `gear deploy`, if the running
             command does not have the flag.
     """
     verdict, reason = judge(facts)
-    if (flag := OVERRIDES.get(verdict)) and flag not in flags:
-        override = f"use `{command} {flag}`" if command else f"pass {flag}"
-        raise Conflict(reason, f"{facts.remedy or _REMEDIES[verdict]}; or {override} to go on")
+    if (override := OVERRIDES.get(verdict)) and override not in overrides:
+        advice = f"use `{command} {override.flag}`" if command else f"pass {override.flag}"
+        raise Conflict(reason, f"{facts.remedy or _REMEDIES[verdict]}; or {advice} to go on")
     return [reason] if verdict is Verdict.UNKNOWN else []
-
-
-def given_flags(
-    *, allow_empty: bool = False, allow_shared: bool = False, use_outdated: bool = False
-) -> frozenset[str]:
-    """Return the flags that the user has passed, as `OVERRIDES` spells them."""
-    given = {
-        "--allow-empty": allow_empty,
-        "--allow-shared": allow_shared,
-        "--use-outdated": use_outdated,
-    }
-    return frozenset(flag for flag, is_given in given.items() if is_given)
 
 
 def is_database_directory(path: str) -> bool:

@@ -8,13 +8,13 @@ one more field, `Installed`, for what gear has filled in.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import replace
 from typing import Any, NamedTuple
 
 from services.containers.api.errors import Invalid
 from services.containers.api.messages import known_fields
-from services.containers.model import data_rules, environment, settings
+from services.containers.model import environment, settings
 from services.containers.model.container import (
     DEFAULT_SLICE,
     UNLIMITED_SLICE,
@@ -28,6 +28,7 @@ from services.containers.model.container import (
     checked_volumes,
     normal_path,
 )
+from services.containers.model.data_rules import Override
 from services.containers.model.environment import Variables
 from services.containers.model.link import links_from_json
 from services.containers.model.names import check_image, check_name
@@ -59,13 +60,9 @@ _REQUEST_FIELDS: Mapping[str, type] = {
     "Finished": bool,
     **settings.TYPES,
 }
+_OVERRIDE_FIELDS = {Override.ALLOW_SHARED: "AllowShared", Override.ALLOW_EMPTY: "AllowEmpty"}
 LEVEL = 3
-"""The level of this gear's API, by which a client knows which fields a host obeys.
-
-A host that reports no level has level 1. Level 2 adds the fields that `newer_fields` lists. Level 3
-adds those that `settings.level_3_fields` lists, the fields `After`, `AllowShared`, `AllowEmpty`,
-`DataPlaces` and `NoWait`, stable addresses, and reports about directories.
-"""
+"""The level of this gear's API. `gear deploy` refuses a host that reports a lower one."""
 
 
 class EnvironmentRequest(NamedTuple):
@@ -103,8 +100,7 @@ class InstallRequest(NamedTuple):
     """
     create_paths: tuple[str, ...] = ()
     """Directories of the host that are created if they are missing."""
-    overrides: frozenset[str] = frozenset()
-    """Which of the flags `--allow-empty` and `--allow-shared` the user has passed."""
+    overrides: frozenset[Override] = frozenset()
     no_wait: bool = False
     """Whether to skip the health check and accept an early exit, because the caller checks later.
     """
@@ -161,8 +157,8 @@ def install_request(name: str, document: object) -> InstallRequest:
         data_places=_data_places(fields.get("DataPlaces", {})),
     )
     created = fields.get("CreatePaths", ())
-    if container.given_name:
-        check_name(container.given_name)
+    if container.container_name:
+        check_name(container.container_name)
     return InstallRequest(
         container,
         variables,
@@ -172,9 +168,8 @@ def install_request(name: str, document: object) -> InstallRequest:
         skip_release=fields.get("SkipRelease", False),
         history=fields.get("History"),
         create_paths=tuple(mount.source for mount in container.volumes if mount.source in created),
-        overrides=data_rules.given_flags(
-            allow_empty=fields.get("AllowEmpty", False),
-            allow_shared=fields.get("AllowShared", False),
+        overrides=frozenset(
+            override for override, key in _OVERRIDE_FIELDS.items() if fields.get(key)
         ),
         no_wait=fields.get("NoWait", False),
     )
@@ -189,8 +184,8 @@ def default_slice(process: settings.Settings) -> str:
     return UNLIMITED_SLICE if process.memory else DEFAULT_SLICE
 
 
-def newer_fields(container: Container) -> list[str]:
-    """Return the fields of a container that a gear of API level 1 would not obey.
+def format_2_fields(container: Container) -> list[str]:
+    """Return the fields of a container that record format 1 lacks.
 
     Those are all `settings` that differ from their defaults, and a port's `Address` and `Protocol`.
     """
@@ -199,11 +194,11 @@ def newer_fields(container: Container) -> list[str]:
     return [*own, *sorted(of_ports - {"Internal", "External"})]
 
 
-def level_of(container: Container) -> int:
-    """Return the lowest API level that obeys a container's settings."""
-    if settings.level_3_fields(container.settings) or container.lacks_working_directory:
+def format_of(container: Container) -> int:
+    """Return the lowest record format that has a container's settings."""
+    if settings.format_3_fields(container.settings) or container.lacks_working_directory:
         return 3
-    return 2 if newer_fields(container) else 1
+    return 2 if format_2_fields(container) else 1
 
 
 def environment_request(document: object) -> EnvironmentRequest:
@@ -220,6 +215,10 @@ def environment_request(document: object) -> EnvironmentRequest:
         variables if "Variables" in fields else None,
         source,
     )
+
+
+def overrides_to_json(overrides: Collection[Override]) -> dict[str, bool]:
+    return {key: True for override, key in _OVERRIDE_FIELDS.items() if override in overrides}
 
 
 def variables_to_json(variables: Variables) -> list[dict[str, str]]:
@@ -284,7 +283,7 @@ def to_record(container: Container) -> dict[str, Any]:
     optional = {
         "HasControllers": container.has_controllers,
         "Attachments": container.attachments,
-        "HasIdentity": container.has_identity,
+        "HasIdentity": container.has_stable_address,
         "SharedSources": container.shared_sources,
         "DataPlaces": dict(container.data_places),
         "RuntimeDirectories": container.runtime_directories,
@@ -318,7 +317,7 @@ def from_record(document: Mapping[str, Any]) -> Container:
             )
             for name, bridge, subnets, addresses in installed.get("Attachments", ())
         ),
-        has_identity=installed.get("HasIdentity", False),
+        has_stable_address=installed.get("HasIdentity", False),
         shared_sources=tuple(installed.get("SharedSources", ())),
         data_places=tuple(installed.get("DataPlaces", {}).items()),
         runtime_directories=tuple(installed.get("RuntimeDirectories", ())),

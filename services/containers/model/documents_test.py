@@ -108,7 +108,7 @@ def test_ports_have_addresses_and_protocols():
 
 def test_only_settings_that_are_used_need_a_newer_gear():
     plain = documents.install_request("web", {"Image": "a", "StopTimeout": 10}).container
-    assert documents.newer_fields(plain) == []
+    assert documents.format_2_fields(plain) == []
     request = {
         "Image": "a",
         "Entrypoint": [],
@@ -118,7 +118,7 @@ def test_only_settings_that_are_used_need_a_newer_gear():
         "Ports": [{"Internal": 53, "Protocol": "udp"}],
     }
     container = documents.install_request("web", request).container
-    assert documents.newer_fields(container) == [*list(request)[1:-1], "Protocol"]
+    assert documents.format_2_fields(container) == [*list(request)[1:-1], "Protocol"]
     assert (container.settings.memory, container.slice) == (1536 << 20, "container")
     assert (
         documents.from_record(json.loads(json.dumps(documents.to_record(container)))) == container

@@ -317,7 +317,7 @@ class _Field(NamedTuple):
 
 
 _CAPABILITIES = _texts(r"[A-Za-z_]+", "NET_ADMIN")
-_SINCE_LEVEL_3: Mapping[str, _Field] = {
+_SINCE_FORMAT_3: Mapping[str, _Field] = {
     "Groups": _Field("groups", list, _texts(r"\w[\w.-]*", "video or 44")),
     "SearchDomains": _Field("search_domains", list, _texts(r"[\w.-]+", "example.org")),
     "ResolverOptions": _Field("resolver_options", list, _texts(r"[\w:-]+", "ndots:2")),
@@ -371,7 +371,7 @@ FIELDS: Mapping[str, _Field] = {
     "NameServers": _Field("name_servers", list, _texts(r"[0-9a-fA-F.:]+", "192.0.2.53")),
     "Sysctls": _Field("sysctls", list, _texts(r"[\w./-]+=[^,]*", "net.core.somaxconn=1024")),
     "Ulimits": _Field("ulimits", list, _texts(r"[a-z]+=-?\d+(:-?\d+)?", "nofile=1024:4096")),
-    **_SINCE_LEVEL_3,
+    **_SINCE_FORMAT_3,
 }
 TYPES: Mapping[str, type] = {name: setting.kind for name, setting in FIELDS.items()}
 DEFAULT = Settings()
@@ -394,9 +394,9 @@ def to_json(settings: Settings) -> dict[str, Any]:
     return {name: FIELDS[name].write(getattr(settings, FIELDS[name].attribute)) for name in names}
 
 
-def level_3_fields(settings: Settings) -> list[str]:
-    """Return the fields that a gear of API level 2 would not obey."""
-    found = [name for name in differences(settings, DEFAULT) if name in _SINCE_LEVEL_3]
+def format_3_fields(settings: Settings) -> list[str]:
+    """Return the fields that record format 2 lacks."""
+    found = [name for name in differences(settings, DEFAULT) if name in _SINCE_FORMAT_3]
     found += (name for network in settings.networks for name in _addressing_json(network))
     if not all(label.isprintable() for label in settings.labels):
         found.append("Labels with special characters")

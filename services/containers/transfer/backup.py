@@ -37,7 +37,7 @@ from services.lib.errors import StrakeError
 FORMAT = 2
 """The newest format, which can have directories of the host.
 
-A backup that has only volumes is written as format 1, so that an older gear can read it.
+A backup that has only volumes is written as format 1, which bases before 2027-01-03 can read.
 """
 _MANIFEST = "manifest.json"
 _CHUNK_BYTES = 256 * 1024
@@ -180,7 +180,6 @@ def load(
                     f"cannot replace {new.volume}, because it is or has a mount point",
                     f"unpack {old.member} from the backup there yourself, and pass --volumes-only",
                 )
-            # An older host does not report `HasFiles`. It refuses later, when it gets the archive.
             if not replace and present.get("HasFiles"):
                 hint = "pass --replace to discard them; `gear backup` can save them first"
                 raise Conflict(f"{new.label} has files already", hint)

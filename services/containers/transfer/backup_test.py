@@ -29,6 +29,8 @@ class Host:
                 (self.started.add if state == "started" else self.started.remove)(name)
                 if state == "stopped" and query != {"temporary": "1"}:
                     self.at_boot.remove(name)
+            case "GET", ["deployments"]:
+                return Response({"Containers": [], "Deployments": {}})
             case "GET", ["volume", name] if name in self.volumes:
                 return Response({"HasFiles": True})
             case "GET", ["volume", name, "archive"]:

@@ -3,9 +3,6 @@
 See podman-systemd.unit(5). Most options are passed in `PodmanArgs=`, whose quoting is the same in
 every podman since 4.4. Quadlet's keys for single options are mostly avoided, because they were
 added in different versions and each has its own quoting rules.
-
-Several lines depend on `has_identity`, which means that the container has a stable host name and
-addresses. It is false for one that an older gear has installed, whose unit lacks those lines.
 """
 
 from __future__ import annotations
@@ -60,7 +57,7 @@ def text(container: Container, variables: Variables | None = None, *more_options
     process, podman_secrets = container.settings, secrets.of(container, variables or {})
     arguments = (*_options(container), *(secret.option for secret in podman_secrets), *more_options)
     has_own_timeout = process.stop_timeout != DEFAULT_STOP_TIMEOUT_S
-    host_paths = [mount.source for mount in container.placed_mounts if mount.is_host_path]
+    host_paths = [mount.source for mount in container.resolved_mounts if mount.is_host_path]
     at_boot = container.started and not container.socket_activated
     wanted_by = ["multi-user.target", *_network_owners(container)]
     sections = {
@@ -146,7 +143,7 @@ def _clean_exits(container: Container) -> str:
     So 137 counts as a failure where the result matters: with `Restart=on-failure`, and for a job,
     which is a container that may finish its work and exit.
     """
-    is_job = container.has_identity and container.may_finish
+    is_job = container.has_stable_address and container.may_finish
     return "143" if is_job or container.settings.restart == "on-failure" else "137 143"
 
 
@@ -182,7 +179,7 @@ def _guarded_mounts(container: Container) -> list[Volume]:
     """
     return [
         mount
-        for mount in (container.mounts if container.has_identity else ())
+        for mount in (container.mounts if container.has_stable_address else ())
         if (mount.is_host_path or not mount.read_only) and not is_system_path(mount.source)
     ]
 
@@ -215,7 +212,7 @@ def _data_check(container: Container) -> Iterator[str]:
 
 
 def _dns_ports(container: Container) -> list[Port]:
-    return container.dns_ports if container.has_identity else []
+    return container.dns_ports if container.has_stable_address else []
 
 
 def _dns_port_settings(container: Container) -> Iterator[str]:
@@ -255,7 +252,7 @@ def _health_waits(container: Container) -> Iterator[str]:
 
 def _hairpin_settings(container: Container) -> Iterator[str]:
     """Yield the line that lets a container reach its own published ports."""
-    if container.has_identity and container.ports:
+    if container.has_stable_address and container.ports:
         words = ("sh", "-c", network_support.HAIRPIN, "sh", str(paths.pid_file(container.name)))
         yield f"ExecStartPost=-{_command(words)}"
 

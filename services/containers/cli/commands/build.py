@@ -73,7 +73,7 @@ def build(args: Namespace, client: Client) -> None:
         "CallbackUrl": args.callbackUrl,
         "Timeout": args.timeout,
     }
-    if args.engine:  # Older hosts refuse the field.
+    if args.engine:
         body["Engine"] = args.engine
     response = client.request(host, "POST", "/build-image", body)
     if args.json:

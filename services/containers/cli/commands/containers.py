@@ -1,8 +1,6 @@
 """The commands for installed containers and for environments.
 
-A `Locator` is a name on a host, written `[HOST/]NAME`. A command goes on after one host's error:
-each `Outcome` has a response or an error, and the errors are printed at the end. An *environment*
-is a named set of variables that containers can share.
+A command goes on after one host's error, and prints the errors at the end.
 """
 
 from __future__ import annotations
@@ -408,8 +406,7 @@ def _restart_together(
     body = {"Containers": [member.name for member in members]}
     try:
         results = client.request(members[0].host, "POST", "/containers/restart", body).data
-    # NotFound: the host's gear is too old for this route. Conflict: a member cannot start now.
-    except (NotFound, Conflict):
+    except Conflict:  # A member cannot start now.
         return []
     return [
         Outcome(member, Response(*results[member.name]))

@@ -35,7 +35,6 @@ def daemon_arguments(parser: ArgumentParser) -> None:
     parser.add_argument(
         "--enable", action="store_true", help="let systemd start the server on demand, and exit"
     )
-    parser.add_argument("--key-path", metavar="DIR", help="an older name for --tls-dir")
 
 
 def daemon(args: Namespace, client: Client) -> None:
@@ -44,7 +43,7 @@ def daemon(args: Namespace, client: Client) -> None:
     systemd normally runs this command when a client connects to gear.socket, and the server exits
     when it is idle. TCP needs ca.crt, server.crt and server.key in /etc/gear/tls, or in --tls-dir.
     """
-    directory = Path(args.tls_dir or args.key_path or tls.DIRECTORY)
+    directory = Path(args.tls_dir or tls.DIRECTORY)
     if args.enable and (args.addresses or directory != tls.DIRECTORY):
         raise UsageError("--enable sets up only the Unix socket", "for TCP, use `gear tls enable`")
     tcp = [_parse_tcp(text) for text in args.addresses if not _unix_path(text)]

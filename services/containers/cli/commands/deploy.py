@@ -32,7 +32,7 @@ from services.containers.deploy import (
 from services.containers.deploy.description import Description
 from services.containers.deploy.request import DEFAULT_TIMEOUT_S, DeployRequest, Report
 from services.containers.host import queries
-from services.containers.model import data_rules
+from services.containers.model.data_rules import Override
 from services.containers.model.names import check_name
 from services.lib.cli.table import format_table
 from services.lib.text.redaction import shown_location
@@ -247,11 +247,7 @@ def _request(args: Namespace, client: Client) -> tuple[DeployRequest, source.Sou
         has_derived_name=file.has_derived_name,
         has_chosen_name=bool(name),
         pull=args.pull,
-        overrides=data_rules.given_flags(
-            allow_empty=args.allow_empty,
-            allow_shared=args.allow_shared,
-            use_outdated=args.use_outdated,
-        ),
+        overrides=frozenset(override for override in Override if vars(args)[override.name.lower()]),
         warnings=file.warnings,
         rollback_command=shlex.join(rollback_words),
     )

@@ -133,7 +133,7 @@ def install(args: Namespace, client: Client) -> int:
         del body["NetworkLinks"]
     # A mistake in the last name must not leave the first one installed.
     for target in targets:
-        needed = documents.newer_fields(documents.install_request(target.name, body).container)
+        documents.install_request(target.name, body)
     _check_fixed_ports(wanted, targets)
     # The release step runs once, for the first container.
     first = targets[:1] if args.release else []
@@ -142,13 +142,7 @@ def install(args: Namespace, client: Client) -> int:
         own: dict[str, Any] = {"SkipRelease": target not in first} if first else {}
         if args.network:
             own |= {"Networks": [{"Name": name, "Aliases": [target.name]} for name in args.network]}
-        try:
-            return client.request(target.host, "PUT", f"/container/{target.name}", body | own)
-        except Invalid as error:
-            if needed and "has an unknown field" in error.message:
-                message = f"gear on {target.host} is too old for {', '.join(needed)}"
-                raise Conflict(message, "update that host first") from None
-            raise
+        return client.request(target.host, "PUT", f"/container/{target.name}", body | own)
 
     outcomes = client.each(first, put)
     if not any(outcome.error for outcome in outcomes):

@@ -110,7 +110,7 @@ def _description(
         },
         id_prefix=f"{project.name}-",
         name=project.name,
-        one_host=True,
+        is_project=True,
         external_volumes=frozenset(
             volume.source for volume in project.volumes.values() if volume.is_external
         ),
@@ -124,7 +124,7 @@ def _description(
     first_builds: dict[str, object] = {}
     service_by_container_name: dict[str, str] = {}
     for name, component in components.items():
-        given = component.template.given_name
+        given = component.template.container_name
         if given and service_by_container_name.setdefault(given, name) != name:
             active[name]["container_name"].refuse(
                 f"{service_by_container_name[given]} has this name too"

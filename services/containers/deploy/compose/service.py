@@ -288,11 +288,11 @@ def component(
     sets_lowest_port = any(text.startswith(_LOWEST_PORT) for text in sysctls)
     if not (translated.get("NetworkMode") or sets_lowest_port):
         translated["Sysctls"] = [*sysctls, f"{_LOWEST_PORT}=0"]
-    if (given_name := fields.get("container_name")) and given_name.text():
-        with given_name.collected():
-            label = NAME_LABEL + check_name(given_name.text())
+    if (container_name := fields.get("container_name")) and container_name.text():
+        with container_name.collected():
+            label = NAME_LABEL + check_name(container_name.text())
             if translated.get("Count", 1) > 1:
-                given_name.warn(
+                container_name.warn(
                     "several containers cannot have this name, except in their networks"
                 )
             elif not derived_fields["Once"]:  # A job's container is temporary, and gets no name.
