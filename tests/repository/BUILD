@@ -26,7 +26,7 @@ python_tests(
         ("imports_test.py", "package_maps_test.py"): {"dependencies": ["//:python-files"]},
         "idioms_test.py": {"dependencies": ["//:python-files"]},
         ("cpython_test.py", "debian_downloads_test.py", "unpack_wheels_test.py"): {
-            "dependencies": ["build-support:files"],
+            "dependencies": ["build-support:files", "tools/debian/aptsources.py"],
         },
         "setup_test.py": {
             "dependencies": ["//:build-tool", "//:strake", "build-support:files"],

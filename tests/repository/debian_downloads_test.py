@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import importlib.util
 import json
 import os
@@ -11,10 +12,8 @@ from typing import Any
 
 import pytest
 
-from tools.debian import debootstrap, mirrors, settings, testkit
+from tools.debian import aptsources, debootstrap, source_order, testkit
 from tools.debian import store as stores
-from tools.debian.errors import MirrorError
-from tools.debian.transport import local_path
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -35,15 +34,14 @@ PACKAGES = (
     testkit.locked("openssl", b"openssl", ("cpython39",)),
 )
 MAIN = "deb http://m/debian old main\n"
-CLOUD = "Types: deb\nURIs: mirror+file:ROOT/list\nSuites: old\nComponents: main\n\n"
 
 
 @pytest.fixture(autouse=True)
 def _host(tmp_path, monkeypatch):
     """Give the test its own apt sources and environment, and no pauses."""
-    monkeypatch.setattr(downloads, "ETC_APT", str(tmp_path / "apt"))
+    monkeypatch.setattr(downloads, "ETC_APT", tmp_path / "apt")
     monkeypatch.setattr(downloads.time, "sleep", lambda _: None)
-    monkeypatch.setattr(os, "environ", {"HOME": str(tmp_path), settings.SNAPSHOT: "off"})
+    monkeypatch.setattr(os, "environ", {"HOME": str(tmp_path), source_order.SNAPSHOT: "off"})
 
 
 def raw(package: Any) -> dict[str, Any]:
@@ -58,69 +56,32 @@ def write(root: Path, files: Mapping[str, str]) -> None:
 
 
 @pytest.mark.parametrize(
-    ("env", "files"),
+    "files",
     [
-        ({"STRAKE_MIRROR": "/m"}, {}),
-        ({"STRAKE_MIRROR": "http://m/", "STRAKE_DEBIAN_MIRROR": "http://n"}, {}),
-        ({"STRAKE_DEBIAN_MIRROR": "http://m/debian"}, {}),
-        ({"STRAKE_DEBIAN_MIRROR": "http://m/a http://m/b/"}, {}),
-        ({"STRAKE_DEBIAN_MIRROR": "file:///srv/my%20mirror"}, {}),
-        ({}, {"home/.config/strake/config.toml": '[mirror]\ndebian = "http://user"\n'}),
-        ({}, {"home/.config/strake/config.toml": "[mirror]\ncontent = '/c'  # mine\n"}),
-        ({}, {"store/mirror.json": json.dumps({"STRAKE_DEBIAN_MIRROR": "http://recorded"})}),
-        ({}, {"apt/sources.list": MAIN}),
-        ({}, {"apt/sources.list": f"# {MAIN}deb [a=b c=d] http://n/debian/ old main\n"}),
-        ({}, {"apt/sources.list": f"{MAIN}deb http://s/debian-security old main\n"}),
-        ({}, {"apt/sources.list.d/debian.sources": CLOUD, "list": "http://c/debian\n"}),
-        (
-            {},
-            {
-                "apt/sources.list.d/a.sources": "Types: deb\nEnabled: no\nURIs: http://a/debian\n"
-                "Suites: old\n\nTypes: deb\nURIs: http://b/debian\nSuites: old\n"
-                "Components: main\n"
-            },
-        ),
-        ({}, {"apt/sources.list": "deb http://m/ubuntu old main\n"}),
-        ({}, {"apt/sources.list": f"deb http://vendor/debian/ stable main\n{MAIN}"}),
-        ({}, {"apt/sources.list": "deb [signed-by=/k/vendor.gpg] http://v/debian old main\n"}),
-        ({"STRAKE_DEBIAN_MIRROR": "http://user"}, {"apt/sources.list": MAIN}),
+        {".config/strake/config.toml": '[mirror]\ndebian = "http://m"\n'},
+        {".config/strake/config.toml": "[mirror]\ndebian = 'http://m/debian'  # mine\n"},
+        {"mirror.json": json.dumps({"STRAKE_DEBIAN_MIRROR": "http://m"})},
+        {"apt/sources.list": MAIN},
     ],
 )
-@pytest.mark.parametrize("snapshot", ["off", "http://archive"])
-def test_mirror_selection_matches_tools_debian(env, files, snapshot, tmp_path):
+def test_each_place_of_settings_is_read(files, tmp_path):
     write(tmp_path, files)
-    env = {"HOME": f"{tmp_path}/home", settings.SNAPSHOT: snapshot, **env}
-    selection = downloads.Selection(str(tmp_path / "store"), env)
-    try:
-        chosen = mirrors.choose(tmp_path / "store", env, tmp_path / "apt")
-    except MirrorError:
-        assert (selection.mirrors, selection.snapshot) == ([], "")
-        return
-    assert selection.uses_public == (chosen.store is not None)
-    expected = [[mirror.package_url(package) for package in PACKAGES] for mirror in chosen.mirrors]
-    places = [[place(raw(package)) for package in PACKAGES] for place in selection.mirrors]
-    assert [[local_path(url) or url for url in urls] for urls in places] == [
-        [local_path(url) or url for url in urls] for urls in expected
-    ]
+    (mirror,) = downloads.choose_sources(str(tmp_path), os.environ).mirrors
+    assert mirror == ("http://m/debian", "http://m/debian-security")
 
 
-@pytest.mark.parametrize(
-    ("env", "recorded"),
-    [
-        ({}, {}),
-        ({"http_proxy": "http://p:1"}, {"http_proxy": "http://q:1"}),
-        ({"HTTPS_PROXY": "http://p:1", "no_proxy": "m"}, {}),
-        ({}, {"http_proxy": "http://q:1", "no_proxy": "m"}),
-        ({"all_proxy": "http://p:1"}, {"http_proxy": "http://q:1"}),
-        ({"no_proxy": "m"}, {"http_proxy": "http://q:1"}),
-    ],
-)
-def test_proxy_selection_matches_tools_debian(
-    env: dict[str, str], recorded: dict[str, str], tmp_path: Path
-) -> None:
-    write(tmp_path, {"mirror.json": json.dumps(recorded)})
-    expected = settings.network(tmp_path, env, tmp_path).proxies
-    assert downloads.proxies(str(tmp_path), env) == expected
+@pytest.mark.parametrize("prefix", ["", "copy:"])
+def test_a_mirror_may_be_a_directory(prefix, tmp_path, monkeypatch):
+    write(tmp_path, {f"mirror/{PACKAGES[0].pool}": "zlib"})
+    monkeypatch.setenv(source_order.DEBIAN, f"{prefix}{tmp_path}/mirror")
+    found = downloads.fetch([raw(PACKAGES[0])], str(tmp_path), "CPython")
+    assert Path(found["zlib1g"]).read_bytes() == b"zlib"
+
+
+@pytest.mark.parametrize("module", [downloads, aptsources, source_order])
+def test_it_has_the_syntax_of_python_3_6(module):
+    tree = ast.parse(Path(module.__file__).read_text(), feature_version=(3, 6))
+    assert "__future__" not in {getattr(node, "module", "") for node in tree.body}
 
 
 def test_downloads_are_verified_resumed_and_cached(
@@ -146,20 +107,6 @@ def test_downloads_are_verified_resumed_and_cached(
     assert any("bytes=3-" in request for request in behaviour.requests)
 
 
-@pytest.mark.parametrize("setting", ["", "off", "http://archive/"])
-@pytest.mark.parametrize("content", ["", "http://content"])
-@pytest.mark.parametrize("debian", ["", "http://m", "/m"])
-def test_the_choice_of_the_snapshot_archive_matches_tools_debian(
-    setting, content, debian, tmp_path, monkeypatch
-):
-    monkeypatch.setenv(settings.SNAPSHOT, setting)
-    monkeypatch.setattr(settings, "config_path", lambda _: tmp_path / "config.toml")
-    write(tmp_path, {"apt/sources.list": MAIN if setting == "off" else ""})
-    env = {"HOME": str(tmp_path), settings.CONTENT: content, settings.DEBIAN: debian}
-    expected = mirrors.choose(tmp_path, env, tmp_path / "apt").snapshot
-    assert downloads.Selection(str(tmp_path), env).snapshot == expected
-
-
 def test_deleted_packages_come_from_a_busy_snapshot_archive(tmp_path, monkeypatch, capsys):
     pauses = []
     monkeypatch.setattr(downloads.time, "sleep", pauses.append)
@@ -167,8 +114,8 @@ def test_deleted_packages_come_from_a_busy_snapshot_archive(tmp_path, monkeypatc
     archive.refusals = [429, 503]
     archive.retry_after = "3"
     with testkit.http_server(archive) as url, testkit.http_server(testkit.FakeMirror({})) as empty:
-        monkeypatch.setenv(settings.DEBIAN, empty)
-        monkeypatch.setenv(settings.SNAPSHOT, url)
+        monkeypatch.setenv(source_order.DEBIAN, empty)
+        monkeypatch.setenv(source_order.SNAPSHOT, url)
         found = downloads.fetch(list(map(raw, PACKAGES)), str(tmp_path), "CPython")
         assert capsys.readouterr().err.count("snapshot archive") == 1
         with pytest.raises(downloads.BootstrapError, match="archive failed: HTTP Error 404"):
@@ -194,7 +141,7 @@ def test_the_public_mirrors_come_before_the_snapshot_archive(host_status, tmp_pa
         monkeypatch.setattr(downloads, "DEBOOTSTRAP_LOCK", tmp_path / "lock")
         archive = testkit.snapshot_archive({package: content})
         with testkit.http_server(archive) as archive_url:
-            monkeypatch.setenv(settings.SNAPSHOT, archive_url)
+            monkeypatch.setenv(source_order.SNAPSHOT, archive_url)
             found = downloads.fetch(list(map(raw, PACKAGES)), str(tmp_path), "CPython")
     assert [Path(path).read_bytes() for path in found.values()] == [b"zlib", b"openssl"]
     assert len(archive.requests) == 2
@@ -205,7 +152,7 @@ def test_all_proxy_is_used(tmp_path, monkeypatch):
     proxy = testkit.FakeMirror({f"http://mirror.invalid/{PACKAGES[0].pool}": b"zlib"})
     with testkit.http_server(proxy) as url:
         monkeypatch.setenv("all_proxy", url)
-        monkeypatch.setenv(settings.DEBIAN, "http://mirror.invalid")
+        monkeypatch.setenv(source_order.DEBIAN, "http://mirror.invalid")
         found = downloads.fetch([raw(PACKAGES[0])], str(tmp_path), "CPython")
     assert Path(found["zlib1g"]).read_bytes() == b"zlib"
 

@@ -22,6 +22,7 @@ The parts, from top to bottom:
     address_cache                one DNS lookup for all connections to a mirror
     debootstrap                  the URLs of Debian's public mirrors, from that locked package
     snapshot                     the interface of Debian's snapshot archive
+    source_order                 the order of the sources of a package, and their URL layouts
     unpack, manifest, layout     unpack packages into a tree with a manifest. Maintainer scripts
                                  never run
     store                        the content-addressed store

@@ -12,17 +12,18 @@ a source is Debian's. The first of these facts that is known decides that:
    and the component `main`. Many vendors call their suite `stable`. So a source with the suite
    `stable` is taken for Debian's only if another source of this form has a suite such as
    `stable-updates`.
-"""
 
-from __future__ import annotations
+Like `source_order`, this module supports CPython 3.6 and uses only the standard library.
+"""
 
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from email.parser import HeaderParser
 from pathlib import Path
+from typing import NamedTuple
 
-from tools.debian import deb822
+from tools.debian.source_order import DebianMirror
 
 SCHEMES = ("http", "https", "file", "copy")
 
@@ -35,10 +36,10 @@ _LINE = re.compile(r"deb\s+(?:\[([^]]*)\]\s+)?(\S+)\s+(\S+)([^#]*)")
 """A line of sources.list: `deb [OPTIONS] URL SUITE COMPONENT...`."""
 _DEBIAN_SUITE = re.compile(r"[a-z]+(-(proposed-)?updates|-security|-backports\S*|/updates)?")
 _DEBIAN_KEYRING = "debian-archive-"
+_FALSE = ("no", "false", "0", "off", "without", "disable")
 
 
-@dataclass(frozen=True, slots=True)
-class Source:
+class Source(NamedTuple):
     """An apt source.
 
     Attributes:
@@ -49,9 +50,9 @@ class Source:
 
     url: str
     suite: str
-    components: tuple[str, ...] = ("main",)
+    components: "tuple[str, ...]" = ("main",)
     signed_by: str = ""
-    origin: str | None = None
+    origin: "str | None" = None
 
     @property
     def is_security(self) -> bool:
@@ -59,7 +60,7 @@ class Source:
         return self.url.endswith("security") or self.suite.endswith("-security")
 
     @property
-    def is_debian(self) -> bool | None:
+    def is_debian(self) -> "bool | None":
         """Whether it is Debian's archive, or None if neither its origin nor its key tells."""
         if self.origin is not None:
             return self.origin == "Debian"
@@ -75,7 +76,7 @@ class Source:
         return has_usual_name and has_usual_suite and "main" in self.components
 
 
-def of_debian(sources: Sequence[Source]) -> list[Source]:
+def of_debian(sources: "Sequence[Source]") -> "list[Source]":
     """Return Debian's sources: first those known by origin or key, then those that look like it."""
     known = [source for source in sources if source.is_debian]
     likely = [source for source in sources if source.is_debian is None and source.looks_like_debian]
@@ -84,7 +85,17 @@ def of_debian(sources: Sequence[Source]) -> list[Source]:
     return [*known, *likely]
 
 
-def read(etc_apt: Path) -> tuple[Source, ...]:
+def mirror(etc_apt: Path) -> "DebianMirror | None":
+    """Return the Debian mirror in apt's sources. The security archive defaults to a sibling URL."""
+    own = of_debian(read(etc_apt))
+    main = next((source.url for source in own if not source.is_security), None)
+    if main is None:
+        return None
+    security = next((source.url for source in own if source.is_security), f"{main}-security")
+    return DebianMirror(main, security)
+
+
+def read(etc_apt: Path) -> "tuple[Source, ...]":
     """Return the enabled sources in /etc/apt, in apt's order. Unreadable files are skipped."""
     files = [etc_apt / "sources.list"]
     parts = etc_apt / "sources.list.d"
@@ -99,11 +110,11 @@ def read(etc_apt: Path) -> tuple[Source, ...]:
             continue
         for entry in _deb822(text) if path.suffix == ".sources" else _lines(text):
             origin = _origin(entry, lists)
-            found += (replace(entry, url=url, origin=origin) for url in _expand(entry.url))
+            found += (entry._replace(url=url, origin=origin) for url in _expand(entry.url))
     return tuple(dict.fromkeys(found))
 
 
-def _origin(source: Source, lists: Path) -> str | None:
+def _origin(source: Source, lists: Path) -> "str | None":
     """Return the `Origin` of a source's release file, "" if it has none, or None without the file.
 
     apt names the file after the URL, without the scheme and the login. The suite trixie of
@@ -118,14 +129,15 @@ def _origin(source: Source, lists: Path) -> str | None:
     return None
 
 
-def proxies(etc_apt: Path) -> dict[str, str]:
+def proxies(etc_apt: Path) -> "dict[str, str]":
     """Return apt's proxy settings as `http_proxy`, `https_proxy` and `no_proxy` values.
 
     As in apt, the proxy for HTTP also serves HTTPS unless that has its own. Of the settings for
     single hosts, only `DIRECT` is used, which puts the host into `no_proxy`.
     """
     files = [etc_apt / "apt.conf"]
-    if (parts := etc_apt / "apt.conf.d").is_dir():
+    parts = etc_apt / "apt.conf.d"
+    if parts.is_dir():
         files = [*sorted(parts.iterdir()), *files]
     found: dict[str, str] = {}
     direct: list[str] = []
@@ -135,7 +147,8 @@ def proxies(etc_apt: Path) -> dict[str, str]:
         except OSError:
             continue
         for name, value in _settings(text):
-            if match := _PROXY.fullmatch(name):
+            match = _PROXY.fullmatch(name)
+            if match:
                 scheme, host = match.groups()
                 if not host:
                     found[f"{scheme}_proxy"] = value
@@ -147,7 +160,7 @@ def proxies(etc_apt: Path) -> dict[str, str]:
     return {**found, "no_proxy": ",".join(dict.fromkeys(direct))} if direct else found
 
 
-def _settings(text: str) -> Iterator[tuple[str, str]]:
+def _settings(text: str) -> "Iterator[tuple[str, str]]":
     """Yield (lowercase name, value) from apt.conf(5), for `a::b "c";` and `a { b "c"; };`."""
     scopes: list[str] = []
     name = value = ""
@@ -169,21 +182,21 @@ def _settings(text: str) -> Iterator[tuple[str, str]]:
             name = value = ""
 
 
-def _lines(text: str) -> Iterator[Source]:
+def _lines(text: str) -> "Iterator[Source]":
     for line in text.splitlines():
-        if match := _LINE.match(line.strip()):
+        match = _LINE.match(line.strip())
+        if match:
             options, url, suite, components = match.groups("")
             key = re.search(r"signed-by=(\S+)", options)
             yield Source(url, suite, tuple(components.split()), key[1] if key else "")
 
 
-def _deb822(text: str) -> Iterator[Source]:
-    try:
-        found = list(deb822.stanzas(text))
-    except deb822.Deb822Error:
-        return
-    for fields in found:
-        if "deb" not in fields.get("types", "").split() or _disabled(fields):
+def _deb822(text: str) -> "Iterator[Source]":
+    without_comments = re.sub(r"(?m)^#.*\n", "", text)
+    for stanza in re.split(r"\n\s*\n", without_comments.strip()):
+        fields = HeaderParser().parsestr(stanza)
+        is_disabled = fields.get("enabled", "").strip().lower() in _FALSE
+        if "deb" not in fields.get("types", "").split() or is_disabled:
             continue
         components = tuple(fields.get("components", "").split())
         for url in fields.get("uris", "").split():
@@ -191,18 +204,7 @@ def _deb822(text: str) -> Iterator[Source]:
                 yield Source(url, suite, components, fields.get("signed-by", ""))
 
 
-def _disabled(fields: deb822.Stanza) -> bool:
-    return fields.get("enabled", "yes").lower() in (
-        "no",
-        "false",
-        "0",
-        "off",
-        "without",
-        "disable",
-    )
-
-
-def _expand(url: str) -> Iterator[str]:
+def _expand(url: str) -> "Iterator[str]":
     """Yield the base URLs that a source's URL stands for, if their scheme is supported.
 
     That is normally the URL itself. But cloud images use `mirror+file:`, which names a file with
@@ -210,10 +212,10 @@ def _expand(url: str) -> Iterator[str]:
     """
     if url.startswith("mirror+file:"):
         try:
-            lines = Path(url.removeprefix("mirror+file:")).read_text("utf-8", "replace").split("\n")
+            lines = Path(url.partition(":")[2]).read_text("utf-8", "replace").split("\n")
         except OSError:
             return
-        urls = [words[0] for line in lines if (words := line.split()) and words[0][0] != "#"]
+        urls = [words[0] for words in map(str.split, lines) if words and words[0][0] != "#"]
     else:
         urls = [url]
     for base_url in urls:

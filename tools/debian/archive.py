@@ -19,8 +19,8 @@ from tools.debian import release, signature
 from tools.debian import store as stores
 from tools.debian.errors import MirrorError, SignatureError
 from tools.debian.lock import NATIVE, LockedSuite
-from tools.debian.mirrors import DebianMirror
 from tools.debian.package_list import Suite
+from tools.debian.source_order import DebianMirror
 from tools.debian.transport import MIRROR_HINT, Transport
 
 _INRELEASE_LIMIT = 8 << 20

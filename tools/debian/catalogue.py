@@ -12,8 +12,9 @@ from tools.debian.archive import SuiteIndex
 from tools.debian.deb import Deb
 from tools.debian.errors import PackageError
 from tools.debian.lock import LockedPackage
-from tools.debian.mirrors import DebianMirror, MirrorSelection
+from tools.debian.mirrors import MirrorSelection
 from tools.debian.resolve import Candidates
+from tools.debian.source_order import DebianMirror
 from tools.debian.store import blob_path
 from tools.debian.transport import Transport
 

@@ -21,7 +21,17 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from services.lib import files
-from tools.debian import archive, fetch, hold, mirrors, resolve, settings, sources, toolstree
+from tools.debian import (
+    archive,
+    fetch,
+    hold,
+    mirrors,
+    resolve,
+    settings,
+    source_order,
+    sources,
+    toolstree,
+)
 from tools.debian import lock as locks
 from tools.debian import package_list as package_lists
 from tools.debian import sync as syncing
@@ -234,7 +244,7 @@ def open_catalogue(
 
 def index_mirror(
     choice: mirrors.MirrorSelection, transport: Transport, suite: package_lists.Suite
-) -> mirrors.DebianMirror:
+) -> source_order.DebianMirror:
     """Return the first of the selected mirrors that has a suite. Raises MirrorError."""
     # Without a `store`, Debian's public mirrors are not used, so the configured mirror is taken
     # without a probe.
@@ -242,7 +252,7 @@ def index_mirror(
         return choice.debian
     errors = []
     for mirror in fetch.Sources(choice, transport).in_order():
-        if isinstance(mirror, mirrors.DebianMirror):
+        if isinstance(mirror, source_order.DebianMirror):
             try:
                 with transport.open(archive.release_url(suite, mirror)):
                     return mirror

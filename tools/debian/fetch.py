@@ -26,7 +26,7 @@ from pathlib import Path
 
 from services.lib.runtime.retry import Backoff
 from services.lib.text.redaction import shown_location
-from tools.debian import debootstrap, mirrors, settings, snapshot
+from tools.debian import debootstrap, mirrors, settings, snapshot, source_order
 from tools.debian import store as stores
 from tools.debian.errors import (
     DebianError,
@@ -152,7 +152,7 @@ def not_on_mirrors(
         for mirror in sources.of(package):
             try:
                 # -1 means that the mirror has the file, but does not tell its size.
-                if _size_at(mirror.package_url(package), transport) in (package.size, -1):
+                if _size_at(mirrors.package_url(mirror, package), transport) in (package.size, -1):
                     return False
                 is_answered = True
             except MirrorError as error:
@@ -194,7 +194,7 @@ class Sources:
     def __init__(self, choice: mirrors.MirrorSelection, transport: Transport) -> None:
         self.snapshot = choice.snapshot
         self._choice, self._transport = choice, transport
-        self._public: list[mirrors.DebianMirror] | None = None
+        self._public: list[source_order.DebianMirror] | None = None
         self._down: set[mirrors.Mirror] = set()
         # This lock is taken once and never released, so that only one thread prints the note.
         self._told = threading.Lock()
@@ -211,7 +211,9 @@ class Sources:
             yield from self.in_order()
             return
         by_hash = [
-            mirror for mirror in self._choice.mirrors if isinstance(mirror, mirrors.ContentMirror)
+            mirror
+            for mirror in self._choice.mirrors
+            if isinstance(mirror, source_order.ContentMirror)
         ]
         yield from by_hash
         if package.url and not (by_hash and self._choice.is_offline):
@@ -242,14 +244,14 @@ class Sources:
         if has_public_mirrors and is_configured and self._told.acquire(blocking=False):
             print(f"note: trying other sources, because {error.message}", file=sys.stderr)
 
-    def _public_mirrors(self) -> Iterator[mirrors.DebianMirror]:
+    def _public_mirrors(self) -> Iterator[source_order.DebianMirror]:
         """Yield Debian's public mirrors. Their URLs are looked up only if they are needed."""
         with self._mutex:
             if self._public is None:
                 self._public = self._look_up_public_mirrors()
         yield from (mirror for mirror in self._public if mirror not in self._choice.mirrors)
 
-    def _look_up_public_mirrors(self) -> list[mirrors.DebianMirror]:
+    def _look_up_public_mirrors(self) -> list[source_order.DebianMirror]:
         """Return the mirrors that the package `debootstrap` names, or none if it is unavailable."""
         if self._choice.store is None:
             return []
@@ -262,7 +264,7 @@ class Sources:
                 fetch_all([package], {package.name: deb}, known, self._transport)
             except (MirrorError, PackageError):
                 return []  # The download that needed them reports what went wrong.
-        return [mirrors.parse_debian(url) for url in debootstrap.mirror_urls(deb)]
+        return debootstrap.mirrors(deb)
 
 
 def _download_all(
@@ -384,7 +386,7 @@ class _Download:
         """
         errors = []
         for mirror in sources.of(self._package):
-            error = self._try_url(mirror.package_url(self._package), file)
+            error = self._try_url(mirrors.package_url(mirror, self._package), file)
             if error is None:
                 return
             sources.report_failure(mirror, error)
@@ -434,7 +436,7 @@ class _Download:
         The result is False if it lists none. Raises MirrorError if none of them matches the lock.
         """
         listing_url = snapshot.listing_url(base, self._package)
-        listing = self._transport.read(listing_url, snapshot.LISTING_LIMIT)
+        listing = self._transport.read(listing_url, source_order.LISTING_LIMIT)
         mismatch = None
         for url in snapshot.file_urls(base, self._package, listing):
             self._receive(url, file)

@@ -9,7 +9,7 @@ from typing import IO
 
 import pytest
 
-from tools.debian import fetch, mirrors, testkit
+from tools.debian import fetch, mirrors, source_order, testkit
 from tools.debian import store as stores
 from tools.debian.errors import MirrorError, PackageError, StoreError
 from tools.debian.lock import LockedPackage
@@ -30,7 +30,7 @@ def _content_mirror(root: Path, files: dict[str, bytes]) -> mirrors.MirrorSelect
         path.parent.mkdir(parents=True, exist_ok=True)
         if package.name in files:
             path.write_bytes(files[package.name])
-    return mirrors.MirrorSelection((mirrors.ContentMirror(str(root)),), "the test")
+    return mirrors.MirrorSelection((source_order.ContentMirror(str(root)),), "the test")
 
 
 def _served(files: dict[str, bytes]) -> dict[str, bytes]:
@@ -38,7 +38,7 @@ def _served(files: dict[str, bytes]) -> dict[str, bytes]:
 
 
 def _debian(url: str) -> mirrors.MirrorSelection:
-    return mirrors.MirrorSelection((mirrors.parse_debian(url),), "the test")
+    return mirrors.MirrorSelection((source_order.parse_debian(url),), "the test")
 
 
 def test_fetches_from_a_directory(tmp_path: Path) -> None:

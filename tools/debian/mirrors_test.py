@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tools.debian import aptsources, mirrors, settings, testkit
+from tools.debian import aptsources, mirrors, settings, source_order, testkit
 from tools.debian.errors import MirrorError
-from tools.debian.mirrors import ContentMirror, DebianMirror
+from tools.debian.source_order import ContentMirror, DebianMirror
 from tools.debian.transport import Transport
 
 PACKAGE = testkit.locked("bash", b"")
@@ -85,20 +85,23 @@ def test_no_mirror_at_all_is_one_error_that_names_the_variables(tmp_path: Path) 
     ],
 )
 def test_debian_mirror_formats(value: str, debian: str, security: str) -> None:
-    assert mirrors.parse_debian(value) == DebianMirror(debian, security)
+    assert source_order.parse_debian(value) == DebianMirror(debian, security)
 
 
 @pytest.mark.parametrize("value", [" ", "a b c"])
-def test_rejects_other_formats(value: str) -> None:
+def test_rejects_other_formats(value: str, tmp_path: Path) -> None:
     with pytest.raises(MirrorError, match="not one or two URLs"):
-        mirrors.parse_debian(value)
+        mirrors.choose(tmp_path, {source_order.DEBIAN: value})
 
 
 def test_urls_of_packages() -> None:
     digest = PACKAGE.sha256
-    content = ContentMirror("/m").package_url(PACKAGE)
+    content = mirrors.package_url(ContentMirror("/m"), PACKAGE)
     assert content == f"/m/sha256/{digest[:2]}/{digest}"
-    assert mirrors.parse_debian("http://m").package_url(PACKAGE) == f"http://m/{PACKAGE.pool}"
+    assert (
+        mirrors.package_url(source_order.parse_debian("http://m"), PACKAGE)
+        == f"http://m/{PACKAGE.pool}"
+    )
 
 
 @pytest.mark.parametrize(
@@ -128,7 +131,7 @@ def test_reads_the_hosts_sources(
     name: str, text: str, expected: str | None, tmp_path: Path
 ) -> None:
     FakeHost(tmp_path).write(name, text)
-    found = mirrors.from_sources(aptsources.read(tmp_path))
+    found = aptsources.mirror(tmp_path)
     assert (found.debian if found else None) == expected
 
 
@@ -144,9 +147,9 @@ VENDORS = (
 def test_a_vendors_repository_is_not_taken_for_debian(line: str, tmp_path: Path) -> None:
     machine = FakeHost(tmp_path)
     machine.write("sources.list.d/a-vendor.list", line)
-    assert mirrors.from_sources(aptsources.read(tmp_path)) is None
+    assert aptsources.mirror(tmp_path) is None
     machine.write("sources.list.d/debian.sources", HOST)
-    assert mirrors.from_sources(aptsources.read(tmp_path)).debian == "http://host/debian"
+    assert aptsources.mirror(tmp_path).debian == "http://host/debian"
 
 
 def test_the_release_file_that_apt_has_downloaded_decides(tmp_path: Path) -> None:
@@ -164,7 +167,7 @@ def test_uses_an_explicit_security_archive(tmp_path: Path) -> None:
         "sources.list",
         "deb http://m/debian old main\ndeb http://s/debian-security old-security main\n",
     )
-    assert mirrors.from_sources(aptsources.read(tmp_path)) == DebianMirror(
+    assert aptsources.mirror(tmp_path) == DebianMirror(
         "http://m/debian", "http://s/debian-security"
     )
 
@@ -180,7 +183,7 @@ def test_follows_a_list_of_mirrors(tmp_path: Path) -> None:
     machine = FakeHost(tmp_path)
     machine.write("mirrors.list", "# ours\nhttp://m/debian priority:1\n")
     machine.write("sources.list", f"deb mirror+file:{tmp_path}/mirrors.list old main\n")
-    assert mirrors.from_sources(aptsources.read(tmp_path)) == DebianMirror(
+    assert aptsources.mirror(tmp_path) == DebianMirror(
         "http://m/debian", "http://m/debian-security"
     )
 

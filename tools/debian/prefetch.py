@@ -9,7 +9,7 @@ import os
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from tools.debian import fetch, mirrors, settings
+from tools.debian import fetch, mirrors, settings, source_order
 from tools.debian.lock import LockedPackage
 from tools.debian.store import blob_path
 from tools.debian.transport import Transport
@@ -28,7 +28,7 @@ def from_snapshot(
     Raises:
         DebianError: a server is unreachable, a setting is malformed, or the store is not writable.
     """
-    if settings.snapshot_archive(store, env) == settings.OFF:
+    if settings.snapshot_archive(store, env) == source_order.OFF:
         return
     choice = mirrors.choose(store, env)
     if not choice.snapshot:

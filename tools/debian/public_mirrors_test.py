@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tools.debian import commands, debootstrap, fetch, mirrors, settings, testkit
+from tools.debian import commands, debootstrap, fetch, mirrors, settings, source_order, testkit
 from tools.debian.errors import MirrorError, PackageError
 from tools.debian.package_list import Suite
 from tools.debian.transport import Transport
@@ -30,7 +30,7 @@ def world(tmp_path, monkeypatch):
         settings.ETC_APT.mkdir(parents=True)
         sources = settings.ETC_APT / "sources.list"
         sources.write_text(f"deb {urls['host']}/debian trixie main\n")
-        env = {"HOME": str(tmp_path), settings.SNAPSHOT: urls["snapshot"]}
+        env = {"HOME": str(tmp_path), source_order.SNAPSHOT: urls["snapshot"]}
         yield SimpleNamespace(servers=servers, urls=urls, env=env, sources=sources)
 
 
@@ -43,7 +43,7 @@ def asked_for_the_package(world):
 def test_a_source_that_refuses_is_passed_over(refusing, status, world, tmp_path):
     for name in ORDER[:refusing]:
         world.servers[name].status = status
-    env = world.env | {settings.DEBIAN: world.urls["user"]}
+    env = world.env | {source_order.DEBIAN: world.urls["user"]}
     assert fetch.ensure([PACKAGE], tmp_path, env=env)["bash"].read_bytes() == b"bash"
     assert asked_for_the_package(world) == list(ORDER[: refusing + 1])
 
@@ -52,7 +52,7 @@ def test_the_user_is_told_once_that_their_mirror_is_down(world, tmp_path, capsys
     packages = [testkit.locked(f"p{number}", b"%d" % number) for number in range(20)]
     world.servers["host"].files = {f"/{p.pool}": p.name[1:].encode() for p in packages}
     world.servers["user"].refusals = [503] * 100
-    fetch.ensure(packages, tmp_path, env=world.env | {settings.DEBIAN: world.urls["user"]})
+    fetch.ensure(packages, tmp_path, env=world.env | {source_order.DEBIAN: world.urls["user"]})
     (note,) = capsys.readouterr().err.splitlines()
     assert world.urls["user"] in note
     assert len(world.servers["user"].requests) <= fetch.WORKERS * fetch.ATTEMPTS
@@ -64,14 +64,14 @@ def test_a_host_without_a_mirror_takes_one_file_from_the_snapshots(world, tmp_pa
     assert asked_for_the_package(world) == ["default"]
     assert capsys.readouterr().err == ""
     # Tests, for which the archive is off, then find the default mirror too.
-    choice = mirrors.choose(tmp_path, world.env | {settings.SNAPSHOT: "off"})
+    choice = mirrors.choose(tmp_path, world.env | {source_order.SNAPSHOT: "off"})
     assert fetch.not_on_mirrors([PACKAGE], choice, Transport()) == ()
     assert len(world.servers["snapshot"].requests) == 2
 
 
 def test_off_keeps_a_build_to_the_users_mirror(world, tmp_path):
     world.servers["user"].status = 404
-    env = world.env | {settings.DEBIAN: world.urls["user"], settings.SNAPSHOT: "off"}
+    env = world.env | {source_order.DEBIAN: world.urls["user"], source_order.SNAPSHOT: "off"}
     with pytest.raises(PackageError, match="no longer has it"):
         fetch.ensure([PACKAGE], tmp_path, env=env)
     assert asked_for_the_package(world) == ["user"]
@@ -88,6 +88,6 @@ def test_indices_come_from_the_first_mirror_that_has_the_release(world, tmp_path
 
 def test_the_real_package_names_both_mirrors():
     deb = fetch.ensure([debootstrap.package()], store_dir())["debootstrap"]
-    default, old = debootstrap.mirror_urls(deb)
+    default, old = (mirror.debian for mirror in debootstrap.mirrors(deb))
     assert default != old
     assert all(url.startswith("http") and url.endswith("/debian") for url in (default, old))

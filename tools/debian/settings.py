@@ -8,8 +8,8 @@ The user's `config.toml` has the keys `content` and `debian` in the table `[mirr
 records its own environment in the store's `mirror.json`, because sandboxed steps start with an
 empty environment.
 
-`STRAKE_DEBIAN_SNAPSHOT` has a file of its own beside `config.toml`. Released versions read that
-config too, and refuse a key that they do not know.
+`STRAKE_DEBIAN_SNAPSHOT` has a file of its own beside `config.toml`. All checkouts of a user share
+that config, and base 2027-01-04 refuses a key that it does not know.
 """
 
 from __future__ import annotations
@@ -22,18 +22,13 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from services.lib.text import textfile, toml
-from tools.debian import aptsources
+from tools.debian import aptsources, source_order
 from tools.debian.errors import MirrorError
+from tools.debian.source_order import CONTENT, DEBIAN, OFF, SNAPSHOT
 
-CONTENT = "STRAKE_MIRROR"
-DEBIAN = "STRAKE_DEBIAN_MIRROR"
-SNAPSHOT = "STRAKE_DEBIAN_SNAPSHOT"
 SNAPSHOT_FILE = "debian-snapshot"
-OFF = "off"
 RECORD = "mirror.json"
 ETC_APT = Path("/etc/apt")
-
-_PROXIES = ("http", "https", "all")
 
 
 def layers(store: Path, env: Mapping[str, str]) -> list[tuple[str, Mapping[str, str]]]:
@@ -98,18 +93,8 @@ def network(store: Path, env: Mapping[str, str], etc_apt: Path = ETC_APT) -> Net
     file, folder = (
         env.get(name, "") or recorded.get(name, "") for name in ("SSL_CERT_FILE", "SSL_CERT_DIR")
     )
-    bypass, proxies = "", {}
-    for values in (env, recorded, aptsources.proxies(etc_apt)):
-        bypass = bypass or _proxy(values, "no")
-        proxies = {scheme: url for scheme in _PROXIES if (url := _proxy(values, scheme))}
-        if proxies:
-            break
-    return Network({**proxies, "no": bypass} if bypass else proxies, file, folder)
-
-
-def _proxy(values: Mapping[str, str], scheme: str) -> str:
-    name = f"{scheme}_proxy"
-    return values.get(name, "") or values.get(name.upper(), "")
+    proxies = source_order.proxies((env, recorded, aptsources.proxies(etc_apt)))
+    return Network(proxies, file, folder)
 
 
 def config_path(env: Mapping[str, str]) -> Path:

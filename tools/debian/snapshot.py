@@ -11,16 +11,14 @@ trust, because a download must match its locked SHA-256.
 
 from __future__ import annotations
 
-import json
 import sys
 import threading
 from urllib.parse import quote
 
+from tools.debian import source_order
 from tools.debian.errors import MirrorError
 from tools.debian.lock import LockedPackage
 
-URL = "https://snapshot.debian.org"
-LISTING_LIMIT = 4 << 20
 NOTICE = "downloading from Debian's snapshot archive, which is slow"
 FASTER_HINT = (
     "set STRAKE_DEBIAN_MIRROR to a nearby Debian mirror, and STRAKE_MIRROR to a copy of the"
@@ -56,12 +54,7 @@ def file_urls(base: str, package: LockedPackage, listing: bytes) -> list[str]:
     Raises:
         MirrorError: the listing is malformed.
     """
-    wanted = (package.pool.rpartition("/")[2], package.size)
     try:
-        return [
-            f"{base}/file/{quote(sha1, safe='')}"
-            for sha1, places in json.loads(listing)["fileinfo"].items()
-            if any((place["name"], place["size"]) == wanted for place in places)
-        ]
-    except (ValueError, KeyError, TypeError, AttributeError) as error:
-        raise MirrorError("the snapshot archive sent no list of files", FASTER_HINT) from error
+        return source_order.snapshot_urls(base, listing, package.pool, package.size)
+    except ValueError as error:
+        raise MirrorError(str(error), FASTER_HINT) from error

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from services.lib.runtime.retry import Backoff
-from tools.debian import fetch, mirrors, prefetch, settings, snapshot, testkit
+from tools.debian import fetch, mirrors, prefetch, settings, snapshot, source_order, testkit
 from tools.debian.errors import MirrorError, PackageError
 from tools.debian.origins import Source
 from tools.debian.sources import SourceFile
@@ -36,13 +36,17 @@ def env(archive, mirror, tmp_path, monkeypatch):
     monkeypatch.setattr(fetch, "SNAPSHOT_BACKOFF", Backoff(0, longest=5))
     monkeypatch.setattr(snapshot, "_announced", threading.Lock())
     with testkit.http_server(archive) as archive_url, testkit.http_server(mirror) as mirror_url:
-        monkeypatch.setattr(snapshot, "URL", archive_url)
-        yield {"HOME": str(tmp_path), settings.SNAPSHOT: archive_url, settings.DEBIAN: mirror_url}
+        monkeypatch.setattr(source_order, "SNAPSHOT_URL", archive_url)
+        yield {
+            "HOME": str(tmp_path),
+            source_order.SNAPSHOT: archive_url,
+            source_order.DEBIAN: mirror_url,
+        }
 
 
 @pytest.fixture
 def unconfigured(env, tmp_path, monkeypatch):
-    monkeypatch.delenv(settings.SNAPSHOT)
+    monkeypatch.delenv(source_order.SNAPSHOT)
     monkeypatch.setattr(settings, "config_path", lambda _: tmp_path / "config.toml")
     return {"HOME": str(tmp_path)}
 
@@ -66,24 +70,24 @@ def test_only_what_the_mirror_has_deleted_comes_from_the_archive(env, archive, t
 @pytest.mark.parametrize("case", ["off", "in a test", "offline"])
 def test_the_archive_gets_no_request(case, env, archive, tmp_path):
     if case == "off":
-        env[settings.SNAPSHOT] = "off"
+        env[source_order.SNAPSHOT] = "off"
     elif case == "in a test":
-        del env[settings.SNAPSHOT]
+        del env[source_order.SNAPSHOT]
     else:
-        env[settings.CONTENT] = env.pop(settings.DEBIAN)
+        env[source_order.CONTENT] = env.pop(source_order.DEBIAN)
     with pytest.raises((PackageError, MirrorError)):
         fetch.ensure([DELETED], tmp_path, env=env)
     assert archive.requests == []
 
 
 def test_the_setting_reaches_steps_and_is_validated(unconfigured, tmp_path):
-    (tmp_path / settings.RECORD).write_text(json.dumps({settings.SNAPSHOT: "off"}))
+    (tmp_path / settings.RECORD).write_text(json.dumps({source_order.SNAPSHOT: "off"}))
     assert settings.snapshot_archive(tmp_path, {}) == "off"
     assert settings.snapshot_archive(tmp_path, unconfigured) == ""
     (tmp_path / "debian-snapshot").write_bytes(b"\xef\xbb\xbfoff\r\n")
     assert settings.snapshot_archive(tmp_path, unconfigured) == "off"
     with pytest.raises(MirrorError, match="STRAKE_DEBIAN_SNAPSHOT is 'false'"):
-        settings.snapshot_archive(tmp_path, {settings.SNAPSHOT: "false"})
+        settings.snapshot_archive(tmp_path, {source_order.SNAPSHOT: "false"})
 
 
 def test_a_busy_archive_is_waited_for(env, archive, tmp_path):
@@ -123,4 +127,6 @@ def test_a_source_file_is_looked_up_by_its_package():
 def test_tests_find_deleted_packages_in_the_store(env, tmp_path):
     prefetch.from_snapshot([KEPT, DELETED], tmp_path, env=env)
     assert not blob_path(tmp_path, KEPT.sha256).exists()
-    assert len(fetch.ensure([KEPT, DELETED], tmp_path, env=env | {settings.SNAPSHOT: "off"})) == 2
+    assert (
+        len(fetch.ensure([KEPT, DELETED], tmp_path, env=env | {source_order.SNAPSHOT: "off"})) == 2
+    )

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tools.debian import fetch, mirrors, sync, testkit
+from tools.debian import fetch, mirrors, source_order, sync, testkit
 from tools.debian import store as stores
 from tools.debian.errors import PackageError
 from tools.debian.lock import LockedPackage
@@ -24,7 +24,9 @@ def choice(tmp_path: Path) -> mirrors.MirrorSelection:
         path = tmp_path / "archive" / package.pool
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(FILES[package.name])
-    return mirrors.MirrorSelection((mirrors.parse_debian(str(tmp_path / "archive")),), "the test")
+    return mirrors.MirrorSelection(
+        (source_order.parse_debian(str(tmp_path / "archive")),), "the test"
+    )
 
 
 def _file(directory: Path, package: LockedPackage) -> Path:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from services.lib import files
 from services.lib.proc import network_env
-from tools.debian import mirrors, settings
+from tools.debian import mirrors, settings, source_order
 from tools.debian.store import as_store_error, blob_path
 from tools.workspace import store_dir
 
@@ -42,7 +42,7 @@ def isolated(base: Path, host: Mapping[str, str]) -> Iterator[dict[str, str]]:
         "XDG_CACHE_HOME": str(base / "cache"),
     }
     if archive := settings.snapshot_archive(store_dir(host), host):
-        env[settings.SNAPSHOT] = archive
+        env[source_order.SNAPSHOT] = archive
     _share_packages(store_dir(host), store_dir(env))
     yield env
     _share_packages(store_dir(env), store_dir(host))
@@ -61,15 +61,15 @@ def _mirror_settings(host: Mapping[str, str]) -> dict[str, str]:
 
     The build has another home directory and store, so it cannot read the user's settings files.
     """
-    store, names = store_dir(host), (settings.CONTENT, settings.DEBIAN)
+    store, names = store_dir(host), (source_order.CONTENT, source_order.DEBIAN)
     if not any(values.get(name) for _, values in settings.layers(store, host) for name in names):
         return {}  # The build reads apt's sources itself, if it has something to download.
     found = {}
     for mirror in mirrors.choose_preferred(store, host).mirrors:
-        if isinstance(mirror, mirrors.ContentMirror):
-            found[settings.CONTENT] = mirror.base
-        elif isinstance(mirror, mirrors.DebianMirror):
-            found[settings.DEBIAN] = f"{mirror.debian} {mirror.security}"
+        if isinstance(mirror, source_order.ContentMirror):
+            found[source_order.CONTENT] = mirror.base
+        elif isinstance(mirror, source_order.DebianMirror):
+            found[source_order.DEBIAN] = f"{mirror.debian} {mirror.security}"
     return found
 
 

@@ -29,7 +29,7 @@ from services.lib.release.version import Version, parse_version
 from services.lib.text.controls import printable
 from services.lib.text.plural import counted
 from services.lib.trust.layout import SOURCES
-from tools.debian import commands, mirrors, settings, snapshot
+from tools.debian import commands, mirrors, settings, source_order
 from tools.debian.catalogue import Catalogue
 from tools.debian.transport import Transport
 from tools.workspace import repo_root, store_dir
@@ -102,8 +102,9 @@ def sources(
         raise bundle.SourcesError(
             f"the sources of {incomplete} are missing, so {directory / version} was not written",
             "the downloads are kept; pass --accept-gaps, or set STRAKE_DEBIAN_MIRROR to a mirror "
-            f"that has the rest, such as '{snapshot.URL}/archive/debian/DATE "
-            f"{snapshot.URL}/archive/debian-security/DATE' with a DATE like 20270101T000000Z",
+            f"that has the rest, such as '{source_order.SNAPSHOT_URL}/archive/debian/DATE "
+            f"{source_order.SNAPSHOT_URL}/archive/debian-security/DATE' "
+            "with a DATE like 20270101T000000Z",
         )
     for path in result.private_keys:
         log(f"left out, because it has a private key: {path}")
