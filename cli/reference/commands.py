@@ -43,8 +43,6 @@ _ON_MACHINES = {
     "update_engine_client": "manages updates with the flags of CoreOS's program of that name",
 }
 """The launchers of the image's other Python programs, and what each one does."""
-_STRAKECTL_ALIASES = {"licenses": "licences", "restore": "etc restore", "start-over": "reset"}
-"""The other names that strakectl accepts, and the command that each one runs."""
 _WIDTH = 100
 _TIMEOUT_S = 300
 _MAX_DEPTH = 3
@@ -64,15 +62,13 @@ _LAUNCH = re.compile(r"exec /usr/lib/strake/[a-z-]+ (?=services\.)")
 arguments, and starts nothing.
 """
 _DISPATCH = re.compile(r"^([a-z][a-z| -]*)\)$", re.MULTILINE)
-"""A label of the `case` in strakectl's script, such as `reset | start-over)`."""
+"""A label of the `case` in strakectl's script, such as `update | rollback)`."""
 
 
 def pages(root: Path, strake: click.Command) -> Iterator[tuple[str, str]]:
     """Yield the name and the page of each program. `strake` is the root of `./strake`."""
     yield from _strake_pages(strake)
     about = "`strakectl` manages the machine that it runs on. To change something, use `sudo`."
-    aliases = (f"`{alias}` for `{name}`" for alias, name in _STRAKECTL_ALIASES.items())
-    about += f"\n\nIt also accepts these aliases: {', '.join(aliases)}."
     yield "strakectl", _page("strakectl", _with_terms(about, "strakectl"), _strakectl_help(root))
     for name, program in PROGRAMS.items():
         about = f"{program.summary} In a clone, run it as `./strake run {name}`."
@@ -232,9 +228,7 @@ def _strakectl_help(root: Path) -> Iterator[tuple[Words, str]]:
         return _module_help(["strakectl", *arguments], module)
 
     names = {name for label in _DISPATCH.findall(script) for name in label.split(" | ")}
-    if missing := _STRAKECTL_ALIASES.keys() - names:
-        raise GenerateError(f"strakectl has no alias {min(missing)}")
-    for name in sorted(names - _STRAKECTL_ALIASES.keys()):
+    for name in sorted(names):
         yield from _walk(help_of, (name,))
 
 

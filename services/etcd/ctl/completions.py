@@ -1,12 +1,12 @@
-"""Shell completion scripts, generated from the command tables of both APIs.
+"""Shell completion scripts of etcdctl and etcdutl, generated from their command tables.
 
-The scripts embed all commands and flags, so completion never has to start etcdctl. They offer
-the v2 command line while `ETCDCTL_API` is 2.
+The scripts embed all commands and flags, so completion never has to start the program. Those of
+etcdctl offer the v2 command line while `ETCDCTL_API` is 2.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from types import MappingProxyType
 
 from services.etcd.ctl.api_version import V2_ONLY_COMMANDS
@@ -20,7 +20,7 @@ Words = list[tuple[str, str]]
 """Completion candidates, as (word, description) pairs."""
 
 
-def tree() -> dict[str, Words]:
+def etcdctl_tree() -> dict[str, Words]:
     """Map each command path (`""`, `lease`, `lease grant`) to its completion candidates.
 
     The paths for `ETCDCTL_API=2` begin with the word `v2`.
@@ -30,13 +30,17 @@ def tree() -> dict[str, Words]:
         words = sorted(children(group).items())
         found[group.name if group else ""] = [(word, node.summary) for word, node in words]
     for command in COMMANDS:
-        flags = sorted((*flags_of(command), *GLOBAL), key=lambda flag: flag.name)
-        found[command.name] = [(f"--{flag.name}{_equals(flag)}", flag.help) for flag in flags]
+        found[command.name] = flag_words((*flags_of(command), *GLOBAL))
     for each in V2_ONLY_COMMANDS:
         found[""].append((each.name, each.summary))
         found.update(_v2_tree(each.name, each))
     found.update(_v2_tree("v2", v2.ROOT))
     return found
+
+
+def flag_words(flags: Iterable[Flag]) -> Words:
+    """Return the completion candidates of flags."""
+    return sorted((f"--{flag.name}{_equals(flag)}", flag.help) for flag in flags)
 
 
 def _v2_tree(path: str, command: v2.Command) -> Iterator[tuple[str, Words]]:
@@ -52,17 +56,18 @@ def _equals(flag: Flag) -> str:
     return "=" if flag.takes_value else ""
 
 
-def bash() -> str:
+def bash(program: str, tree: Mapping[str, Words]) -> str:
     """Return the bash script, to be sourced."""
     cases = "\n".join(
         f'      "{path}") words="{" ".join(word for word, _ in words)}" ;;'
-        for path, words in tree().items()
+        for path, words in tree.items()
     )
+    use_v2 = "[[ ${ETCDCTL_API-} == 2 ]] && path=v2" if "v2" in tree else ""
     return f"""\
-# bash completion for etcdctl
-_etcdctl() {{
+# bash completion for {program}
+_{program}() {{
   local cur="${{COMP_WORDS[COMP_CWORD]}}" path="" word words
-  [[ ${{ETCDCTL_API-}} == 2 ]] && path=v2
+  {use_v2}
   for word in "${{COMP_WORDS[@]:1:COMP_CWORD-1}}"; do
     [[ $word == -* ]] || path="${{path:+$path }}$word"
   done
@@ -80,22 +85,23 @@ _etcdctl() {{
   COMPREPLY=($(compgen -W "$words" -- "$cur"))
   [[ ${{COMPREPLY[0]-}} == *= ]] && compopt -o nospace
 }}
-complete -o default -F _etcdctl etcdctl
+complete -o default -F _{program} {program}
 """
 
 
-def zsh() -> str:
-    """Return the zsh script, to be installed as `_etcdctl` in a directory on `fpath`."""
+def zsh(program: str, tree: Mapping[str, Words]) -> str:
+    """Return the zsh script, to be installed as `_PROGRAM` in a directory on `fpath`."""
     cases = "\n".join(
         f'      "{path}") choices=({" ".join(_zsh_choice(*word) for word in words)}) ;;'
-        for path, words in tree().items()
+        for path, words in tree.items()
     )
+    use_v2 = "[[ ${ETCDCTL_API-} == 2 ]] && parts=(v2 $parts)" if "v2" in tree else ""
     return f"""\
-#compdef etcdctl
-_etcdctl() {{
+#compdef {program}
+_{program}() {{
   local -a choices parts
   parts=(${{${{words[2,CURRENT-1]}}:#-*}})
-  [[ ${{ETCDCTL_API-}} == 2 ]] && parts=(v2 $parts)
+  {use_v2}
   while :; do
     case "${{(j: :)parts}}" in
 {cases}
@@ -103,9 +109,9 @@ _etcdctl() {{
     esac
     break
   done
-  _describe -o 'etcdctl' choices -S ''
+  _describe -o '{program}' choices -S ''
 }}
-compdef _etcdctl etcdctl
+compdef _{program} {program}
 """
 
 
@@ -114,10 +120,10 @@ def _zsh_choice(word: str, summary: str) -> str:
     return f"'{word}:{text}'"
 
 
-def fish() -> str:
+def fish(program: str, tree: Mapping[str, Words]) -> str:
     """Return the fish script, to be installed in fish's `completions` directory."""
-    lines = ["# fish completion for etcdctl", "complete -c etcdctl -f"]
-    for path, words in tree().items():
+    lines = [f"# fish completion for {program}", f"complete -c {program} -f"]
+    for path, words in tree.items():
         seen = path.split()
         api = f'test "$ETCDCTL_API" {"=" if seen[:1] == ["v2"] else "!="} 2'
         seen = path.removeprefix("v2").split()
@@ -129,39 +135,41 @@ def fish() -> str:
                 needed = " ; and ".join(conditions)
             else:
                 needed = conditions[-1] if conditions else ""
-            lines.append(_fish_line(f"{api} ; and {needed}", word, summary))
+            condition = f"{api} ; and {needed}" if "v2" in tree else needed
+            lines.append(_fish_line(program, condition, word, summary))
     return "\n".join(lines) + "\n"
 
 
-def _fish_line(condition: str, word: str, summary: str) -> str:
+def _fish_line(program: str, condition: str, word: str, summary: str) -> str:
     text = summary.replace("'", "\\'")
     if word.startswith("-"):
         option = f"-{'l' if word.startswith('--') else 's'} {word.strip('-=')}"
         needs = " -r" if word.endswith("=") else ""
-        return f"complete -c etcdctl -n '{condition}' {option}{needs} -d '{text}'"
-    return f"complete -c etcdctl -n '{condition}' -a {word} -d '{text}'"
+        return f"complete -c {program} -n '{condition}' {option}{needs} -d '{text}'"
+    return f"complete -c {program} -n '{condition}' -a {word} -d '{text}'"
 
 
-def powershell() -> str:
+def powershell(program: str, tree: Mapping[str, Words]) -> str:
     """Return the PowerShell script, to be run from the user's profile."""
     rows = "\n".join(
         f"    '{path}' = @({', '.join(_quoted(word) for word, _ in words)})"
-        for path, words in tree().items()
+        for path, words in tree.items()
     )
+    use_v2 = "if ($env:ETCDCTL_API -eq '2') { $parts = @('v2') + $parts }" if "v2" in tree else ""
     return f"""\
-# PowerShell completion for etcdctl
-$etcdctlWords = @{{
+# PowerShell completion for {program}
+${program}Words = @{{
 {rows}
 }}
-Register-ArgumentCompleter -Native -CommandName etcdctl -ScriptBlock {{
+Register-ArgumentCompleter -Native -CommandName {program} -ScriptBlock {{
     param($wordToComplete, $commandAst, $cursorPosition)
     $parts = @($commandAst.CommandElements | Select-Object -Skip 1 | ForEach-Object {{ "$_" }} |
         Where-Object {{ $_ -notlike '-*' -and $_ -ne $wordToComplete }})
-    if ($env:ETCDCTL_API -eq '2') {{ $parts = @('v2') + $parts }}
-    while ($parts.Count -and -not $etcdctlWords.ContainsKey($parts -join ' ')) {{
+    {use_v2}
+    while ($parts.Count -and -not ${program}Words.ContainsKey($parts -join ' ')) {{
         $parts = @($parts | Select-Object -SkipLast 1)
     }}
-    $etcdctlWords[$parts -join ' '] | Where-Object {{ $_ -like "$wordToComplete*" }} |
+    ${program}Words[$parts -join ' '] | Where-Object {{ $_ -like "$wordToComplete*" }} |
         ForEach-Object {{ [System.Management.Automation.CompletionResult]::new($_) }}
 }}
 """
@@ -171,6 +179,6 @@ def _quoted(word: str) -> str:
     return f"'{word}'"
 
 
-SCRIPTS: Mapping[str, Callable[[], str]] = MappingProxyType(
+SCRIPTS: Mapping[str, Callable[[str, Mapping[str, Words]], str]] = MappingProxyType(
     {"bash": bash, "fish": fish, "powershell": powershell, "zsh": zsh}
 )

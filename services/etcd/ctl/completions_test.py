@@ -11,7 +11,7 @@ from services.lib.proc import run
 
 @pytest.mark.parametrize("shell", completions.SCRIPTS)
 def test_scripts_contain_every_command_and_flag(shell: str) -> None:
-    script = completions.SCRIPTS[shell]()
+    script = completions.SCRIPTS[shell]("etcdctl", completions.etcdctl_tree())
     for command in COMMANDS:
         assert all(word in script for word in command.path)
         assert all(flag.name in script for flag in command.flags)
@@ -34,7 +34,7 @@ def test_scripts_contain_every_command_and_flag(shell: str) -> None:
     ],
 )
 def test_bash_completes(tmp_path: Path, line: str, word: str) -> None:
-    (tmp_path / "completion").write_text(completions.bash())
+    (tmp_path / "completion").write_text(completions.bash("etcdctl", completions.etcdctl_tree()))
     variable, _, rest = line.partition("etcdctl")
     words = ["etcdctl", *rest.split()]
     script = f"""

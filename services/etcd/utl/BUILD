@@ -1,7 +1,7 @@
 python_sources(
     sources=["*.py", "!*_test.py"],
     # Output formats are imported lazily by name, so Pants cannot infer them.
-    overrides={"__main__.py": {"dependencies": ["services/etcd/ctl/output"]}},
+    overrides={"commands.py": {"dependencies": ["services/etcd/ctl/output"]}},
 )
 
 python_tests(name="tests")

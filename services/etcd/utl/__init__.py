@@ -12,5 +12,6 @@ upstream etcd, which is how an existing cluster is migrated. `verify` and `dump`
 server's data directory format. The member must be stopped: `restore`, `verify` and `dump` refuse a
 directory that is in use. `snapshot save` and `backup` also read that of a running member.
 
-`__main__` is the command line, and `services.etcd.offline` does the work.
+`__main__` parses the command line, `commands` is the table of commands, and `services.etcd.offline`
+does the work.
 """

@@ -101,7 +101,7 @@ def test_version_completion_and_defrag(tmp_path: Path, capsys: pytest.CaptureFix
     assert main(["version"]) == 0
     assert capsys.readouterr().out == "etcdutl version: 3.5.16\nAPI version: 3.5\n"
     assert main(["completion", "bash"]) == 0
-    assert "complete " in capsys.readouterr().out
+    assert '"snapshot") words="restore save status"' in capsys.readouterr().out
     assert main(["defrag", "--data-dir", str(tmp_path)]) == 1
     path, new = save_snapshot(tmp_path / "s", machine_with(3)), str(tmp_path / "new")
     assert main(["snapshot", "restore", str(path), "--data-dir", new]) == 0
@@ -178,3 +178,19 @@ def test_a_refused_snapshot_leaves_the_old_file(tmp_path, capsys):
     assert main(["snapshot", "save", str(file), f"--data-dir={tmp_path}/none"]) == 1
     assert "contains no member data" in capsys.readouterr().err
     assert list(tmp_path.iterdir()) == [file] and file.read_bytes() == b"old"
+
+
+@pytest.mark.parametrize(
+    ("words", "message"),
+    [
+        ("snapshot undo", 'unknown command "snapshot undo"'),
+        ("verify", "verify needs --data-dir"),
+        ("snapshot status", "takes one FILE"),
+        ("version now", "takes no argument"),
+        ("version -w yaml", "expected one of"),
+        ("completion csh", "unknown shell"),
+    ],
+)
+def test_usage_errors(words, message, capsys):
+    assert main(words.split()) == 2
+    assert message in capsys.readouterr().err

@@ -15,4 +15,5 @@ def version(invocation: Invocation) -> None:
 
 def completion(invocation: Invocation) -> None:
     """Print the completion script for the shell that the subcommand names."""
-    print(completions.SCRIPTS[invocation.command.path[1]](), end="")
+    script = completions.SCRIPTS[invocation.command.path[1]]
+    print(script("etcdctl", completions.etcdctl_tree()), end="")
