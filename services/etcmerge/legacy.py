@@ -1,4 +1,7 @@
-"""What releases up to 359.0.0 shipped. They stored no base, so this module stands in for it."""
+"""What releases up to 359.0.0 shipped in /etc, of which they stored no copy.
+
+The last base that needs this module is 2026-12-26.
+"""
 
 from __future__ import annotations
 

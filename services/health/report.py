@@ -1,8 +1,4 @@
-"""Runs all health checks, and formats the problems that they find as text, JSON or a login message.
-
-`of_updates` is a function that returns the problems of updates. The caller supplies it, because
-`strakectl status` has read the state of updates already.
-"""
+"""Runs all health checks, and formats their problems as text, JSON or a login message."""
 
 from __future__ import annotations
 
@@ -41,28 +37,28 @@ _SET_UP_BY_CONFIG = frozenset(
 
 
 def collect(
-    of_updates: Callable[[], Iterable[Problem]],
+    update_problems: Callable[[], Iterable[Problem]],
     root: Path = ROOT,
     manager: ServiceManager | None = None,
 ) -> list[Problem]:
     """Return all problems, the critical ones first. A check that fails is a problem too."""
-    return _ranked(_find(of_updates, root, manager or ServiceManager()))
+    return _ranked(_find(update_problems, root, manager or ServiceManager()))
 
 
 def collect_until_interrupted(
-    of_updates: Callable[[], Iterable[Problem]],
+    update_problems: Callable[[], Iterable[Problem]],
     root: Path = ROOT,
     manager: ServiceManager | None = None,
 ) -> list[Problem]:
     """Like `collect`, but a KeyboardInterrupt ends it with the problems found so far."""
     found: list[Problem] = []
     with suppress(KeyboardInterrupt):
-        found.extend(_find(of_updates, root, manager or ServiceManager()))
+        found.extend(_find(update_problems, root, manager or ServiceManager()))
     return _ranked(found)
 
 
 def _find(
-    of_updates: Callable[[], Iterable[Problem]], root: Path, manager: ServiceManager
+    update_problems: Callable[[], Iterable[Problem]], root: Path, manager: ServiceManager
 ) -> Iterator[Problem]:
     """Yield the problems of each check.
 
@@ -80,7 +76,7 @@ def _find(
         "the network interfaces": lambda: network.failed_interfaces(root),
         "the clock": lambda: clock.implausible(root, now),
         "the kernel modules": lambda: kernel_modules.missing(root),
-        "updates": of_updates,
+        "updates": update_problems,
         "the services": lambda: problems.posted(now.timestamp(), posts),
         "the certificates": lambda: certificates.expiring(root, now),
         "the TPM's bindings": lambda: system.tpm_change(root),

@@ -28,8 +28,8 @@ def main(arguments: Sequence[str]) -> int:
         _parser().parse_args(arguments)
     manager, now = ServiceManager(), datetime.datetime.now(datetime.UTC)
     snapshot = updates.read_snapshot(manager.active_units())
-    of_updates = list(updates.problems(snapshot))
-    found, secure_boot = report.collect(lambda: of_updates, manager=manager), Firmware().state
+    update_problems = list(updates.problems(snapshot))
+    found, secure_boot = report.collect(lambda: update_problems, manager=manager), Firmware().state
     if arguments:  # --json
         document = updates.as_json(snapshot, now) | {"problems": report.as_json(found)}
         document["secure_boot"] = secure_boot
@@ -42,7 +42,9 @@ def main(arguments: Sequence[str]) -> int:
     # The text above already shows the problems of updates. The notes about the merge of /etc are
     # not listed here, but `strakectl health` has them.
     others = [
-        problem for problem in found if problem not in of_updates and problem.kind != "etc-merge"
+        problem
+        for problem in found
+        if problem not in update_problems and problem.kind != "etc-merge"
     ]
     for label, text in report.lines(others):
         print(f"{label + ':':12}{text}")

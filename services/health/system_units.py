@@ -1,8 +1,7 @@
 """Finds the system's units that should run, but do not. Users' units are checked elsewhere.
 
-A unit is *down* if it is enabled and inactive, and has neither done its job nor been skipped by a
-condition. That is no problem if the owner has stopped it. Only the journal shows who has stopped a
-unit, and only root can read all of the journal. So the work has three parts:
+An enabled unit that is down is no problem if the owner has stopped it. Only the journal shows who
+has stopped a unit, and only root can read all of the journal. So the work has three parts:
 
     collect_unprivileged   finds the problems that any user can see, such as a failed unit
     has_down_units         tells any user whether `collect` is worth asking root for

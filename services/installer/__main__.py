@@ -2,9 +2,7 @@
 
 1. Find the ISO by its label, and read the settings in it. Without any, do nothing.
 2. Choose the first of the named disks that the machine has, other than the installer itself.
-3. Install, and leave a *receipt* on the ESP: a file with a hash of the release and the settings. If
-   the disk has that receipt already, the machine has only booted the installer a second time, and
-   nothing is written. A disk with other data is written only if the settings allow it.
+3. Install, and leave a receipt on the ESP, unless `decision` says that nothing may be written.
 4. Put the disk first in the firmware's boot order, and eject the installer if it is a CD.
 5. Reboot if the disk is then expected to boot. Otherwise ask the user to remove the installer.
 """

@@ -4,6 +4,8 @@ podman and Docker Engine store a container's labels when they create it, and pas
 mount, which a kernel without SELinux refuses. tmpfiles.d/selinux-rollback.conf copies this file to
 STATE, and the older release runs it before any container engine. It must therefore import only the
 standard library.
+
+The last base without SELinux is 2026-12-26.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""Which packages of the base the scratch root needs, and the order in which dpkg unpacks the rest.
-
-dpkg installs a brand's packages in the *scratch root*, a temporary copy of the base system. In both
-functions, `controls` maps each package's name to the fields of its control file.
-"""
+"""The base packages that the scratch root needs, and the order in which dpkg unpacks the rest."""
 
 from __future__ import annotations
 

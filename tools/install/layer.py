@@ -1,4 +1,4 @@
-"""Work out the *layer*: the files that a brand's packages and their scripts have added or changed.
+"""Work out the layer: the files that a brand's packages and their scripts have added or changed.
 
 It is the difference between two trees: a scratch copy of the base before dpkg has run in it, and
 that copy afterwards.

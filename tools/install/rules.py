@@ -1,8 +1,6 @@
 """The parser of `install.toml`, which adjusts how dpkg installs a brand's packages.
 
-The *base* is the set of Debian packages that every image has. dpkg installs the brand's packages in
-the *scratch root*, a temporary copy of the base. What it changes there is the *layer*, which goes
-into the image. Each of these tables maps a name or a pattern to the reason for the entry:
+Each of these tables maps a name or a pattern to the reason for the entry:
 
     [tools]          packages that the installation needs, such as debconf. They are shipped only if
                      one of the brand's packages needs them

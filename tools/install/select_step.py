@@ -1,8 +1,5 @@
 """Build step that selects the files of a brand's overlay which its packages read.
 
-These files, such as /etc/locale.gen, are the *script inputs*. The installation of the packages gets
-only them, so that a change to another file of the overlay does not run dpkg again.
-
 Debs: the set `brand`. Inputs: `brand` (the brand's directory), `install` (os/packages/install) and
 `package-files` (the brand's own .deb files). The parameter `architecture` is set only for arm64,
 and then adds that architecture's overlay. `script_inputs` describes the outputs.

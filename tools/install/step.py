@@ -2,9 +2,6 @@
 
     python3 -m tools.install.step --store DIR --spec step.json
 
-dpkg installs the packages in a *scratch root*, a temporary copy of the base. The *layer* is what it
-has changed there.
-
 Unlike other build steps, this one runs on the host, because dpkg needs a sandbox, and one sandbox
 cannot start another. The packages' scripts run only in the scratch root, which has no host files.
 

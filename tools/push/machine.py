@@ -2,7 +2,7 @@
 
 `session.call("MODULE:FUNCTION")` runs a function of `services.update.push` on the machine. `Facts`
 is what the machine says about itself, and `facts.pushed` has a digest for each path that earlier
-pushes have changed. The *baseline* records the sources and the files of the running image.
+pushes have changed.
 """
 
 from __future__ import annotations

@@ -142,7 +142,9 @@ def _unit_doubts(unit: Record) -> Iterator[str]:
     for part in (unit, *unit.records("drop_ins")):
         if "name" in part.duplicates:
             yield '"name" is given twice: is a "-" missing before the second one?'
-        yield from (d.reason for d in part.doubts.values() if d.intended in _DECISIVE_UNIT_KEYS)
+        yield from (
+            d.reason for d in part.unclear_fields.values() if d.intended in _DECISIVE_UNIT_KEYS
+        )
 
 
 def _check_misplaced_keys(root: yamltext.Node, report: Report) -> None:

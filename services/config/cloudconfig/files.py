@@ -72,15 +72,18 @@ def _with_cut_off(records: Sequence[Record], config: Record) -> Iterator[tuple[R
             following = records[index]
             yield record, bool(following.values) and "path" not in following.lines
         else:
-            yield record, not config.doubts.keys().isdisjoint(("append", "content", "source"))
+            yield (
+                record,
+                not config.unclear_fields.keys().isdisjoint(("append", "content", "source")),
+            )
 
 
 def _check_understood(record: Record, mode: int | None, is_cut_off: bool) -> None:
     """Raise _SkipError unless every key of the entry can be carried out."""
-    doubts = record.doubts | record.record("source").doubts
-    for key, doubt in doubts.items():
+    unclear_fields = record.unclear_fields | record.record("source").unclear_fields
+    for key, unclear in unclear_fields.items():
         if not _ANNOTATION.fullmatch(key):
-            raise _SkippedEntryError(doubt.reason)
+            raise _SkippedEntryError(unclear.reason)
     if "path" in record.duplicates:
         raise _SkippedEntryError('"path" is given twice: is a "-" missing before the second one?')
     if is_cut_off:
@@ -151,7 +154,7 @@ def _decoded(record: Record, encoding: str, report: Report) -> bytes:
         report.warning(
             record.line_of("encoding"), f"invalid value {encoding}: read as {interpretation}"
         )
-    if scalar is None and ("source" in record.lines or record.doubts):
+    if scalar is None and ("source" in record.lines or record.unclear_fields):
         return b""
     data = scalar.content if scalar else b""
     if kinds and kinds[-1] in _BASE64:

@@ -40,9 +40,11 @@ def of_user(name: str, record: Record, report: Report) -> Iterator[Password]:
 def top_level(config: Record, default_user: str, report: Report) -> Iterator[Password]:
     """Yield the passwords of `password` and `chpasswd`. They expire unless `expire` is false."""
     section = config.record("chpasswd")
-    doubt = config.doubts.get("chpasswd") or next(iter(section.doubts.values()), None)
-    if doubt:
-        report.skip(config.line_of("chpasswd"), "the change of passwords", doubt.reason)
+    unclear = config.unclear_fields.get("chpasswd") or next(
+        iter(section.unclear_fields.values()), None
+    )
+    if unclear:
+        report.skip(config.line_of("chpasswd"), "the change of passwords", unclear.reason)
         return
     entries = list(_entries(section, report))
     if (password := config.text("password").rstrip("\n")) and not entries:
@@ -61,7 +63,7 @@ def _entries(section: Record, report: Report) -> Iterator[tuple[int, str, str, s
     """Yield the line, user, password and type of each entry of `chpasswd`."""
     for record in section.records("users"):
         name, kind = record.text("name").strip(), record.text("type") or "hash"
-        if record.doubts or not name or kind not in ("hash", "text", "RANDOM"):
+        if record.unclear_fields or not name or kind not in ("hash", "text", "RANDOM"):
             report.skip(record.line, "an entry of chpasswd", "want name, password and type")
         else:
             yield record.line, name, record.text("password").rstrip("\n"), kind

@@ -5,8 +5,7 @@ malformed field, such as `homdir`, is therefore skipped. If the account exists a
 gets the entry's SSH keys. Such an entry becomes a `User` with `keys_only`.
 
 The *default user* is `core`, unless the key `user` names another. It gets the top-level SSH keys,
-and the entry `default` in `users` stands for it. A `Record` is one parsed entry. Its `lines` has
-the line number of each known field, and its `doubts` are the fields that could not be understood.
+and the entry `default` in `users` stands for it.
 
 `report.budget` limits the work that a huge config can cause. Its `spend` raises at the limit.
 """
@@ -109,7 +108,7 @@ def _user_records(config: Record, report: Report) -> tuple[str, list[tuple[str, 
     named += [(record.text("name").strip(), record) for record in from_users_key]
     records = []
     for name, record in named:
-        has_only_name = record.lines.keys() <= {"name"} and not record.doubts
+        has_only_name = record.lines.keys() <= {"name"} and not record.unclear_fields
         if name != _DEFAULT:
             records.append((name, record))
         elif default != DEFAULT_USER or not has_only_name:
@@ -263,11 +262,11 @@ def _user(name: str, record: Record, report: Report) -> User | None:
 
 def _problem(name: str, record: Record, *, has_keys: bool) -> str:
     """Return why an entry cannot be carried out as it was meant, or ""."""
-    for doubt in record.doubts.values():
+    for unclear in record.unclear_fields.values():
         # `intended` is the known field that was meant, as in `uid: abc` or `homdir: /srv`. An
         # unknown field that resembles no known one is no reason to skip the entry.
-        if doubt.intended:
-            return doubt.reason
+        if unclear.intended:
+            return unclear.reason
     if "name" in record.duplicates:
         return '"name" is given twice: is a "-" missing before the second one?'
     if "snapuser" in record.values:

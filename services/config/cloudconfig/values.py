@@ -3,7 +3,8 @@
 A `-` in a key is read as `_`. Duplicate keys are merged: lists are concatenated, and otherwise the
 last value wins. A value of the wrong type is converted, with a warning, if its meaning is
 unambiguous, for example "true" for true, or a single SSH key for a list. Unknown keys and
-values that cannot be converted become doubts, from which a section decides to skip the entry.
+values that cannot be converted become unclear fields, from which a section decides to skip the
+entry.
 """
 
 from __future__ import annotations
@@ -80,7 +81,7 @@ class Record:
     values: dict[str, Value] = field(default_factory=dict)
     lines: dict[str, int] = field(default_factory=dict)
     """The line of every known key that occurs, even without a valid value."""
-    doubts: dict[str, DroppedKey] = field(default_factory=dict)
+    unclear_fields: dict[str, DroppedKey] = field(default_factory=dict)
     unknown: dict[str, Scalar] = field(default_factory=dict)
     """The unrecognized keys that have a scalar value."""
     duplicates: set[str] = field(default_factory=set)
@@ -146,7 +147,9 @@ def _record(node: yamltext.Mapping, keys: Mapping[str, Key], report: Report) -> 
         name = entry.key.replace("-", "_")
         if (key := keys.get(name)) is None:
             report.budget.unknown_keys.spend(line=entry.line)
-            record.doubts[name] = DroppedKey(f'"{name}" is not understood', intended(name, keys))
+            record.unclear_fields[name] = DroppedKey(
+                f'"{name}" is not understood', intended(name, keys)
+            )
             advice = hint(name, keys)
             if isinstance(entry.value, Scalar):
                 record.unknown[name] = entry.value
@@ -166,7 +169,7 @@ def _record(node: yamltext.Mapping, keys: Mapping[str, Key], report: Report) -> 
             continue
         value = _value(entry.value, name, entry.line, key, report)
         if value is None or _lost_items(entry.value, value):
-            record.doubts[name] = DroppedKey(f'the value of "{name}" is not valid', name)
+            record.unclear_fields[name] = DroppedKey(f'the value of "{name}" is not valid', name)
         if value is None:
             continue
         if name in record.values:
@@ -191,7 +194,7 @@ def _merged(old: Value, new: Value) -> Value:
     if isinstance(old, Nodes) and isinstance(new, Nodes):
         return Nodes((*old.items, *new.items))
     if isinstance(old, Record) and isinstance(new, Record):
-        old.doubts |= new.doubts
+        old.unclear_fields |= new.unclear_fields
         old.unknown |= new.unknown
         for name, value in new.values.items():
             old.values[name] = _merged(old.values[name], value) if name in old.values else value

@@ -2,7 +2,6 @@
 
 The signed arguments come first on the command line, and cannot be changed. Added ones come from an
 add-on, which is a small EFI file that extends the command line of the unified kernel image (UKI).
-`is_metal` means the metal flavor, whose kernel is Debian's.
 """
 
 from __future__ import annotations

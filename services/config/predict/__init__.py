@@ -22,7 +22,7 @@ The parts, from top to bottom:
     bakery, kernel_features
                             the checks of Flatcar's extensions, and of modules and zram
     rebuilders, settings    the checks of the settings of updates, etcd and fleet
-    setup                   what the checks examine
+    setup                   what the checks examine: the provisioned machine, real or simulated
     scan                    generates the inventory of an image
     installation            a new installation, as the installer's machine sees it
     enable, shadow          models of `systemctl enable` and of the shadow tools

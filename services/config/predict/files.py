@@ -3,10 +3,8 @@
 For example, /etc/cron.d/backup has no effect, because the image has no cron, and
 /etc/sysctl.d/tuning has none, because its name does not end in .conf.
 
-In the checks, `setup` is the machine after provisioning, real or simulated. `setup.intent` has the
-paths that the config sets, and `setup.texts` has the contents of its files. `setup.words` has the
-words in the config's units and scripts. A file whose path is among those words is not reported as
-unread, because the owner's own programs may read it.
+A file whose path is in the config's units or scripts is not reported as unread, because the owner's
+own programs may read it.
 """
 
 from __future__ import annotations

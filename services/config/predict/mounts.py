@@ -1,8 +1,4 @@
-"""Finds mount units and fstab lines that cannot be mounted.
-
-`setup` is the machine after provisioning, real or simulated. `setup.texts` has the contents of the
-config's files, and `setup.lacks` says whether a path is known to be missing.
-"""
+"""Finds mount units and fstab lines that cannot be mounted."""
 
 from __future__ import annotations
 

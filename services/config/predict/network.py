@@ -1,8 +1,7 @@
 """Finds names that no interface has, unknown settings, unreadable keys, and unmonitored bonds.
 
-`setup` is the machine after provisioning, real or simulated, and `setup.texts` has the contents of
-the config's files. A *positional* name, such as eth0, counts the interfaces in the kernel's order.
-Most machines have no such names, because udev renames their interfaces.
+A positional name, such as eth0, counts the interfaces in the kernel's order. Most machines have no
+such names, because udev renames their interfaces.
 """
 
 from __future__ import annotations

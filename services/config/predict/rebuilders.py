@@ -1,4 +1,4 @@
-"""Finds a demand for rebuilders that would keep the machine from ever updating, or is ignored."""
+"""Finds a policy for rebuilders that would keep the machine from ever updating, or is ignored."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from services.config.notice import Notice, about_file
 from services.config.predict.inventory import UNKNOWN
 from services.config.predict.setup import ProvisionedMachine
 from services.lib.release import rebuilders
-from services.lib.release.rebuilders import DIRECTORY, KEY, DemandError
+from services.lib.release.rebuilders import DIRECTORY, KEY, RebuilderPolicyError
 from services.lib.text import textfile
 
 _UPDATE_CONF = "/etc/coreos/update.conf"
@@ -25,10 +25,10 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
         required = rebuilders.parse_required("0" if value is None else value)
         texts = {path.rpartition("/")[2]: _key_text(setup, path) for path in paths}
         if required:
-            rebuilders.demand(0, {name: text for name, text in texts.items() if text is not None})
+            rebuilders.policy(0, {name: text for name, text in texts.items() if text is not None})
         if len(texts) < required and not setup.may_create(f"{DIRECTORY}/NAME.pem"):
             raise rebuilders.too_few(required, len(texts))
-    except DemandError as error:
+    except RebuilderPolicyError as error:
         path = next((each for each in paths if each in error.message), _UPDATE_CONF)
         text = f"the machine will install no update: {error.message}; {error.hint}"
         yield about_file(path, text, "" if path in paths else KEY)
@@ -39,23 +39,26 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
 
 
 def _value(settings: str) -> str | None:
-    """Return the value of the setting, if there is one. Raises DemandError for a misspelling."""
+    """Return the value of the setting, if there is one.
+
+    Raises RebuilderPolicyError for a misspelling.
+    """
     value = None
     for line in map(str.strip, textfile.normalize(settings).split("\n")):
         match = _ASSIGNMENT.fullmatch(line)
         if match and match[1].upper() in (KEY, rebuilders.SHORT_KEY):
             value = match[3].strip()
         elif not line.startswith(("#", ";")) and rebuilders.is_meant(line):
-            raise DemandError(
+            raise RebuilderPolicyError(
                 f"{_UPDATE_CONF} has the line {line[:60]}", f"did you mean {KEY}=NUMBER?"
             )
     return value
 
 
 def _key_text(setup: ProvisionedMachine, path: str) -> str | None:
-    """Return the text of a key file, or None if it is downloaded. Raises DemandError."""
+    """Return the text of a key file, or None if it is downloaded. Raises RebuilderPolicyError."""
     node = setup.machine.stat(path)
     if node is None or node.kind != "file":
         return None if setup.may_create(path) else ""
     data = setup.machine.content(path)
-    return None if UNKNOWN in data else textfile.decode(data, path, DemandError)
+    return None if UNKNOWN in data else textfile.decode(data, path, RebuilderPolicyError)

@@ -1,4 +1,4 @@
-"""`config check` on a machine that demands rebuilders."""
+"""`config check` on a machine that requires rebuilders."""
 
 import pytest
 

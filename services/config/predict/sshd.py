@@ -1,8 +1,7 @@
 """Finds what keeps the SSH server from starting or from being reached.
 
-`setup` is the machine after provisioning, real or simulated, and `setup.intent` lists the units
-that the config starts or stops. sshd is socket-activated: ssh.socket decides the addresses and
-ports, so `Port` and `ListenAddress` in sshd_config change nothing by themselves.
+sshd is socket-activated: ssh.socket decides the addresses and ports, so `Port` and `ListenAddress`
+in sshd_config change nothing by themselves.
 """
 
 from __future__ import annotations

@@ -2,9 +2,6 @@
 
 `strakectl config status` shows the results. Provisioning also prints `lockouts` on the console,
 because a user who cannot log in cannot run that command.
-
-The parameter `setup` is the provisioned machine. `setup.intent` has the names of the users, units
-and files that its configs set up, and is empty if no config was applied.
 """
 
 from __future__ import annotations

@@ -9,9 +9,8 @@ For example, eth0 and eth1 in the bond bond0 give zy-bond0.netdev, zy-bond0.netw
 file with `Bond=bond0` for each member.
 
 A *link* is a physical or a virtual interface. Its `kind` is "" if it is physical, and otherwise a
-word such as `bond`. Its `uppers` are the bonds, bridges and VLANs that are built on it. Its
-`options` go into its .network file. Its `device_options` go into the .netdev file of a virtual
-link, or into the .link file of a physical one.
+word such as `bond`. Its `options` go into its .network file. Its `device_options` go into the
+.netdev file of a virtual link, or into the .link file of a physical one.
 """
 
 from __future__ import annotations
@@ -56,8 +55,8 @@ def files(links: Sequence[Link], notes: list[str]) -> tuple[File, ...]:
     # own, ens3 would get the file for `en*`, and not the default. So it gets a file after all.
     with_patterns = [link for link in links if link.name_pattern or link.driver or " " in link.mac]
     for link in links:
-        uppers = [upper for upper in links if link.name in upper.members]
-        if sum(upper.kind != "vlan" for upper in uppers) > 1:
+        upper_devices = [upper for upper in links if link.name in upper.members]
+        if sum(upper.kind != "vlan" for upper in upper_devices) > 1:
             raise ValueError(f"{link.name!r} is a member of more than one bond or bridge")
         name = re.sub(r"[^\w.-]", "_", link.name, flags=re.ASCII)[:64]
         is_container_name = (link.name_pattern or link.name).startswith(CONTAINER_PREFIXES)
@@ -80,10 +79,10 @@ def files(links: Sequence[Link], notes: list[str]) -> tuple[File, ...]:
             )
         # If the config gives no link an address, each physical interface uses DHCP, unless a bond,
         # a bridge or a VLAN is built on it.
-        uses_dhcp = link.dhcp4 or (configures_no_address and not uppers and not link.kind)
+        uses_dhcp = link.dhcp4 or (configures_no_address and not upper_devices and not link.kind)
         other_may_match = any(other is not link for other in with_patterns)
-        if uppers or not uses_dhcp or other_may_match or _has_settings(link):
-            groups = _network(_with_bond_mtu(link, links), uppers, notes, dhcp4=uses_dhcp)
+        if upper_devices or not uses_dhcp or other_may_match or _has_settings(link):
+            groups = _network(_with_bond_mtu(link, links), upper_devices, notes, dhcp4=uses_dhcp)
             result.append(File(f"{path}.network", _text(*groups)))
     return tuple(result)
 
@@ -150,7 +149,7 @@ def _netdev(link: Link) -> Settings:
 
 
 def _network(
-    link: Link, uppers: Sequence[Link], notes: list[str], *, dhcp4: bool
+    link: Link, upper_devices: Sequence[Link], notes: list[str], *, dhcp4: bool
 ) -> Iterator[Settings]:
     """Yield the settings of a .network file, in groups for `_text`.
 
@@ -158,7 +157,7 @@ def _network(
     options needs a section of its own, and so is a further group.
     """
     options = {key: value for key, value in link.options.items() if key.startswith("Link.")}
-    master = next((upper for upper in uppers if upper.kind != "vlan"), None)
+    master = next((upper for upper in upper_devices if upper.kind != "vlan"), None)
     if master and master.kind == "bond" and link.has_addresses:
         notes.append(f"{link.name}: its addresses are ignored: it is a member of {master.name}")
         link, dhcp4 = Link(link.name, link.mac, link.name_pattern, link.driver, link.kind), False
@@ -177,7 +176,7 @@ def _network(
     yield [
         *_match(link),
         *sorted(options.items(), key=lambda item: not item[0].startswith("Link.")),
-        *((f"Network.{_MEMBERSHIP[upper.kind]}", _device_name(upper)) for upper in uppers),
+        *((f"Network.{_MEMBERSHIP[upper.kind]}", _device_name(upper)) for upper in upper_devices),
         *(("Network.Address", item) for item in link.addresses if item not in link.address_options),
         *(("Network.DNS", item) for item in link.nameservers),
         *([("Network.Domains", " ".join(link.domains))] if link.domains else ()),

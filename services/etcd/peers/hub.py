@@ -259,10 +259,10 @@ class Hub:
             for sender in self._senders.values():
                 sender.reconnect()
 
-    def offer_way_back(self, member: int, transport: asyncio.WriteTransport) -> None:
+    def offer_incoming_transport(self, member: int, transport: asyncio.WriteTransport) -> None:
         """Remember a member's incoming connection, for sending to it if it cannot be dialed."""
         if sender := self._senders.get(member):
-            sender.way_back = transport
+            sender.incoming_transport = transport
 
     def connection_closed(self, receiver: Receiver) -> None:
         """Forget a receiver whose connection was closed."""

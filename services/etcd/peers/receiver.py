@@ -5,7 +5,7 @@ snapshot or RPCs. The purpose selects the handler of all later frames. The *hub*
 connections of this member, and gets what arrives here.
 
 The hub normally sends over connections that it has dialed itself. If it cannot dial a peer, it
-sends over that peer's incoming connection for raft messages, which is called the *way back*.
+sends over that peer's incoming connection for raft messages.
 """
 
 from __future__ import annotations
@@ -103,7 +103,7 @@ class Inbox(Protocol):
     def receive(self, messages: list[Message], size: int) -> None: ...
     def begin_snapshot(self, message: Message) -> IncomingFile: ...
     async def handle_rpc(self, request: dict[str, Any]) -> dict[str, Any]: ...
-    def offer_way_back(self, member: int, transport: asyncio.WriteTransport) -> None: ...
+    def offer_incoming_transport(self, member: int, transport: asyncio.WriteTransport) -> None: ...
     def failed(self, member: int) -> None: ...
     def connection_closed(self, receiver: Receiver) -> None: ...
 
@@ -197,7 +197,7 @@ class Receiver(asyncio.Protocol):
         }[hello.purpose]
         self._write(FrameKind.WELCOME, encode_welcome(min(VERSION, hello.version)))
         if hello.purpose is ConnectionPurpose.MESSAGES and self._transport is not None:
-            self._inbox.offer_way_back(hello.sender, self._transport)
+            self._inbox.offer_incoming_transport(hello.sender, self._transport)
         if rest:
             self._handle_frames(rest)
 

@@ -4,7 +4,7 @@ Messages are sent in order or dropped, and raft retransmits as needed. The peer 
 unreachable once per broken connection, so that raft stops streaming entries to it.
 
 While the peer cannot be dialed, for example because its name does not resolve, messages are sent
-over the connection that the peer has opened to this member, the `way_back`. A peer of an older
+over the connection that the peer has opened to this member. A peer of an older
 release does not read messages from that connection, so they are lost until it can be dialed.
 """
 
@@ -73,7 +73,7 @@ class Sender:
     ) -> None:
         self.member, self.urls = member, urls
         self.stats = PeerStats()
-        self.way_back: asyncio.WriteTransport | None = None
+        self.incoming_transport: asyncio.WriteTransport | None = None
         """The latest connection for raft messages that the peer has dialed."""
         self._receive = receive
         self._hello = Hello(ConnectionPurpose.MESSAGES, cluster, own, member)
@@ -86,7 +86,7 @@ class Sender:
 
     def send(self, kind: FrameKind, body: bytes) -> bool:
         """Send a frame. Return False if it was dropped."""
-        transport = self._transport or self.way_back
+        transport = self._transport or self.incoming_transport
         if (
             transport is None
             or transport.is_closing()

@@ -1,4 +1,4 @@
-"""The owner's demand for rebuilders: the number in update.conf, and the public keys.
+"""The owner's policy for rebuilders: the number in update.conf, and the public keys.
 
 A rebuilder is someone who builds a release from its commit and signs the resulting digests.
 `services.lib.trust.rebuilds` counts those statements. The status commands and `config check` load
@@ -33,7 +33,7 @@ _SET_ASIDE = ("~", ".bak", ".disabled", ".off", ".old", ".orig", ".save", ".swp"
 _EXPORT = "the rebuilder gets it with `openssl pkey -in KEY.pem -pubout`"
 
 
-class DemandError(StrakeError):
+class RebuilderPolicyError(StrakeError):
     """The setting or a key is invalid."""
 
 
@@ -44,11 +44,11 @@ class Rebuilder(NamedTuple):
     keys: tuple[bytes, ...]
 
 
-class Demand(NamedTuple):
+class RebuilderPolicy(NamedTuple):
     """How many of which rebuilders must have reproduced a file before it is installed.
 
     Attributes:
-        error: why the demand cannot be read. Nothing may be installed then.
+        error: why the policy cannot be read. Nothing may be installed then.
     """
 
     required: int = 0
@@ -67,20 +67,20 @@ def is_key_file(path: str) -> bool:
 
 
 def parse_required(text: str) -> int:
-    """Parse the value of `KEY`. Raises DemandError."""
+    """Parse the value of `KEY`. Raises RebuilderPolicyError."""
     if not re.fullmatch(r"[0-9]{1,2}", text):
-        raise DemandError(
+        raise RebuilderPolicyError(
             f"{KEY}={text} is not valid",
             f"use the number of rebuilders that must agree, and put their keys in {DIRECTORY}",
         )
     return int(text)
 
 
-def demand(required: int, files: Mapping[str, str]) -> Demand:
-    """Return the demand for `required` rebuilders. `files` has the texts in `DIRECTORY` by name.
+def policy(required: int, files: Mapping[str, str]) -> RebuilderPolicy:
+    """Return the policy for `required` rebuilders. `files` has the texts in `DIRECTORY` by name.
 
     Raises:
-        DemandError: a file is invalid, two files share a key, or there are too few.
+        RebuilderPolicyError: a file is invalid, two files share a key, or there are too few.
     """
     owners: dict[bytes, str] = {}
     found = []
@@ -88,37 +88,40 @@ def demand(required: int, files: Mapping[str, str]) -> Demand:
         keys = parse_keys(text, f"{DIRECTORY}/{file}")
         for key in keys:
             if owners.setdefault(key, file) != file:
-                raise DemandError(
+                raise RebuilderPolicyError(
                     f"{owners[key]} and {file} in {DIRECTORY} hold the same key",
                     "remove one of them: a key counts once",
                 )
         found.append(Rebuilder(file.removesuffix(".pem").removesuffix(".pub"), keys))
     if len(found) < required:
         raise too_few(required, len(found))
-    return Demand(required, tuple(found))
+    return RebuilderPolicy(required, tuple(found))
 
 
-def too_few(required: int, files: int) -> DemandError:
-    """Return the error for a demand that the files in `DIRECTORY` can never meet."""
-    return DemandError(
+def too_few(required: int, files: int) -> RebuilderPolicyError:
+    """Return the error for a policy that the files in `DIRECTORY` can never meet."""
+    return RebuilderPolicyError(
         f"{KEY}={required}, but {DIRECTORY} has the keys of {counted(files, 'rebuilder')}",
         "add a file NAME.pem with the public key of each rebuilder, or lower the number",
     )
 
 
 def parse_keys(text: str, where: str) -> tuple[bytes, ...]:
-    """Return the keys in a PEM file, in DER. Each has only one form. Raises DemandError."""
+    """Return the keys in a PEM file, in DER.
+
+    Each has only one form. Raises RebuilderPolicyError.
+    """
     if "PRIVATE KEY-----" in text:
-        raise DemandError(f"{where} holds a private key", f"use the public key; {_EXPORT}")
+        raise RebuilderPolicyError(f"{where} holds a private key", f"use the public key; {_EXPORT}")
     blocks = re.findall(_PEM, text)
     if not blocks or len(blocks) != text.count("-----BEGIN"):
-        raise DemandError(f"{where} is not a public key in PEM", f"replace it; {_EXPORT}")
+        raise RebuilderPolicyError(f"{where} is not a public key in PEM", f"replace it; {_EXPORT}")
     try:
         keys = [binascii.a2b_base64("".join(each.split()), strict_mode=True) for each in blocks]
     except ValueError:
         keys = [b""]
     if not all(map(_is_p256, keys)):
-        raise DemandError(
+        raise RebuilderPolicyError(
             f"{where} is damaged, or is not an ECDSA P-256 key", f"replace it; {_EXPORT}"
         )
     return tuple(dict.fromkeys(keys))

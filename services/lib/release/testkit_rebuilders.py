@@ -1,4 +1,4 @@
-"""Public keys for tests of the demand for rebuilders."""
+"""Public keys for tests of the policy for rebuilders."""
 
 from __future__ import annotations
 

@@ -24,7 +24,13 @@ from cryptography.hazmat.primitives.serialization import (
 
 from services.lib import files
 from services.lib.errors import StrakeError
-from services.lib.release.rebuilders import DIRECTORY, KEY, Demand, DemandError, Rebuilder
+from services.lib.release.rebuilders import (
+    DIRECTORY,
+    KEY,
+    Rebuilder,
+    RebuilderPolicy,
+    RebuilderPolicyError,
+)
 from services.lib.release.version import Version
 from services.lib.text.plural import counted
 from services.lib.trust import statements
@@ -57,20 +63,22 @@ class NotReproducedError(StrakeError):
 def require(
     session: Session, channel: str, version: Version, needed: Iterable[Blob | Target]
 ) -> None:
-    """Check files of a release against the demand of the session's source, if it has one.
+    """Check files of a release against the policy of the session's source, if it has one.
 
     Raises:
-        NotReproducedError: the demand is not met yet.
-        DemandError: it is invalid, or can never be met.
+        NotReproducedError: the policy is not met yet.
+        RebuilderPolicyError: it is invalid, or can never be met.
         TrustError: the repository cannot be read.
     """
-    demand = session.source.demand
-    if demand.error is not None:
-        raise DemandError(f"nothing is installed: {demand.error.message}", demand.error.hint)
-    if not demand.required:
+    policy = session.source.rebuilder_policy
+    if policy.error is not None:
+        raise RebuilderPolicyError(
+            f"nothing is installed: {policy.error.message}", policy.error.hint
+        )
+    if not policy.required:
         return
     wanted = {_name(each): each.sha256 for each in needed}
-    rebuilders = _independent(demand, _vendor_keys(session, channel, version, wanted))
+    rebuilders = _independent(policy, _vendor_keys(session, channel, version, wanted))
     found: dict[Rebuilder, list[_Digests]] = {each: [] for each in rebuilders}
     kept = _Kept(session.source.kept_statements, version)
     for rebuilder, key, bundle in _candidates(session, version, rebuilders, kept):
@@ -80,9 +88,9 @@ def require(
         found[rebuilder].append(digests)
         if wanted.items() <= digests.items():
             kept.put(key, bundle)
-        if shortfall(version, wanted, demand.required, found) is None:
+        if shortfall(version, wanted, policy.required, found) is None:
             return
-    if error := shortfall(version, wanted, demand.required, found):
+    if error := shortfall(version, wanted, policy.required, found):
         raise error
 
 
@@ -138,15 +146,15 @@ def _name(file: Blob | Target) -> str:
     return file.name if isinstance(file, Blob) else file.path.rpartition("/")[2]
 
 
-def _independent(demand: Demand, vendor: set[str]) -> list[Rebuilder]:
-    """Return the rebuilders that have none of the vendor's keys. Raises DemandError."""
+def _independent(policy: RebuilderPolicy, vendor: set[str]) -> list[Rebuilder]:
+    """Return the rebuilders that have none of the vendor's keys. Raises RebuilderPolicyError."""
     own = [
-        each for each in demand.rebuilders if vendor.intersection(map(statements.key_id, each.keys))
+        each for each in policy.rebuilders if vendor.intersection(map(statements.key_id, each.keys))
     ]
-    others = [each for each in demand.rebuilders if each not in own]
-    if len(others) < demand.required:
-        raise DemandError(
-            f"{KEY}={demand.required} cannot be met: the release's own key does not count"
+    others = [each for each in policy.rebuilders if each not in own]
+    if len(others) < policy.required:
+        raise RebuilderPolicyError(
+            f"{KEY}={policy.required} cannot be met: the release's own key does not count"
             f" ({', '.join(each.name for each in own)}), which leaves"
             f" {counted(len(others), 'rebuilder')}",
             f"add the public key of an independent rebuilder to {DIRECTORY}",

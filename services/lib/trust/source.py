@@ -9,7 +9,7 @@ from tuf.ngclient.fetcher import FetcherInterface
 
 from services.lib.oci import reference
 from services.lib.oci.endpoints import Places
-from services.lib.release.rebuilders import Demand
+from services.lib.release.rebuilders import RebuilderPolicy
 from services.lib.trust.expiry import Expiry
 from services.lib.trust.fetch import DirectoryFetcher, HttpFetcher
 from services.lib.trust.oci_fetch import OciFetcher
@@ -21,7 +21,7 @@ class Source:
     """The location of a repository: its metadata and targets URLs, and the fetcher to use.
 
     `base` is the URL of the common parent directory, or empty if there is none. `expiry` says how
-    old the metadata from this source may be. `demand` names the rebuilders who must have reproduced
+    old the metadata from this source may be. `policy` names the rebuilders who must have reproduced
     its files, and `kept_statements` is a directory for their statements. See `rebuilds`.
     """
 
@@ -30,7 +30,7 @@ class Source:
     fetcher: FetcherInterface
     base: str = ""
     expiry: Expiry = Expiry()
-    demand: Demand = field(default_factory=Demand)
+    rebuilder_policy: RebuilderPolicy = field(default_factory=RebuilderPolicy)
     kept_statements: Path | None = None
 
     @classmethod

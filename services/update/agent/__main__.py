@@ -1,7 +1,7 @@
 """Run one update without D-Bus, on a machine whose release has no update agent.
 
-Such a machine runs this module from the root slot image of the new release. See
-docs/migrate/upgrade-2026-12-26.md.
+Such a machine runs this module from the root slot image of the new release. The last base without
+an agent is 2026-12-18; CHANGELOG.md has the steps.
 """
 
 from __future__ import annotations

@@ -3,18 +3,13 @@
 The engine is independent of D-Bus. It runs one operation at a time. Whether the operation succeeds
 or fails, the state is saved and the status returns to IDLE or UPDATED_NEED_REBOOT.
 
-The `recorder` holds the `State` during an operation, and publishes the status. A version is
-*staged* if it is in the inactive slot and boots next. A machine with an update server has a *link*
-to it, through which `follower` asks what to install. The server *governs* a staged version that it
-has granted, and may then *hold* the reboot.
-
-If the owner has set no channel, a new machine's channel is *open*: a check chooses the most stable
-channel that has carried the running release. For example, an alpha image of 400.0.0 follows stable
-if 400.0.0 was promoted there.
+If the owner has set no channel, a new machine's check chooses the most stable channel that has
+carried the running release. For example, an alpha image of 400.0.0 follows stable if 400.0.0 was
+promoted there.
 
 A lagging mirror may not show that promotion yet. The machine would then choose alpha, and wrongly
 install alpha's 401.0.0. So if the choice is not stable and would lead to an update, the machine
-waits for metadata that was signed after its first check. Older metadata is called *stale* below.
+waits for metadata that was signed after its first check.
 """
 
 from __future__ import annotations
@@ -159,7 +154,7 @@ class Engine:
         """
         with self._operation(channel) as installer:
             settings = self._env.settings()
-            if not channel and settings.is_channel_open(self.recorder.state):
+            if not channel and settings.is_channel_undecided(self.recorder.state):
                 self.recorder.state, stale_metadata = self._with_channel(
                     installer, settings, self.recorder.state, origin, periodic=periodic
                 )
@@ -192,7 +187,7 @@ class Engine:
     def confirm_reboot(self) -> str:
         """Ask the update server whether to reboot now. Return the reason against it, or ""."""
         with self._operation(rebooting=True) as installer:
-            if self._link is None or not self._link.server_state.governs(self.recorder.state):
+            if self._link is None or not self._link.server_state.has_granted(self.recorder.state):
                 return ""
             reason = follower.confirm(self._link, installer, self.recorder.state)
             self.recorder.state = self.recorder.state.after_check(self._env.now())
@@ -262,7 +257,7 @@ class Engine:
         *,
         periodic: bool = False,
     ) -> tuple[State, UpdateError | None]:
-        """Choose the channel of a new machine, if its channel is still open.
+        """Choose the channel of a new machine, if that is still undecided.
 
         Return the state with that choice, and an error or None. An error means that the metadata is
         too old to rely on the choice. It is not raised, because the caller may go on regardless.
@@ -270,7 +265,7 @@ class Engine:
         Raises:
             StrakeError: no channel can be chosen.
         """
-        if not settings.is_channel_open(state):
+        if not settings.is_channel_undecided(state):
             return state, None
         chosen = installer.first_channel(self._request(settings, state, None, "", origin))
         now = self._env.now().replace(microsecond=0)
@@ -312,8 +307,8 @@ class Engine:
         inactive slot now has 401.0.0, so a "rollback" would be an update.
 
         If the cancelled release is older, such as 399.0.0, the rollback is normally allowed. But
-        the owner may demand that independent rebuilders have reproduced each release that the
-        machine runs. A rollback cannot check that for 399.0.0, so with this demand it is refused.
+        the owner may require that independent rebuilders have reproduced each release that the
+        machine runs. A rollback cannot check that for 399.0.0, so with this policy it is refused.
         """
         state = self.recorder.state
         if not state.history or state.history[-1].result is not Result.DROPPED:
@@ -332,9 +327,9 @@ class Engine:
             )
 
     def _may_demand_rebuilders(self) -> bool:
-        """Return whether the settings demand rebuilders. Return True if they cannot be read."""
+        """Return whether the settings require rebuilders. Return True if they cannot be read."""
         try:
-            return self._env.settings().demand.applies
+            return self._env.settings().rebuilder_policy.applies
         except SettingsError:
             return True
 
@@ -445,7 +440,8 @@ class Engine:
         """Schedule the reboot into a staged version, or one that the owner has requested."""
         staged = self.recorder.status.operation is Operation.UPDATED_NEED_REBOOT
         held = (
-            self._link is not None and self._link.server_state.hold(self.recorder.state) is not None
+            self._link is not None
+            and self._link.server_state.reason_not_to_reboot(self.recorder.state) is not None
         )
         # If this version was staged twice before, and both reboots started another version, a third
         # reboot is futile.
@@ -494,7 +490,7 @@ class Engine:
         self.recorder.change(staged_size=self.recorder.size)
         if link is None or staged > installer.running:
             return outcome
-        if link.server_state.governs(self.recorder.state):
+        if link.server_state.has_granted(self.recorder.state):
             self.recorder.change(
                 downgraded_from=self.recorder.state.downgraded_from | {installer.running}
             )

@@ -81,7 +81,7 @@ def for_preview(link: ServerLink, request: UpdateRequest) -> UpdateRequest:
 def _is_owners_choice(request: UpdateRequest, link: ServerLink) -> bool:
     """Return whether the owner has asked for, pinned or staged a version."""
     state = request.state
-    staged = state.staged is not None and not link.server_state.governs(state)
+    staged = state.staged is not None and not link.server_state.has_granted(state)
     return bool(request.version or request.origin.location or state.pin or staged)
 
 
@@ -160,7 +160,9 @@ def confirm(link: ServerLink, installer: Installer, state: State) -> str:
     if link.server_state.waiting is not None:
         return link.server_state.waiting.text
     return (
-        "" if link.server_state.governs(state) else "the update server no longer offers the update"
+        ""
+        if link.server_state.has_granted(state)
+        else "the update server no longer offers the update"
     )
 
 
@@ -175,7 +177,7 @@ def _apply_to_staged(
     if answer.version and answer.hold_reboot:
         waiting = answer.reason or Reason("held", "the update server holds the reboot")
     link.remember(waiting=None if waiting and waiting.code == UP_TO_DATE else waiting)
-    if link.server_state.governs(state) and answer.version != link.server_state.offered:
+    if link.server_state.has_granted(state) and answer.version != link.server_state.offered:
         installer.cancel_staged()
         link.queue(
             Event.of(

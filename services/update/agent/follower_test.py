@@ -225,7 +225,9 @@ def test_offers_that_the_signed_channel_rules_out_are_declined(world, version, r
 
 
 def test_a_wait_for_rebuilders_is_deferred_and_no_error(world):
-    world.settings = replace(world.settings, demand=rebuilders.demand(1, {"a.pem": public_key(1)}))
+    world.settings = replace(
+        world.settings, rebuilder_policy=rebuilders.policy(1, {"a.pem": public_key(1)})
+    )
     world.check(OFFER)
     state = status.load(world.path)
     assert (world.next_boot, world.events()) == ("", [f"deferred {NEXT}"])

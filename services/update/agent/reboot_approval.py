@@ -34,7 +34,7 @@ class HeldError(UpdateError):
 
 def last_objection(config: Settings, state: State) -> omaha.Reason | None:
     """Return the update server's objection to the reboot as of the last check, or None."""
-    return server_state.load().hold(state) if _is_needed(config, state) else None
+    return server_state.load().reason_not_to_reboot(state) if _is_needed(config, state) else None
 
 
 def obtain(config: Settings, state: State) -> None:
@@ -68,4 +68,4 @@ def announce_wait(config: Settings, state: State) -> None:
 def _is_needed(config: Settings, state: State) -> bool:
     """Return whether the machine has an update server, and that server granted the update."""
     has_server = config.update_server_url(config.effective_channel(state))
-    return bool(has_server) and server_state.load().governs(state)
+    return bool(has_server) and server_state.load().has_granted(state)

@@ -44,9 +44,9 @@ class World(testkit.World):
         self.boots += 1
         return super().reboot()
 
-    def demand(self):
+    def require_rebuilders(self):
         keys = {"a.pem": Rebuilder(self.directory / "a.pem").pem.decode()}
-        self.settings = replace(self.settings, demand=rebuilders.demand(1, keys))
+        self.settings = replace(self.settings, rebuilder_policy=rebuilders.policy(1, keys))
 
 
 @pytest.fixture
@@ -57,7 +57,7 @@ def world(tmp_path):
 @pytest.mark.parametrize("cancel", [Engine.update, Engine.reset])
 def test_a_cancelled_downgrade_does_not_get_past_the_rebuilders(world, cancel):
     world.engine().update(TWO)
-    world.demand()
+    world.require_rebuilders()
     cancel(world.engine())
     with pytest.raises(NotOfferedError, match="cancelled before it booted"):
         world.engine().roll_back()
@@ -73,7 +73,7 @@ def test_without_a_demand_it_can_be_booted_but_does_not_count_as_run(world):
 
 @pytest.mark.parametrize("state_is_lost", [False, True])
 def test_a_release_that_has_run_stays_available_in_both_directions(world, state_is_lost):
-    world.demand()
+    world.require_rebuilders()
     if state_is_lost:
         world.path.unlink()
     for version in (ONE, THREE):

@@ -119,7 +119,7 @@ class ServerLink:
             still_granted = "" if granted else self.server_state.granted
             self.queue(event, staged="", granted=still_granted, held=False)
         if staged and before != staged:
-            governed = self.server_state.governs(state)
+            governed = self.server_state.has_granted(state)
             self.queue(Event.of(EventKind.INSTALLED, staged) if governed else None, staged=staged)
 
     def ask(
@@ -150,13 +150,13 @@ class ServerLink:
 
     def own_wait(self, state: State) -> str:
         """Return why the machine itself delays a reboot that the server would allow."""
-        waits = state.staged is not None and self.server_state.hold(state) is None
+        waits = state.staged is not None and self.server_state.reason_not_to_reboot(state) is None
         return self._access.own_wait() if waits else ""
 
     def finish(self, state: State, *, rebooting: bool = False) -> None:
         """Report the result of the operation, and arrange the next check."""
         self.observe(state)
-        own = "" if rebooting or not self.server_state.governs(state) else self.own_wait(state)
+        own = "" if rebooting or not self.server_state.has_granted(state) else self.own_wait(state)
         if bool(own) != self.server_state.held:
             held = Event.of(EventKind.HELD, self.server_state.granted, message=own)
             self.queue(held if own else None, held=bool(own))
@@ -184,7 +184,7 @@ class ServerLink:
             seconds = Backoff(*sorted((seconds, _RETRY_S))).delay(state.errors)
         if state.retry_after and state.last_error:
             seconds = max(seconds, (state.retry_after - state.last_error.time).total_seconds())
-        if state.staged is not None and self.server_state.hold(state) is None:
+        if state.staged is not None and self.server_state.reason_not_to_reboot(state) is None:
             seconds = max(seconds, _REBOOT_INTERVAL_S)
         seconds = max(seconds, self._settings.check_interval_s)
         return 0 if seconds >= TIMER_INTERVAL_S else seconds * random.uniform(1, 1 + _JITTER)

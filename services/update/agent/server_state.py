@@ -57,13 +57,13 @@ class ServerState:
     backoff: FailedInstall | None = None
     oldest_client: str = ""
 
-    def governs(self, state: State) -> bool:
+    def has_granted(self, state: State) -> bool:
         """Return whether the reboot into the staged version needs the server's consent."""
         return state.staged is not None and str(state.staged) == self.granted
 
-    def hold(self, state: State) -> omaha.Reason | None:
+    def reason_not_to_reboot(self, state: State) -> omaha.Reason | None:
         """Return why the reboot into the staged version has to wait for the server."""
-        return self.waiting if self.governs(state) else None
+        return self.waiting if self.has_granted(state) else None
 
 
 def load(path: Path = PATH) -> ServerState:

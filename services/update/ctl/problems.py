@@ -23,8 +23,7 @@ def problems(snapshot: Snapshot) -> Iterator[Problem]:
     # `./strake push` has put a development image or files on the machine.
     if snapshot.modified:
         yield Problem("modified", *development.describe(snapshot.modified))
-    # `demand` is the setting that requires independent rebuilders, which has an error of its own.
-    for error in filter(None, (*snapshot.errors, snapshot.settings.demand.error)):
+    for error in filter(None, (*snapshot.errors, snapshot.settings.rebuilder_policy.error)):
         yield Problem("update-settings", f"updates stand still: {error.message}", error.hint)
     if failure := snapshot.failure:
         message = f"the last update attempt failed: {failure.message}"

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from services.lib.release.rebuilders import Demand, DemandError, Rebuilder
+from services.lib.release.rebuilders import Rebuilder, RebuilderPolicy, RebuilderPolicyError
 from services.update.agent.testkit import NOW
 from services.update.ctl import show
 from services.update.ctl.problems import problems
@@ -11,8 +11,10 @@ from services.update.machine.status import Awaited, State, Status
 from services.update.settings import Settings
 
 AWAITED = Awaited("325.0.0", 0, False, "325.0.0 waits for rebuilders", "wait")
-DEMANDING = Settings(demand=Demand(1, (Rebuilder("a", ()), Rebuilder("b", ()))))
-WAITING = show.Snapshot("324.0.0", DEMANDING, State(awaited=AWAITED), Status())
+WITH_REBUILDERS = Settings(
+    rebuilder_policy=RebuilderPolicy(1, (Rebuilder("a", ()), Rebuilder("b", ())))
+)
+WAITING = show.Snapshot("324.0.0", WITH_REBUILDERS, State(awaited=AWAITED), Status())
 
 
 def kinds(**changes):
@@ -33,7 +35,9 @@ def test_problems():
     assert kinds() == ["update-awaits-rebuilders"]
     disputed = State(awaited=replace(AWAITED, disputed=True))
     assert kinds(state=disputed) == ["update-not-reproducible"]
-    assert kinds(settings=Settings(demand=Demand(error=DemandError("bad")))) == ["update-settings"]
+    assert kinds(
+        settings=Settings(rebuilder_policy=RebuilderPolicy(error=RebuilderPolicyError("bad")))
+    ) == ["update-settings"]
 
 
 def test_an_outdated_record_is_not_shown():

@@ -1,6 +1,6 @@
 """The output of `strakectl status` and `strakectl history`, read from the agent's files.
 
-The owner can *demand* that independent rebuilders have reproduced a release. A release that still
+The owner can require that independent rebuilders have reproduced a release. A release that still
 lacks their signatures is *awaited*.
 
 A machine downloads from a repository, which the output calls `server`. It may also have an *update
@@ -114,12 +114,14 @@ class Snapshot:
         """The release that waits for rebuilders, or None.
 
         The stored record can be out of date, because the agent of an older release never clears it.
-        It is ignored if no rebuilders are demanded any more, or if its release is running or
+        It is ignored if no rebuilders are required any more, or if its release is running or
         staged.
         """
         found = self.state.awaited
         installed = (self.version, str(self.state.staged))
-        is_current = found and self.settings.demand.required and found.version not in installed
+        is_current = (
+            found and self.settings.rebuilder_policy.required and found.version not in installed
+        )
         return found if is_current else None
 
     @property
@@ -285,9 +287,9 @@ def _lines(snapshot: Snapshot, now: datetime.datetime) -> Iterator[tuple[str, st
     if awaited:
         yield "waiting", awaited.message
         yield "hint", awaited.hint
-    if (demand := snapshot.settings.demand).required:
-        names = ", ".join(rebuilder.name for rebuilder in demand.rebuilders)
-        yield "rebuilders", f"{demand.required} required, of: {names}"
+    if (policy := snapshot.settings.rebuilder_policy).required:
+        names = ", ".join(rebuilder.name for rebuilder in policy.rebuilders)
+        yield "rebuilders", f"{policy.required} required, of: {names}"
     yield from snapshot.reboot.lines()
     # The lines about a pending reboot may have shown the window already.
     if snapshot.settings.window is not None and not snapshot.reboot.window:
@@ -316,15 +318,15 @@ def _lines(snapshot: Snapshot, now: datetime.datetime) -> Iterator[tuple[str, st
 
 
 def _rebuilders(snapshot: Snapshot) -> dict[str, object] | None:
-    """Return the `rebuilders` object of the JSON output, or None if none are demanded."""
-    demand, awaited = snapshot.settings.demand, snapshot.awaited
-    if not demand.applies:
+    """Return the `rebuilders` object of the JSON output, or None if none are required."""
+    policy, awaited = snapshot.settings.rebuilder_policy, snapshot.awaited
+    if not policy.applies:
         return None
     return {
-        "required": demand.required or None,
-        "trusted": [rebuilder.name for rebuilder in demand.rebuilders],
+        "required": policy.required or None,
+        "trusted": [rebuilder.name for rebuilder in policy.rebuilders],
         "waiting": asdict(awaited) if awaited else None,
-        "error": demand.error.message if demand.error else None,
+        "error": policy.error.message if policy.error else None,
     }
 
 

@@ -85,7 +85,7 @@ class Fetcher:
         # or None. Only in the first case does the store stay as it is.
         identical = self._identical(name, target, first=version)
         changed = identical != store.file(version, name)
-        if changed and self._session.source.demand.applies:
+        if changed and self._session.source.rebuilder_policy.applies:
             rebuilds.require(self._session, self._channel_with(version), version, [target])
         if identical is None:
             store.create(version)

@@ -1,8 +1,7 @@
 """One update attempt: check the channel, choose a release and stage it in the inactive slot.
 
-Two things can keep the chosen release from being installed. It is *held* back if one of the
-machine's system extensions would not load under it. It is *awaited* if the owner demands that
-independent rebuilders have reproduced it, and their signatures are still missing.
+The chosen release is not installed if one of the machine's system extensions would not load under
+it, or while the signatures of the required rebuilders are missing.
 """
 
 from __future__ import annotations
@@ -59,7 +58,7 @@ def attempt(
     """Stage the release that this machine should run, so that it boots next.
 
     A staged release is cancelled if it has since been withdrawn, if an extension that was added
-    since would not load under it, or if it lacks rebuilders that were demanded since.
+    since would not load under it, or if it lacks rebuilders that were required since.
 
     Args:
         extensions: the host whose system extensions follow the update, or None to ignore them.
@@ -74,8 +73,8 @@ def attempt(
             history.saw(check.offered)
         if check.cancel_staged:
             cancel_staged(machine)
-        if check.held is not None:
-            raise check.held
+        if check.extension_conflict is not None:
+            raise check.extension_conflict
         # Missing rebuilders are an error only if the user asked for this version. Otherwise they
         # are reported in the outcome, and an older release that has them may be installed
         # meanwhile.
@@ -120,8 +119,10 @@ def preview(
         StrakeError: the repository fails verification, or does not have the requested release.
     """
     with _check_channel(machine, request, repository, extensions, adopt=False) as check:
-        if check.held is not None:
-            return Preview(None, check.held.message, held=check.held.hint)
+        if check.extension_conflict is not None:
+            return Preview(
+                None, check.extension_conflict.message, held=check.extension_conflict.hint
+            )
         session, offer, why = check.session, check.choice.offer, check.choice.why
         version = offer.version if offer else check.next_boot_version
         if version is None:
@@ -142,7 +143,8 @@ class _CheckResult:
         next_boot_version: the staged release, unless it is to be cancelled.
         cancel_staged: whether the staged release must be cancelled, because it was withdrawn,
             it is held back, it lacks rebuilders, or the running version was requested.
-        held: the reason why the chosen release cannot be installed, if an extension holds it back.
+        extension_conflict: the reason why the chosen release cannot be installed, if an extension
+            holds it back.
         awaited: set if the release that the machine would normally choose lacks rebuilders.
             `choice` is then an older release that has them, or no release.
     """
@@ -153,7 +155,7 @@ class _CheckResult:
     next_boot_version: Version | None
     cancel_staged: bool
     extensions: follow.ExtensionUpdate | None
-    held: follow.UpdateHeldBackError | None
+    extension_conflict: follow.UpdateHeldBackError | None
     awaited: NotReproducedError | None
 
 
@@ -204,8 +206,8 @@ def _check_channel(
             # These two reasons cancel only an update. A staged rollback stays.
             if staged > machine.version and (is_withdrawn or obstacle(staged) is not None):
                 return True
-            # If the owner demands rebuilders, a staged release that lacks them is cancelled.
-            if not source.demand.applies:
+            # If the owner requires rebuilders, a staged release that lacks them is cancelled.
+            if not source.rebuilder_policy.applies:
                 return False
             offer = session.channel(request.channel, machine.version, staged).offer(staged)
             return offer is not None and missing_rebuilds(offer) is not None
@@ -225,9 +227,9 @@ def _check_channel(
             machine.is_development,
         )
         choice, awaited = rebuilt.choose_reproduced(offered, criteria, missing_rebuilds)
-        held = obstacle(choice.offer.version) if choice.offer else None
+        conflict = obstacle(choice.offer.version) if choice.offer else None
         yield _CheckResult(
-            session, offered, choice, next_boot_version, cancel, extensions, held, awaited
+            session, offered, choice, next_boot_version, cancel, extensions, conflict, awaited
         )
 
 

@@ -3,10 +3,6 @@
 If a delta from the running release was published, the UKI and the root slot are rebuilt from it.
 Otherwise, or if the delta fails, the full UKI is downloaded, along with the blocks of the root slot
 that the machine does not already have.
-
-The module `attempt` uses a `Downloader` for each update. The *offer* is the release's entry in the
-channel's signed metadata, with the size and the digest of its UKI and of its slot image. A *plan*
-says for each block of the new slot where on the machine it is, or that it has to be downloaded.
 """
 
 from __future__ import annotations

@@ -28,9 +28,9 @@ def missing(
     nothing stands in the way of a rollback.
 
     Raises:
-        StrakeError: the demand is invalid, or the repository cannot be read.
+        StrakeError: the policy is invalid, or the repository cannot be read.
     """
-    if not session.source.demand.applies:
+    if not session.source.rebuilder_policy.applies:
         return None
     own = flavor_of(offer, request.settings.flavor or machine.flavor)
     if request.state.has_run(offer.version):

@@ -1,4 +1,4 @@
-"""A machine that demands rebuilders, on every route by which it gets a release."""
+"""A machine that requires rebuilders, on every route by which it gets a release."""
 
 import json
 import random
@@ -16,7 +16,7 @@ from release.signing.sigstore import KeySigner
 from release.testkit import NOW
 from services.lib import trust
 from services.lib.release import rebuilders
-from services.lib.release.rebuilders import Demand, DemandError
+from services.lib.release.rebuilders import RebuilderPolicy, RebuilderPolicyError
 from services.lib.trust import rebuilds
 from services.lib.trust.layout import Blob, Channel, Offer
 from services.lib.trust.rebuilds import NotReproducedError
@@ -33,7 +33,7 @@ from services.update.settings import Settings
 
 
 class World(testkit.World):
-    """Three releases with an extension. The machine demands two of the rebuilders a, b and c."""
+    """Three releases with an extension. The machine requires two of the rebuilders a, b and c."""
 
     grant = None
 
@@ -41,12 +41,12 @@ class World(testkit.World):
         super().__init__(directory, dict.fromkeys((ONE, TWO, THREE), ("docker",)))
         self.place = self.repository.store.directory
         self.rebuilders = {name: Rebuilder(directory / f"{name}.pem") for name in "abcx"}
-        self.demand(2, "abc")
+        self.require_rebuilders(2, "abc")
 
-    def demand(self, required, names, **more):
+    def require_rebuilders(self, required, names, **more):
         pems = {name: self.rebuilders[name].pem for name in names} | more
         texts = {f"{name}.pem": pem.decode() for name, pem in pems.items()}
-        self.settings = Settings(demand=rebuilders.demand(required, texts))
+        self.settings = Settings(rebuilder_policy=rebuilders.policy(required, texts))
 
     def sign(self, version, names, **changed):
         manifest = parse_manifest((self.directory / f"{version}/manifest.json").read_bytes(), "")
@@ -105,7 +105,7 @@ def test_a_pin_and_an_update_server_wait_for_their_release(world):
 
 
 def test_only_the_rebuilt_digest_of_every_file_counts(world):
-    world.demand(1, "a")
+    world.require_rebuilders(1, "a")
     for suffix, digest, reason in [
         ("root", "0" * 64, "a got another digest for a.root"),
         ("efi", "0" * 64, "a got another digest for strake.efi"),
@@ -118,7 +118,7 @@ def test_only_the_rebuilt_digest_of_every_file_counts(world):
 
 
 def test_junk_neither_counts_nor_hides_a_statement(world):
-    world.demand(1, "a")
+    world.require_rebuilders(1, "a")
     world.sign(TWO, "a")
     world.sign(THREE, "a")
     folder = world.place / "reproductions/326.0.0"
@@ -146,18 +146,20 @@ def test_the_vendors_keys_do_not_count(world):
     keys = world.repository.keys
     world.rebuilders["x"].signer = KeySigner(keys.signers(ARTIFACTS)[0])
     world.sign(THREE, "ax")
-    world.demand(2, "ab", vendor=keys.public_keys(ARTIFACTS)[0])
+    world.require_rebuilders(2, "ab", vendor=keys.public_keys(ARTIFACTS)[0])
     assert world.update().awaited.signed == 1
-    world.demand(2, "a", vendor=keys.public_keys(ARTIFACTS)[0])
-    with pytest.raises(DemandError, match=r"own key does not count \(vendor\)"):
+    world.require_rebuilders(2, "a", vendor=keys.public_keys(ARTIFACTS)[0])
+    with pytest.raises(RebuilderPolicyError, match=r"own key does not count \(vendor\)"):
         world.update()
 
 
 def test_an_invalid_demand_installs_nothing(world):
     world.sign(THREE, "abc")
-    world.settings = Settings(demand=Demand(error=DemandError("bad key", "replace it")))
+    world.settings = Settings(
+        rebuilder_policy=RebuilderPolicy(error=RebuilderPolicyError("bad key", "replace it"))
+    )
     for action in (world.update, lambda: world.update(THREE), lambda: world.enable("docker")):
-        with pytest.raises(DemandError, match="nothing is installed: bad key"):
+        with pytest.raises(RebuilderPolicyError, match="nothing is installed: bad key"):
             action()
     assert world.disk.machine.next_boot_version is None
 
@@ -218,7 +220,7 @@ def test_statements_travel_on_a_stick_and_stay_on_the_machine(world, tmp_path):
 
     world.place = mirror
     assert world.update().why == "326.0.0 is staged, reboot required"
-    world.demand(2, "ac")
+    world.require_rebuilders(2, "ac")
     assert world.update().staged is None
 
 

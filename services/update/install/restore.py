@@ -58,8 +58,8 @@ def plan(keeper: Keeper, request: UpdateRequest, look: Look) -> Restoration | No
     if local is None:
         return None
     has_run = local.place is Place.RUNNING or request.state.has_run(version)
-    if request.settings.demand.applies and not has_run:
-        return None  # It was only staged, perhaps before the owner demanded rebuilders.
+    if request.settings.rebuilder_policy.applies and not has_run:
+        return None  # It was only staged, perhaps before the owner required rebuilders.
     channel = look(version)
     if isinstance(channel, StrakeError):
         known, unchecked = catalog.load(keeper.store), channel.message

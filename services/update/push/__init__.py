@@ -4,6 +4,9 @@
 from the developer's work tree as they are imported. The code that installs unsigned images is thus
 never stored on a machine, and only someone who is root there already can run it.
 
+The *host* is the developer's computer, which calls these modules' functions over SSH. Their
+parameter `read` yields the data that the host offers under a name.
+
 The parts, from top to bottom:
 
     image   writes a development image to the inactive slot

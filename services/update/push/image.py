@@ -1,8 +1,5 @@
 """Write a development image to the inactive slot, with the steps of an update.
 
-The *host* is the developer's computer, which runs `./strake push` and calls these functions over
-SSH. `read(NAME)` yields the data that the host offers under that name.
-
 A development image often has the same version as the running one. With equal versions, the boot
 loader prefers the UKI with the higher name. So each pushed UKI gets a serial number that is higher
 than any on the disk, as in `acme_5.0.0push000002`.

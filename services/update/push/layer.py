@@ -1,8 +1,5 @@
 """Lay files over /usr and /etc until the next reboot, and restart the units that use them.
 
-The *host* is the developer's computer, which runs `./strake push` and calls these functions over
-SSH. `read(PATH)` yields the content of a file from the host.
-
 The files of /usr become a system extension in /run, in which a whiteout stands for a deleted file.
 The files of /etc come in the extension's /usr/lib/strake/etc.tar, which hides the image's archive
 of that name. `strakectl etc merge` then merges them into /etc, as it does after an update. At the

@@ -54,7 +54,7 @@ def test_nothing_is_guessed(servers):
     ],
 )
 def test_other_machines_keep_their_channel(settings, state):
-    assert not settings.is_channel_open(state)
+    assert not settings.is_channel_undecided(state)
 
 
 def new_machine(directory, repository, settings, now=NOW):

@@ -56,8 +56,10 @@ def source(
 
 
 def with_demand(found: trust.Source, settings: Settings, work: Path = WORK) -> trust.Source:
-    """Return a source that carries the owner's demand for rebuilders."""
-    return replace(found, demand=settings.demand, kept_statements=work / "reproductions")
+    """Return a source that carries the owner's policy for rebuilders."""
+    return replace(
+        found, rebuilder_policy=settings.rebuilder_policy, kept_statements=work / "reproductions"
+    )
 
 
 def fetcher(settings: Settings) -> trust.HttpFetcher:

@@ -10,7 +10,8 @@ The parts, from top to bottom:
     portable     rewrites update.conf for releases that cannot ask an update server
     merge        combines the sources below into the `Settings` of `model`
     units        masks, presets, conditions and drop-ins of the units that update and reboot
-    demand       the rebuilders who must have reproduced a release
+    rebuilder_policy
+                 the rebuilders who must have reproduced a release
     unit_files   finds and parses the files of a unit, as systemd does
     zincati      Zincati's TOML fragments
     update_conf  the syntax and the keys of update.conf

@@ -11,9 +11,6 @@ reboots off, and one with `stops_updates` also stops the periodic update check. 
 update.conf has GROUP=beta and a drop-in has Environment=GROUP=stable, both are off, and
 `strakectl status` names the two files.
 
-The owner can *demand* that independent rebuilders have reproduced a release before it is installed.
-If that setting cannot be understood, nothing is installed.
-
 `BRANCHES` are the built-in channels. A brand may add others, such as lts2027.
 """
 
@@ -34,7 +31,7 @@ from services.lib.machine import reboot_windows
 from services.lib.oci import reference
 from services.lib.release import development, rebuilders
 from services.lib.release.version import BRANCHES
-from services.update.settings import demand, model, units, update_conf, zincati
+from services.update.settings import model, rebuilder_policy, units, update_conf, zincati
 from services.update.settings.host import SettingsHost
 from services.update.settings.model import (
     RebootRestriction,
@@ -91,12 +88,12 @@ def load(host: SettingsHost = _THIS_HOST) -> Settings:
         *_release_overrides(owner_values),
         *_failed_provisioning(host),
     ]
-    # If the demand for rebuilders is invalid, updates stop. A misspelled line such as
+    # If the policy for rebuilders is invalid, updates stop. A misspelled line such as
     # UPDATE_REBUILDRS=2 has its restriction already, and must not get a second one.
-    rebuilder_demand = demand.read(host, values, restrictions)
+    policy = rebuilder_policy.read(host, values, restrictions)
     is_error_listed = any(restriction.about_rebuilders for restriction in restrictions)
-    if rebuilder_demand.error and not is_error_listed:
-        restrictions.append(RebootRestriction.of(rebuilder_demand.error, stops_updates=True))
+    if policy.error and not is_error_listed:
+        restrictions.append(RebootRestriction.of(policy.error, stops_updates=True))
 
     zone = host.path(str(_LOCAL_ZONE))
     settings = from_values(values, zone, restrictions, fragments, brand_channels)
@@ -110,9 +107,9 @@ def load(host: SettingsHost = _THIS_HOST) -> Settings:
         *from_units.notes,
         *fragments.notes,
         *_exposed(host, ranked),
-        *demand.notes(host, values, rebuilder_demand),
+        *rebuilder_policy.notes(host, values, policy),
     )
-    return replace(settings, demand=rebuilder_demand, notes=notes)
+    return replace(settings, rebuilder_policy=policy, notes=notes)
 
 
 def _release_overrides(owner_values: Mapping[str, str]) -> Iterator[RebootRestriction]:

@@ -31,7 +31,7 @@ from services.lib.errors import StrakeError
 from services.lib.machine import reboot_windows
 from services.lib.oci import reference
 from services.lib.omaha.paths import REPOSITORY_PATH, UPDATE_PATH
-from services.lib.release.rebuilders import Demand
+from services.lib.release.rebuilders import RebuilderPolicy
 from services.lib.release.version import BRANCHES
 from services.update.errors import UpdateError
 from services.update.machine.status import State
@@ -82,8 +82,8 @@ class Strategy(StrEnum):
 class RebootRestriction:
     """A reason not to reboot automatically. With `stops_updates`, periodic checks stop as well.
 
-    An owner can demand that independent rebuilders have reproduced each release that the machine
-    installs. `about_rebuilders` says that the faulty setting may have been meant as that demand.
+    An owner can require that independent rebuilders have reproduced each release that the machine
+    installs. `about_rebuilders` says that the faulty setting may have been meant as that policy.
     """
 
     cause: str
@@ -126,7 +126,7 @@ class Settings:
         keep_releases: the number of earlier releases that stay available without a network.
         wariness: the machine's place in a phased rollout, from 0 (first) to 1 (last), if it is set.
         check_interval_s: the least time between two periodic checks, or 0 for the timer's pace.
-        demand: the independent rebuilders who must have reproduced whatever is installed.
+        rebuilder_policy: the independent rebuilders who must have reproduced whatever is installed.
         notes: lines for `strakectl status`. Each names a setting and its consequence.
     """
 
@@ -153,7 +153,7 @@ class Settings:
     keep_releases: int = DEFAULT_KEEP_RELEASES
     wariness: float | None = None
     check_interval_s: int = 0
-    demand: Demand = field(default_factory=Demand, repr=False)
+    rebuilder_policy: RebuilderPolicy = field(default_factory=RebuilderPolicy, repr=False)
     notes: tuple[str, ...] = ()
 
     def effective_channel(self, state: State) -> str:
@@ -179,7 +179,7 @@ class Settings:
             return ChannelSource.IMAGE
         return ChannelSource.UNDECIDED
 
-    def is_channel_open(self, state: State) -> bool:
+    def is_channel_undecided(self, state: State) -> bool:
         """Return whether the next update check may still choose the machine's channel.
 
         That is so for a new machine before its first check. It stays so after a check has chosen

@@ -4,6 +4,8 @@ Such a release refuses a SERVER that ends in /v1/update, takes GROUP as a channe
 that it does not know. It would never update again. So the short form is rewritten into the long
 form, which means the same to this release: SERVER and GROUP name the repository and the channel,
 and UPDATE_SERVER and UPDATE_GROUP name the update server and the group.
+
+The last base that cannot ask an update server is 2026-12-26.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""A rebuilder reproduces the hotfix, and a machine that demands that rebuilder installs it."""
+"""A rebuilder reproduces the hotfix, and a machine that requires that rebuilder installs it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The demand for rebuilders is obeyed, or else it stops every installation and is named."""
+"""The policy for rebuilders is obeyed, or else it stops every installation and is named."""
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -16,19 +16,19 @@ THIRD = f"{DIRECTORY}/c.pem"
 def test_a_file_is_one_rebuilder(host):
     files = {f"{DIRECTORY}/a.pem": f"old\n{A}new\n{C}", f"{THIRD}.disabled": "junk"}
     settings = host.with_files(GOOD | files)
-    assert [(each.name, len(each.keys)) for each in settings.demand.rebuilders] == [
+    assert [(each.name, len(each.keys)) for each in settings.rebuilder_policy.rebuilders] == [
         ("a", 2),
         ("b", 1),
     ]
-    assert (settings.demand.required, settings.notes) == (2, ())
+    assert (settings.rebuilder_policy.required, settings.notes) == (2, ())
 
 
 def test_a_key_from_windows_is_read(host):
-    expected = host.with_files(GOOD).demand
+    expected = host.with_files(GOOD).rebuilder_policy
     host.path(f"{DIRECTORY}/a.pem").write_bytes(A.replace("\n", " \r\n").encode("utf-8-sig"))
-    assert load(host).demand == expected
+    assert load(host).rebuilder_policy == expected
     host.path(f"{DIRECTORY}/a.pem").write_bytes(A.encode("utf-16"))
-    assert "a.pem: UTF-16" in load(host).demand.error.message
+    assert "a.pem: UTF-16" in load(host).rebuilder_policy.error.message
 
 
 @pytest.mark.parametrize(
@@ -60,7 +60,7 @@ def test_a_key_from_windows_is_read(host):
 )
 def test_a_bad_demand_fails_closed(host, files, cause):
     settings = host.with_files(GOOD | files)
-    assert settings.demand.error is not None
+    assert settings.rebuilder_policy.error is not None
     assert settings.updates_off_reason
     assert settings.strategy is Strategy.OFF
     (note,) = settings.notes
@@ -68,11 +68,11 @@ def test_a_bad_demand_fails_closed(host, files, cause):
 
 
 def test_what_an_older_release_wrote_for_a_cloud_config_is_obeyed(host):
-    assert host.with_files(GOOD | {CONF: "REBUILDERS=2"}).demand.required == 2
+    assert host.with_files(GOOD | {CONF: "REBUILDERS=2"}).rebuilder_policy.required == 2
 
 
 def test_keys_without_a_number_are_named(host):
     settings = host.with_files(GOOD | {CONF: ""})
-    assert not settings.demand.applies
+    assert not settings.rebuilder_policy.applies
     assert "have no effect: set UPDATE_REBUILDERS" in settings.notes[0]
     assert host.with_files({CONF: "UPDATE_REBUILDERS=0"}).notes == ()
