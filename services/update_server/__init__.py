@@ -3,6 +3,14 @@
 The model is CoreUpdate's. An application has packages, channels and groups, and a machine names its
 group as Omaha's `track`. All state is in the database, so any number of replicas can share one.
 
+A rollout takes one version to a group. Each of its stages covers a larger *share* of the group,
+such as 10 %, and ends when enough machines have *soaked*: they were heard from after running the
+version for the stage's soak time. A *ramp* has no stages, and its share grows steadily. Each
+*variant*, a flavor of x86-64 or another architecture, goes through the stages on its own.
+
+A *grant* is the permission for one machine to update. An *order* is an operator's instruction to
+install a version on one machine, whatever its group's rollout does.
+
 The layers, from top to bottom:
 
     ctl, simulate        `updateservicectl`, and its simulated machines

@@ -38,7 +38,7 @@ from services.update_server.auth.roles import Role
 from services.update_server.errors import InvalidError, NotFoundError
 from services.update_server.model.advisories import Advisories
 from services.update_server.policy import exposure
-from services.update_server.policy.catalog import above
+from services.update_server.policy.catalog import is_newer
 from services.update_server.policy.exposure import Build, Exposure, Question, UpdateStatus
 from services.update_server.policy.waits import moment
 from services.update_server.store import catalog, restore_history, schema, strays
@@ -470,7 +470,7 @@ def _relapses(
         offer, build = offers.get(row.group_id, _GroupOffer()), _build(row)
         if not offer.version or question.exposure(build)[0] is not Exposure.FREE:
             continue
-        would_move = offer.downgrade or above(offer.version, build.version)
+        would_move = offer.downgrade or is_newer(offer.version, build.version)
         if would_move and question.is_listed(offer.version, build):
             found[offer.version] += row.machines
     return [

@@ -7,7 +7,7 @@ import base64
 from services.lib import omaha
 from services.update_server.checks.transaction import Answer, Refusal
 from services.update_server.model import Event, EventKind, Package, Reason, Report, normal_app_id
-from services.update_server.policy.catalog import above
+from services.update_server.policy.catalog import is_newer
 
 DEFAULT_GROUP = "default"
 """The group of a client that sends no track."""
@@ -102,7 +102,7 @@ def _update_check(
         poll_interval_s=answer.interval,
         reason=reason,
         hold_reboot=wait is not None,
-        downgrade=above(app.version, package.version),
+        downgrade=is_newer(app.version, package.version),
         order=decision.order,
     )
 

@@ -4,16 +4,12 @@ By default, a machine that has not been seen for a day gets the state `gone`, an
 in its group's figures. After 30 days it is deleted, unless its record still matters:
 
 - It is a canary of the group's current rollout.
-- It is the `pilot` of an update barrier whose test has not passed yet. A barrier is a release that
-  older machines must install on the way to the rollout's version, and the pilot tries it first.
+- It is the `pilot` of an update barrier whose test has not passed yet.
 - It has updated to the current rollout's version, and that rollout is below 100 %.
 - An operator has ordered it back, say from 402.0.0 to 401.0.0. Its `left_version` is then 402.0.0,
   which keeps rollouts from giving it that version again.
 
 Nothing ages out just after an outage of the server, when no machine could have checked in.
-
-A *participant* is a rollout's record of one machine, and *tallies* are a group's counts of
-machines.
 """
 
 from __future__ import annotations

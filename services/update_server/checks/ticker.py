@@ -13,10 +13,6 @@ machine's silence nor as a stage's soak time.
 
 Every replica runs a ticker. Each change is made under the group's lock, from what is stored, so it
 does not matter which replica makes it.
-
-If the rollout of 402.0.0 replaces that of 401.0.0, the old one goes on for the machines that the
-new one has not reached. It is then one of the group's *earlier* rollouts. `GroupCount` is a cheap
-count of the whole group by version, while a `Snapshot` needs a query over its machines.
 """
 
 from __future__ import annotations
@@ -49,7 +45,7 @@ from services.update_server.policy import (
 )
 from services.update_server.policy.decision import fallbacks
 from services.update_server.policy.group_state import GroupState
-from services.update_server.policy.machine_counts import Count, GroupCount, Snapshot
+from services.update_server.policy.machine_counts import GroupCount, Snapshot, StateCount
 from services.update_server.store import groups, machines, rollouts, rows, samples
 from services.update_server.store.catalog import Catalogs
 from services.update_server.store.evidence import snapshot
@@ -178,9 +174,11 @@ class Ticker:
         # Count the machines of each rollout that is unfinished, or that some machine still needs.
         counted = []
         for candidate in filter(None, (*unlocked.earlier.values(), rollout)):
-            whole = machine_counts.of_group(candidate, counts)
-            if candidate.state in _COUNTED or machine_counts.is_wanted(candidate, whole):
-                counted.append((whole, await self._snapshot(unlocked, candidate, whole)))
+            group_count = machine_counts.of_group(candidate, counts)
+            if candidate.state in _COUNTED or machine_counts.is_wanted(candidate, group_count):
+                counted.append(
+                    (group_count, await self._snapshot(unlocked, candidate, group_count))
+                )
         has_updating_machines = any(count.state in lifecycle.MAY_FALL_SILENT for count in counts)
         silent_since = self._silent_since(group) if has_updating_machines else None
         before = unlocked.rollout, dict(unlocked.earlier)
@@ -223,22 +221,27 @@ class Ticker:
         self,
         state: GroupState,
         counted: list[tuple[GroupCount, Snapshot]],
-        counts: list[Count],
+        counts: list[StateCount],
         now: float,
         since: float,
     ) -> None:
         """Widen the counted rollouts in `state`, and check whether the current one has stalled."""
         state.steady_since = self.steady_since()
-        for whole, found in counted:
+        for group_count, found in counted:
             rollout = state.rollout_of(found.rollout.version)
             if rollout and widening.can_use(found, rollout):
-                state.put(widening.tick(state, rollout, whole, found, now, since))
+                state.put(widening.tick(state, rollout, group_count, found, now, since))
         if current := state.rollout:
             own = (found for _, found in counted if found.rollout.id == current.id)
-            whole, found = machine_counts.of_group(current, counts), next(own, Snapshot(current))
-            state.rollout = stalls.watch(state, current, whole, found, now)
+            group_count, found = (
+                machine_counts.of_group(current, counts),
+                next(own, Snapshot(current)),
+            )
+            state.rollout = stalls.watch(state, current, group_count, found, now)
 
-    async def _snapshot(self, state: GroupState, rollout: Rollout, whole: GroupCount) -> Snapshot:
+    async def _snapshot(
+        self, state: GroupState, rollout: Rollout, group_count: GroupCount
+    ) -> Snapshot:
         """Return a count of a rollout's machines, which may be reused from an earlier tick.
 
         The slower a count is, the longer it is reused: one that took 0.3 s is kept for 10 s, so
@@ -251,7 +254,7 @@ class Ticker:
             async with self._db.read() as conn:
                 found = await snapshot(conn, state, rollout, now)
             # The count of a small group is cheap, however long a busy host takes over it.
-            is_small = whole.versions.total() < _SMALL_GROUP
+            is_small = group_count.versions.total() < _SMALL_GROUP
             pause = 0 if is_small else (time.monotonic() - started) / _COUNTING_SHARE
             if rollout is not state.rollout:
                 pause = max(pause * len(state.earlier), _EARLIER_INTERVAL)
@@ -292,7 +295,7 @@ class Ticker:
             self._sampled = now
 
 
-def _wanted_earlier(state: GroupState, counts: list[Count]) -> set[str]:
+def _wanted_earlier(state: GroupState, counts: list[StateCount]) -> set[str]:
     """Return the versions of the earlier rollouts that some machine could still get."""
     present = [count for count in counts if count.state != State.GONE]
     # `EXEMPT` are the reasons of machines that no rollout is meant for, such as pinned ones.

@@ -13,9 +13,6 @@ of `test` too. It raises `MoreGroupsError`, and the caller starts again.
 Within that group, the outcome is counted in a rollout. A `Participant` is the record of one machine
 in one version's rollout. Suppose that the group rolls out 403.0.0, which requires 402.0.0 first.
 The machine's `target` is then 402.0.0, and its `granted_for` is 403.0.0.
-
-A group's *earlier* rollouts are those that a newer one has replaced, but that go on for the
-machines which cannot have the newer version.
 """
 
 from __future__ import annotations

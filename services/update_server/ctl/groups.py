@@ -1,8 +1,4 @@
-"""The command `group` of `updateservicectl`. "The original" is CoreOS's tool of that name.
-
-A group's *policy* has the limits and windows for its updates. The policy's *plan* has the stages
-through which each new rollout goes.
-"""
+"""The command `group` of `updateservicectl`. "The original" is CoreOS's tool of that name."""
 
 from __future__ import annotations
 

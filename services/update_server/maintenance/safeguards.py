@@ -1,8 +1,5 @@
 """What a restore must not undo, and what an operator has to check after it.
 
-A *halt* keeps a stopped or cancelled version from a group's machines. A group's *earlier* versions
-are those whose rollouts were replaced, but go on for some machines.
-
 The *replaced* database is the one that the backup overwrites. If it can be read:
 
 - Tokens that it has revoked stay revoked, and webhooks that it has deleted stay deleted.

@@ -1,10 +1,7 @@
 """A machine, what it reports, and its timeline.
 
-An update begins when the server *grants* it, and passes through the states of `State`. Usually, the
-group's rollout decides that. An operator can also *order* a version for one machine.
-
-An *update barrier* is a release that a machine must install on its way to a later one. A *variant*
-is a flavor of x86-64, such as metal, or another architecture.
+An update begins when the server grants it, and passes through the states of `State`. Usually, the
+group's rollout decides that. An operator can also order a version for one machine.
 """
 
 from __future__ import annotations
@@ -258,3 +255,8 @@ class Report:
     dry_run: bool = False
     boot_id: str = ""
     architecture: str = ""
+
+    @property
+    def is_from_agent(self) -> bool:
+        """Whether the client is Strake's agent. No other Omaha client sends a channel."""
+        return bool(self.channel)

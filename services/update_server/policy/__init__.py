@@ -12,7 +12,7 @@ The parts, from top to bottom:
     progress         what a rollout waits for, how to go on, and how long it will take
     widening         what time and a new count do to a rollout
     evidence         whether a stage has succeeded or is stuck, and how many places it has free
-    stage_parts      the part that each machine has in a stage, such as proof or missing
+    stage_parts      the part that each machine has in a stage, such as soaked or missing
     obstacles        what keeps machines from a running rollout's version
     decision         the answer to one update check, with the reason for every wait
     turns            whether it is a machine's turn to get a version

@@ -2,8 +2,8 @@
 
 Packages that an operator uploads have no architecture, and go to every machine of their group.
 
-A *variant* is a flavor of x86-64, such as `default` or `metal`, or another architecture. It is read
-from the *board* that a machine reports, and decides which file of a version the machine gets:
+The variant is read from the board that a machine reports, and decides which file of a version the
+machine gets:
 
     board           variant     file                          if the version lacks that file
     x86_64-metal    "metal"     offer.flavors["metal"]        it is offered without a file
@@ -13,7 +13,7 @@ from the *board* that a machine reports, and decides which file of a version the
 
 The variant is empty if an x86-64 board names no flavor. A version's *package* is its Omaha record,
 which names one file. Its *offer* is what a channel of the repository has signed about it, and lists
-the other variants' files. In the functions below, `source` is that channel.
+the other variants' files.
 """
 
 from __future__ import annotations

@@ -1,11 +1,7 @@
 """Let one machine test an update barrier before the others get it.
 
-An *update barrier* is a release that cannot be skipped. If no stage has tested it, it goes to one
-machine of each *variant* (a flavor of x86-64, or another architecture) first. A `BarrierTrial`
-records that machine, the *tester*, as its `pilot`.
-
-`rollout.cleared` is None until a variant has left its first stage. It becomes None again if an
-operator *ends all waits*, by running `rollout advance` in the last stage.
+If no stage has tested a barrier, it goes to one machine of each variant first. A `BarrierTrial`
+records that machine as its `pilot`.
 """
 
 from __future__ import annotations

@@ -18,7 +18,7 @@ from services.update_server.model import (
 from services.update_server.policy.waits import Wait
 
 
-def above(version: str, highest: str | None) -> bool:
+def is_newer(version: str, highest: str | None) -> bool:
     """Return whether `version` is newer than `highest`, if that is set."""
     return highest is not None and version_key(version) > version_key(highest)
 
@@ -47,7 +47,7 @@ class Catalog:
             for version, package in self.packages.items()
             if (offer := package.offers.get(channel.source)) and offer.withdrawn is None
         ]
-        allowed = [version for version in signed if not above(version, max_version)]
+        allowed = [version for version in signed if not is_newer(version, max_version)]
         return max(allowed or signed, key=version_key, default=None)
 
     def runs(self, running: str, version: str) -> bool:
@@ -62,7 +62,7 @@ class Catalog:
         found: list[str] = []
         while version in self.packages:
             floor = self.offer(source, version).floor
-            if not floor or not above(version, floor):
+            if not floor or not is_newer(version, floor):
                 break
             found.append(version := floor)
         return found
@@ -109,8 +109,8 @@ class Catalog:
 
     def next_step(self, source: str, running: str, version: str) -> str | Wait:
         """Return `version`, or the update barrier that a machine must install before it."""
-        while (floor := self.offer(source, version).floor) and above(floor, running):
-            if self.refusal(source, floor) or not above(version, floor):
+        while (floor := self.offer(source, version).floor) and is_newer(floor, running):
+            if self.refusal(source, floor) or not is_newer(version, floor):
                 pruned = floor in self.packages and self.offer(source, floor).pruned
                 fate = "pruned" if pruned else "withdrawn"
                 return Wait(Reason.FLOOR, f"{version} requires {floor} first, which is {fate}")

@@ -1,8 +1,4 @@
-"""What one request, or a silence, has changed about a machine. `lifecycle` returns it.
-
-The *timeline* is the machine's log of events. An *order* is an operator's instruction to install a
-version on this one machine.
-"""
+"""What one request, or a silence, has changed about a machine. `lifecycle` returns it."""
 
 from __future__ import annotations
 

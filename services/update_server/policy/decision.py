@@ -2,12 +2,11 @@
 
 `decide` asks three questions in turn. The first "no" is the reason for which the machine waits.
 
-1. Which version is meant for the machine? Its owner's pin comes first, then an operator's *order*
-   for this one machine, and then the version of its group's rollout.
+1. Which version is meant for the machine? Its owner's pin comes first, then an operator's order for
+   this one machine, and then the version of its group's rollout.
 2. May it have that version? The version must be signed and not halted, must not have failed on the
-   machine, and the rollout's current stage must include the machine. If an *update barrier* is in
-   between, a release that cannot be skipped, the machine gets that first. The modules `refusals`
-   and `turns` have these rules.
+   machine, and the rollout's current stage must include the machine. If an update barrier is in
+   between, the machine gets that first. The modules `refusals` and `turns` have these rules.
 3. May it have the version now? The group's time windows and limits decide, in `pacing`.
 
 An order skips the stage, earlier failures, and the third question.
@@ -16,15 +15,7 @@ A machine that fails the second question is tried with the group's earlier rollo
 402.0.0 has reached 10 % of a group, and 401.0.0 had reached all of it. A machine on 400.0.0 that is
 outside the 10 % gets 401.0.0.
 
-Nothing is changed here, so `decide` also serves to explain why a machine would wait. Throughout,
-`wanted` is the version meant for the machine, `step` is the next one to install on the way there,
-and `source` is the repository's channel that must have signed both.
-
-Only Strake's agent sends `report.channel`, so that field tells it from other Omaha clients. A
-version is *staged* on a machine that has installed it and has not booted it yet. A *variant* is a
-flavor of x86-64, or another architecture. A version is *halted* in a group after its rollout was
-stopped or cancelled. A *soak time* is how long updated machines must run a version before its
-rollout widens. `above(a, b)` says that version a is newer than b.
+Nothing is changed here, so `decide` also serves to explain why a machine would wait.
 """
 
 from __future__ import annotations
@@ -51,7 +42,7 @@ from services.update_server.policy import (
     stages,
     turns,
 )
-from services.update_server.policy.catalog import above
+from services.update_server.policy.catalog import is_newer
 from services.update_server.policy.group_state import GroupState
 from services.update_server.policy.pacing import QUEUED
 from services.update_server.policy.rollouts import needs
@@ -95,7 +86,7 @@ def decide(state: GroupState, machine: MachineRecord, report: Report, now: float
         if will_retry or _may_have(state, machine, wanted, newest):
             return newest
     for version in fallbacks(state, machine.version):
-        if above(version, machine.version) and not _goes_on(state, machine, version):
+        if is_newer(version, machine.version) and not _goes_on(state, machine, version):
             continue
         decision = _decide_version(state, machine, report, version, now)
         if _may_have(state, machine, version, decision):
@@ -126,7 +117,9 @@ def fallbacks(state: GroupState, running: str) -> list[str]:
     group, rollout = state.group, state.rollout
     if rollout is None:
         return []
-    found = [v for v in group.earlier[::-1] if above(v, running) and above(rollout.version, v)]
+    found = [
+        v for v in group.earlier[::-1] if is_newer(v, running) and is_newer(rollout.version, v)
+    ]
     # Suppose that the group was downgraded from 402.0.0 to 401.0.0 while this machine was off. If
     # that downgrade reached 100 % (`recalled`), the machine is still sent to 401.0.0.
     if (halt := group.halts.get(running)) and halt.recalled:
@@ -166,13 +159,15 @@ def _decide_pinned(
     decision = Decision(wait=pinned)
     if machine.ordered_version in (None, pin):
         decision = _decide_version(state, machine, report, pin, now)
-    if decision.wait is None or not report.channel or catalog.refusal(report.channel, pin):
+    if decision.wait is None or not report.is_from_agent or catalog.refusal(report.channel, pin):
         return decision
-    # From here on, the client is Strake's agent, and can get the version from the repository.
+    # Strake's agent can get the version from the repository.
     if report.staged == pin:
         return Decision(wait=Wait(Reason.PINNED, f"the machine's owner has installed {pin}"))
-    step = catalog.next_step(report.channel, machine.version, pin)
-    if halt := halts.wait(state.group, pin, pin if isinstance(step, Wait) else step):
+    next_version = catalog.next_step(report.channel, machine.version, pin)
+    if halt := halts.wait(
+        state.group, pin, pin if isinstance(next_version, Wait) else next_version
+    ):
         return Decision(wait=halt)
     if decision.wait.reason in (Reason.ARCHITECTURE, Reason.FLOOR, Reason.ROLLED_BACK):
         return decision
@@ -230,9 +225,9 @@ def _next_package(
     if isinstance(version, Wait):
         return version
     # The machine does not start if a barrier further on lacks its architecture.
-    later = [barrier for barrier in catalog.barriers(source, wanted) if above(barrier, version)]
-    for step in (version, *later):
-        if lacking := architecture.wait(catalog, source, step, machine_architecture):
+    later = [barrier for barrier in catalog.barriers(source, wanted) if is_newer(barrier, version)]
+    for next_version in (version, *later):
+        if lacking := architecture.wait(catalog, source, next_version, machine_architecture):
             return lacking
     return architecture.package(catalog, source, version, machine_architecture, machine.board)
 
@@ -261,11 +256,11 @@ def _rollout_version(state: GroupState, machine: MachineRecord, now: float) -> s
     newest = state.catalog.head(group.channel)
     if newest is None and rollout is None:
         return Wait(Reason.NO_PACKAGE, f"channel {group.channel} has no version")
-    if newest is not None and above(newest, running):
+    if newest is not None and is_newer(newest, running):
         return refusals.max_version_wait(group, newest) or Wait(
             Reason.NO_ROLLOUT, f"{newest} is available, but the group has no rollout of it"
         )
-    if rollout and above(running, rollout.version):
+    if rollout and is_newer(running, rollout.version):
         return Wait(Reason.UP_TO_DATE, f"{running} is newer than the group's {rollout.version}")
     return Wait(Reason.UP_TO_DATE, f"{running} is up to date", _end_of_soak(rollout, machine, now))
 

@@ -1,38 +1,17 @@
 """Judge from the present state of a group's machines whether a rollout's stage has succeeded.
 
-A stage covers a *share* of the group, such as 10 %, and has one *place* for each machine in it.
-Each *variant* (a flavor of x86-64, or another architecture) is judged on its own. An `Alike`
-stands for all machines with the same facts.
+A stage has one place for each machine of its share. A machine counts as soaked whether it has
+updated through the server or by hand. It stays soaked when it is switched off later, unless mainly
+the updated machines fall silent. `stage_parts.assign` then suspects the release, and counts the
+silent machines as missing.
 
-A *proof* is a machine that has updated to the release, through the server or by hand, and was heard
-from after running it for the stage's soak time. It stays a proof when it is switched off later,
-unless mainly the updated machines fall silent. `stage_parts.assign` then suspects the release, and
-counts the silent proofs as missing.
-
-1. A stage needs `success_percent` of its places as proofs. If fewer machines are able to update, it
-   needs all of those, and always at least one.
+1. A stage needs `success_percent` of its places filled by soaked machines. If fewer machines are
+   able to update, it needs all of those, and always at least one.
 2. A machine that never installed the release shows nothing, and another takes its place.
-3. A machine that may have booted the release, and is silent without being a proof, is *missing*.
-   A stage with 20 places that needs 18 proofs tolerates two machines that are missing or have
-   rolled back. A stage that needs all its places still tolerates one missing machine, unless that
-   is a named canary. With more, the stage is *stuck* until the machines are back.
-
-For example, a stage has two places and needs both. web-2 is a proof, and web-5 is missing, so web-7
-takes its place. If web-7 goes missing too, no further machine is asked.
-
-`stage_parts` gives each `Alike` its `Part` in the stage, and `judge` counts the parts. Throughout,
-`stage_state` is how far one variant has come. These terms are used too:
-
-    named canary  a machine that the plan lists to go first. A stage of 0 % has only those
-    ramp          a plan whose share grows steadily with time
-    substitute    a machine outside the share that takes a free place
-    retry         a free place that goes to a machine which has failed before
-    reason        why a machine has not updated yet. With `Reason.MACHINE`, the machine itself puts
-                  off the reboot. With one in `QUEUED`, it waits for one of the group's limits
-    HAS_PLACE     the parts of the machines that have updated or are updating
-    EXPECTED      the part of a machine that is due to take a place, but has not started to update
-    SPARE         the part of a machine that the stage does not count on, but that could be a
-                  substitute
+3. A machine that may have booted the release, and is silent without having soaked, is missing. A
+   stage with 20 places that needs 18 soaked machines tolerates two machines that are missing or
+   have rolled back. A stage that needs all its places still tolerates one missing machine, unless
+   that is a named canary. With more, the stage is stuck until the machines are back.
 """
 
 from __future__ import annotations
@@ -51,7 +30,7 @@ from services.update_server.model import (
     same_version,
 )
 from services.update_server.policy import stage_parts, stages
-from services.update_server.policy.machine_counts import DAY, Alike, total
+from services.update_server.policy.machine_counts import DAY, MachineCount, total
 from services.update_server.policy.pacing import QUEUED
 from services.update_server.policy.stage_parts import (
     ACTIVE_CANARY,
@@ -78,16 +57,16 @@ class Verdict(NamedTuple):
 
 
 def judge(
-    rollout: Rollout, stage_state: VariantStage, machines: Sequence[Alike], now: float
+    rollout: Rollout, stage_state: VariantStage, machines: Sequence[MachineCount], now: float
 ) -> Verdict:
     """Weigh the machines of one variant in its stage."""
     waited = 0 if stage_state.since is None else now - stage_state.since
     stalled_for = 0 if rollout.moved_at is None else now - rollout.moved_at
     soak = stages.settings(rollout.plan, stage_state.stage).soak
     parts = stage_parts.assign(rollout, machines, soak, waited)
-    canaries = parts.only(lambda alike: alike.is_canary)
+    canaries = parts.only(lambda count: count.is_canary)
     # The stage of 0 % is judged by the named canaries alone. If none of them can take part, it is
-    # judged by all machines, so that a substitute can give the proof.
+    # judged by all machines, so that a substitute can soak in their place.
     has_canaries = stage_state.percent == 0 and canaries.count(*ACTIVE_CANARY) > 0
     if has_canaries:
         parts = canaries
@@ -96,23 +75,21 @@ def judge(
         rollout.plan, stage_state, parts, evidence, waited=waited, stalled_for=stalled_for
     )
     running = total(
-        alike
-        for alike in parts
-        if alike.has_updated and same_version(alike.version, rollout.version)
+        count
+        for count in parts
+        if count.has_updated and same_version(count.version, rollout.version)
     )
     return Verdict(evidence, running, has_canaries, *free)
 
 
 def _weigh(plan: Plan, stage_state: VariantStage, parts: Parts) -> Evidence:
-    """Return the proofs that a stage has and needs, and whether the stage is stuck (rules 1 and 3).
+    """Return the soaked machines that a stage has and needs, and whether it is stuck.
 
-    For example, a stage with 20 places (`size`) and a `success_percent` of 90 wants 18 proofs. It
-    therefore tolerates two machines that are missing or have rolled back, and is stuck with three.
     `taken` is the number of machines that have updated or are updating, and `able` adds those that
     still could.
     """
     stage, is_for_canaries = stages.settings(plan, stage_state.stage), stage_state.percent == 0
-    share = parts.only(lambda alike: alike.in_share)
+    share = parts.only(lambda count: count.in_share)
     size, taken = share.count(*NOT_EXEMPT), parts.count(*HAS_PLACE)
     able = taken + parts.count(Part.EXPECTED) + (0 if is_for_canaries else parts.count(Part.SPARE))
     wanted = max(math.ceil(size * stage.success_percent / 100), 1)
@@ -126,15 +103,15 @@ def _weigh(plan: Plan, stage_state: VariantStage, parts: Parts) -> Evidence:
     return Evidence(
         members=max(size, taken + missing + rolled_back),
         updated=parts.count(*UPDATED),
-        confirmed=parts.count(Part.PROOF) if stage_state.elapsed >= stage.soak else 0,
-        overdue=parts.only(lambda alike: alike.is_silent).count(*UPDATED),
-        queued=parts.only(lambda alike: alike.reason in QUEUED).count(Part.EXPECTED, Part.UPDATING),
-        deferred=parts.only(lambda alike: alike.reason == Reason.MACHINE).count(Part.UPDATING),
+        confirmed=parts.count(Part.SOAKED) if stage_state.elapsed >= stage.soak else 0,
+        overdue=parts.only(lambda count: count.is_silent).count(*UPDATED),
+        queued=parts.only(lambda count: count.reason in QUEUED).count(Part.EXPECTED, Part.UPDATING),
+        deferred=parts.only(lambda count: count.reason == Reason.MACHINE).count(Part.UPDATING),
         lost=missing,
         stuck=missing + rolled_back if is_stuck else 0,
         stuck_reason=cause.value if is_stuck else "",
         needed=max(min(wanted, able), 1),
-        proofs=parts.count(Part.PROOF),
+        proofs=parts.count(Part.SOAKED),
     )
 
 
@@ -161,17 +138,17 @@ def _free_places(
         waited: the seconds for which this stage has waited.
         stalled_for: the seconds since the group last moved, perhaps in an earlier rollout.
     """
-    share = parts.only(lambda alike: alike.in_share)
+    share = parts.only(lambda count: count.in_share)
     size, taken = share.count(*NOT_EXEMPT), parts.count(*HAS_PLACE)
     has_outsiders = taken > share.count(*HAS_PLACE)
     if _replaces_deferring_machine(stage_state, parts, waited=waited, stalled_for=stalled_for):
         # Only one place is freed, however many machines put off their reboot, because they may all
         # be waiting for the same reboot window.
         taken -= 1
-    # Substitutes supply the proofs that the machines with a place and the expected ones cannot.
+    # Substitutes make up for what the machines with a place and the expected ones cannot supply.
     substitutes = max(evidence.needed - taken - parts.count(Part.EXPECTED), 0)
-    # The last stage needs no substitutes, because no later stage waits for its proofs.
-    if size and not stages.needs_proofs(plan, stage_state):
+    # The last stage needs no substitutes, because no later stage waits for its machines.
+    if size and not stages.needs_soaked_machines(plan, stage_state):
         substitutes = 0
     free = 0 if evidence.stuck else max(max(size, 1) - taken, 0)
     places = free if (substitutes or has_outsiders) and not plan.ramp else None
@@ -179,7 +156,7 @@ def _free_places(
     # retries. Otherwise, a new machine and a retry could both take the same place. The promise to
     # possible substitutes ends after a day, in case none of them ever takes the place. A
     # machine has tried if the rollout has a record of it.
-    untried = parts.only(lambda alike: not alike.has_record and not alike.is_silent)
+    untried = parts.only(lambda count: not count.has_record and not count.is_silent)
     promised = untried.count(Part.EXPECTED)
     if waited < DAY:
         promised += min(substitutes, untried.count(Part.SPARE))
@@ -197,12 +174,12 @@ def _replaces_deferring_machine(
     """
     if stage_state.percent == 0 or parts.count(Part.MISSING, Part.ROLLED_BACK):
         return False
-    deferring = parts.only(lambda alike: alike.reason == Reason.MACHINE)
+    deferring = parts.only(lambda count: count.reason == Reason.MACHINE)
     # `waited` starts at 0 in each rollout. Suppose that web-2 never reboots, that releases are
     # frequent, and that the group may update only in a time window, such as on Sundays. web-2 could
     # take the place in each new rollout, and keep it until that window has closed. No substitute
     # would ever get to update. So if the whole group has made no progress for a day, the machine is
     # replaced at once, even if this stage has only just begun.
     if stalled_for < DAY:
-        deferring = deferring.only(lambda alike: min(alike.age, waited) >= DAY)
+        deferring = deferring.only(lambda count: min(count.age, waited) >= DAY)
     return deferring.count(Part.UPDATING) > 0

@@ -13,7 +13,7 @@ from typing import NamedTuple
 from services.lib.trust.vulnerabilities import IMAGE, Assessment, Vulnerability
 from services.update_server.model import BUSY, FAILURES, Reason, State, version_key
 from services.update_server.model.advisories import Advisories
-from services.update_server.policy.catalog import Catalog, above
+from services.update_server.policy.catalog import Catalog, is_newer
 
 
 class Exposure(enum.StrEnum):
@@ -126,7 +126,7 @@ class Question:
             later = [
                 version
                 for version in self._advisories.lists
-                if above(version, build.version) and not self._catalog.refusal(source, version)
+                if is_newer(version, build.version) and not self._catalog.refusal(source, version)
             ]
             free = (v for v in sorted(later, key=version_key) if self._is_free(v, build))
             self._fixes[build, source] = next(free, None)
@@ -156,10 +156,10 @@ class Question:
         if state in BUSY and not progress.reason:
             lacks = "" if self._is_free(target, build) else ", which does not have the fix yet"
             return Delay("updating", f"it is updating to {target}{lacks}", fix)
-        if self._catalog.channels.get(channel) and above(fix, head or None):
+        if self._catalog.channels.get(channel) and is_newer(fix, head or None):
             text = f"the channel {channel} is held at {head}, which does not have the fix"
             return Delay("channel", text, fix)
-        if offered and above(fix, offered):
+        if offered and is_newer(fix, offered):
             text = f"the group's rollout is of {offered}, which does not have the fix"
             is_capped = progress.reason == Reason.MAX_VERSION
             return Delay(Reason.MAX_VERSION if is_capped else Reason.NO_ROLLOUT, text, fix)

@@ -1,10 +1,4 @@
-"""The rollout that a group starts by itself when its channel moves to another version.
-
-A rollout's *plan* has either stages, such as 10 %, 50 % and 100 %, or a steadily growing *ramp*. A
-first stage of 0 % has only the named *canaries*. `by_variant` has the stage of each *variant*, a
-flavor of x86-64 or another architecture. A stage's *soak* is how long its machines must run the
-version. A version is *halted* in a group after its rollout was stopped or cancelled.
-"""
+"""The rollout that a group starts by itself when its channel moves to another version."""
 
 from __future__ import annotations
 

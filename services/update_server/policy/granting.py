@@ -1,13 +1,4 @@
-"""Apply the decision of an update check. A decision with a package *grants* the update.
-
-A machine's *goal* (`granted_for`) is the version of the rollout, and its `target` is the version
-that it was last granted. They differ if an update barrier, which cannot be skipped, is in between.
-`installed_in` is the ID of the boot in which it installed the target, or None. An update is
-*staged* if it is installed, and awaits the reboot. `BUSY` machines count towards the group's
-limits: each holds one of its *slots*. Only Strake's agent sends `report.channel`.
-
-`state` is the machine's group, and `change.machine` is the record that the functions modify.
-"""
+"""Apply the decision of an update check. A decision with a package grants the update."""
 
 from __future__ import annotations
 
@@ -48,7 +39,7 @@ def apply_decision(state: GroupState, change: Change, decision: Decision, report
         if decision.staged and not wait:
             # Strake's agent repeats its reason in every check. Other clients report a deferral only
             # once, as an event, so for them the state has to last.
-            is_still_deferred = machine.state is State.DEFERRED and not report.channel
+            is_still_deferred = machine.state is State.DEFERRED and not report.is_from_agent
             defers_reboot = report.wait_reason or is_still_deferred
             change.enter(State.DEFERRED if defers_reboot else State.INSTALLED)
             if defers_reboot:

@@ -1,8 +1,7 @@
 """The versions that are halted in a group, because their rollout was stopped or cancelled.
 
-A halt outlasts its rollout, and ends only when an operator asks for the version again. An *update
-barrier*, a release that machines must install on their way to a later one, is halted too if
-machines rolled it back.
+A halt outlasts its rollout, and ends only when an operator asks for the version again. An update
+barrier is halted too if machines rolled it back.
 
 For example, 403.0.0 requires 402.0.0 first, and the rollout of 403.0.0 stops because machines roll
 back 402.0.0. Both are halted. A later rollout of 404.0.0 does not give 402.0.0 to any machine.
@@ -66,16 +65,13 @@ def lift(group: Group, version: str) -> Group:
     return replace(group, halts=kept)
 
 
-def wait(group: Group, wanted: str, step: str, since: float | None = None) -> Wait | None:
-    """Return why a machine must wait if `wanted` or `step` is halted, and otherwise None.
-
-    `wanted` is the version that the machine should reach. `step` is the next version that it would
-    install: a barrier, or `wanted` itself.
+def wait(group: Group, wanted: str, next_version: str, since: float | None = None) -> Wait | None:
+    """Return why a machine must wait if `wanted` or `next_version` is halted, and otherwise None.
 
     `since` is the time at which an operator ordered this machine to update. The order overrides the
     halts that existed by then, but not later ones.
     """
-    for version in (wanted, step):
+    for version in (wanted, next_version):
         halt = group.halts.get(version)
         if halt is None or (since is not None and halt.time <= since):
             continue

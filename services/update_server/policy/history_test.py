@@ -47,7 +47,7 @@ def test_a_machine_that_failed_before_the_rollout_finished_updates_in_its_next_w
 @pytest.mark.parametrize(
     ("rule", "module", "name", "fault"),
     [
-        ("evidence", stage_parts, "part_of", lambda *_, **__: stage_parts.Part.PROOF),
+        ("evidence", stage_parts, "part_of", lambda *_, **__: stage_parts.Part.SOAKED),
         ("variant", stages, "take_place", lambda rollout, *_: rollout),
         ("canaries", rollouts, "lacks_canaries", lambda _: False),
         ("idle time", obstacles, "restriction", lambda *_: None),

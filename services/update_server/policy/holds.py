@@ -1,11 +1,7 @@
-"""Put a variant *on hold* while too many of its updates have failed.
+"""Put a variant on hold while too many of its updates have failed.
 
-A *variant* is a flavor of x86-64, or another architecture. While it is on hold, no further machine
-of it gets the release. The hold ends by itself when the failed machines work again.
-
-A machine's `record` is its outcome in the rollout, or None if it was never granted the version. Its
-`strike` is its worst failure since the rollout's last reset. An `Alike` stands for all machines
-with the same facts, and `stage_state` is how far one variant has come.
+While a variant is on hold, no further machine of it gets the release. The hold ends by itself when
+the failed machines work again.
 """
 
 from __future__ import annotations
@@ -22,26 +18,26 @@ from services.update_server.model import (
     VariantTally,
 )
 from services.update_server.policy import stages, thresholds
-from services.update_server.policy.machine_counts import HOUR, Alike, awaits_update, total
+from services.update_server.policy.machine_counts import HOUR, MachineCount, awaits_update, total
 from services.update_server.policy.waits import Wait
 
 
-def judge(rollout: Rollout, variant: str, machines: Sequence[Alike]) -> tuple[str, bool]:
+def judge(rollout: Rollout, variant: str, machines: Sequence[MachineCount]) -> tuple[str, bool]:
     """Return why a variant is on hold, or "", and whether silent machines are a cause.
 
     Only failures that can still go away start a hold: machines that fell silent during their update
     and are still silent, and machines that had an error and still need the version. If there is
     such a failure, the rollbacks are added, and the sum is compared with the plan's threshold.
     """
-    failed = [alike for alike in machines if not alike.succeeded and not alike.forgiven]
-    silent = total(alike for alike in failed if alike.strike == State.SILENT and alike.is_silent)
+    failed = [count for count in machines if not count.succeeded and not count.forgiven]
+    silent = total(count for count in failed if count.strike == State.SILENT and count.is_silent)
     # If the plan sets no threshold, a default applies, and an error counts only for an hour. So a
     # few full disks do not keep everyone waiting. Otherwise, errors count until machines recover.
     errors_count_for = HOUR if thresholds.has_default_rules(rollout.plan) else math.inf
     recent = [
-        alike for alike in failed if alike.strike == State.FAILED and alike.age < errors_count_for
+        count for count in failed if count.strike == State.FAILED and count.age < errors_count_for
     ]
-    errors = total(alike for alike in recent if awaits_update(rollout, alike))
+    errors = total(count for count in recent if awaits_update(rollout, count))
     if not silent and not errors:
         return "", False
     tally = rollout.variants.get(variant, VariantTally())

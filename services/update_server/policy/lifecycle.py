@@ -5,24 +5,7 @@
 1. It updates the machine's attributes, such as its group and its address.
 2. It applies the events that the machine reports, and any change of its version.
 3. It infers a rollback that was not reported, such as a reboot into the old version.
-4. It decides the update check. If the decision has a package, that *grants* the update.
-
-For example, web-1 runs 400.0.0, is granted 401.0.0, and reports that it has installed it. If its
-next request comes from 401.0.0, the update is complete. If it comes from a new boot of 400.0.0, the
-update counts as rolled back, which may stop the rollout.
-
-An *order* is an operator's instruction to install a version on one machine. *Clones* are machines
-that share one ID, and their record has `shared_at` set. These fields of the record are used here:
-
-- `target`: the version that the machine was last granted.
-- `granted_by` and `granted_for`: the group of that grant, and the version of its rollout.
-- `installed_in`: the ID of the boot in which it installed `target`, or "" if it sends no boot ID.
-  It is None before the installation, and once the update has an outcome.
-
-Only Strake's agent sends `report.channel`. It also lists what it has staged and rolled back, while
-for other clients that has to be inferred. Throughout, `state` is the machine's group, `known` is
-its record before the request, and `change.machine` is the copy that the functions modify. `BUSY`
-machines count towards the group's limits: each holds one of the group's *slots*.
+4. It decides the update check. If the decision has a package, that grants the update.
 """
 
 from __future__ import annotations
@@ -37,7 +20,7 @@ from services.update_server.policy import (
     reported_events,
     version_changes,
 )
-from services.update_server.policy.catalog import above
+from services.update_server.policy.catalog import is_newer
 from services.update_server.policy.change import Change, end_order
 from services.update_server.policy.decision import decide
 from services.update_server.policy.group_state import GroupState
@@ -193,7 +176,7 @@ def _booted_old_version(change: Change, known: MachineRecord, report: Report) ->
     still_has_update = machine.target in (report.staged, machine.version)
     if machine.installed_in is None or still_has_update:
         return False
-    if report.channel:
+    if report.is_from_agent:
         # Strake's agent may also discard a staged update, so a new boot without the update proves
         # nothing. The agent must list the version as failed.
         return machine.target in report.failed and report.boot_id != known.installed_in
@@ -227,4 +210,4 @@ def _missed_rollback(state: GroupState, machine: MachineRecord, report: Report) 
         return None
     # The machine's row has only its latest failure. If that is of `step` or of a newer version, the
     # rollback of `step` may have been counted already.
-    return step if not machine.failed_version or above(step, machine.failed_version) else None
+    return step if not machine.failed_version or is_newer(step, machine.failed_version) else None

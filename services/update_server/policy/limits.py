@@ -2,9 +2,6 @@
 
 The module `pacing` calls the `*_wait` functions when a machine checks for an update. Each returns
 a `Wait`, the reason why the machine may not go on yet, or None if nothing stands in its way.
-
-An operator can limit how many machines update at once, in all and in each *zone*, such as a rack.
-Further limits are the number of zones that update at once, and the number of updates per period.
 """
 
 from __future__ import annotations

@@ -1,14 +1,6 @@
 """The counts of a group's machines by which a rollout is judged.
 
-Machines are not loaded one by one. The database counts those with the same facts together:
-
-- A `Count` has only a state, a version and a *reason*, which is why the machines have not updated
-  yet. `of_group` adds these up to a `GroupCount`, which is called `whole`.
-- An `Alike` has all the facts that matter for a stage. A `Snapshot` is made of these.
-
-A *variant* is a flavor of x86-64, or another architecture. A *grant* is the server's permission for
-a machine to update. A *proof* is an updated machine that was heard from after the stage's soak
-time. An *update barrier* is a release that cannot be skipped.
+Machines are not loaded one by one. The database counts those with the same facts together.
 """
 
 from __future__ import annotations
@@ -29,7 +21,7 @@ from services.update_server.model import (
 )
 from services.update_server.model.settings import DEFAULT_INTERVAL
 from services.update_server.policy import stages
-from services.update_server.policy.catalog import above
+from services.update_server.policy.catalog import is_newer
 from services.update_server.policy.rollouts import needs
 
 HOUR = 3600
@@ -41,7 +33,7 @@ EXEMPT = (Reason.OEM, Reason.PINNED, Reason.ARCHITECTURE)
 """The reasons of the machines that a rollout is not meant for."""
 
 
-class Count(NamedTuple):
+class StateCount(NamedTuple):
     """The number of machines with one state, version and reason."""
 
     state: str
@@ -68,8 +60,8 @@ class GroupCount:
     silent: int = 0
 
 
-class Alike(NamedTuple):
-    """The number of machines that are alike for a rollout. A deleted one has the state `gone`.
+class MachineCount(NamedTuple):
+    """The number of machines with the same facts in a rollout. A deleted one has the state `gone`.
 
     Attributes:
         has_record: whether the rollout has counted them before. `succeeded` and `failure` are their
@@ -77,12 +69,11 @@ class Alike(NamedTuple):
         forgiven: whether an operator has since reset the rollout, or deleted the machines.
         granted: whether their last grant was this group's, on the way to the rollout's version.
         installed: whether they have installed their last update, and not been seen to boot it.
-        ran: how long they are known to have run the version after updating to it, rounded down to
-            one of the plan's `soaks`. With soaks of 0 and 3600, 5000 seconds give 3600. It is -1 if
-            they have not updated to the version.
+        soaked_for: how long they are known to have run the version after updating to it, rounded
+            down to one of the plan's `soaks`. It is -1 if they have not updated to the version.
         overdue: whether they have missed a check.
         age: how long their records have not changed, rounded down to one of `AGES`, or to 0.
-        tester: the ID of a machine that tests an update barrier, or empty.
+        barrier_tester: the machine's ID if it tests an update barrier, or else empty.
     """
 
     variant: str
@@ -99,16 +90,16 @@ class Alike(NamedTuple):
     forgiven: bool
     granted: bool
     installed: bool
-    ran: float
+    soaked_for: float
     overdue: bool
     age: float
-    tester: str
+    barrier_tester: str
     machines: int
 
     @property
     def has_updated(self) -> bool:
         """Whether the machines have updated to the rollout's version."""
-        return self.ran >= 0
+        return self.soaked_for >= 0
 
     @property
     def is_silent(self) -> bool:
@@ -140,7 +131,7 @@ class Snapshot:
     """
 
     rollout: Rollout
-    machines: Sequence[Alike] = ()
+    machines: Sequence[MachineCount] = ()
     unmatched: tuple[str, ...] = ()
     is_complete: bool = True
     reboot_waits: frozenset[str] = frozenset()
@@ -161,7 +152,7 @@ def soaks(rollout: Rollout) -> list[float]:
     return sorted({0.0, stages.settings(plan, 0).soak, *(stage.soak for stage in plan.stages)})
 
 
-def of_group(rollout: Rollout, counts: Iterable[Count]) -> GroupCount:
+def of_group(rollout: Rollout, counts: Iterable[StateCount]) -> GroupCount:
     """Count the machines that have or need a rollout's version."""
     members = updated = failed = silent = 0
     versions: Counter[str] = Counter()
@@ -182,34 +173,36 @@ def of_group(rollout: Rollout, counts: Iterable[Count]) -> GroupCount:
     return GroupCount(members, updated, failed, reasons, versions, silent)
 
 
-def needs_complete_count(rollout: Rollout, whole: GroupCount) -> bool:
+def needs_complete_count(rollout: Rollout, group_count: GroupCount) -> bool:
     """Return whether the rollout has to count all machines, and not only those that have failed.
 
-    Proofs matter only while they can let further machines update. That is so until every variant
-    has reached 100 %, and no machine is told any more to wait for a stage or for its variant.
+    Soaked machines matter only while they can let further machines update. That is so until every
+    variant has reached 100 %, and no machine is told any more to wait for a stage or its variant.
     """
-    is_waiting = whole.reasons[Reason.STAGE] or whole.reasons[Reason.UNPROVEN]
+    is_waiting = group_count.reasons[Reason.STAGE] or group_count.reasons[Reason.UNPROVEN]
     is_behind = any(stage_state.percent < 100 for stage_state in rollout.by_variant.values())
     return rollout.percent < 100 or is_behind or bool(is_waiting)
 
 
-def is_enough(rollout: Rollout, machines: int, whole: GroupCount) -> bool:
+def is_enough(rollout: Rollout, machines: int, group_count: GroupCount) -> bool:
     """Return whether a group has succeeded if so many of its machines have the version."""
     success_percent = stages.settings(rollout.plan, rollout.stage).success_percent
-    return machines > 0 and 100 * machines >= success_percent * whole.members
+    return machines > 0 and 100 * machines >= success_percent * group_count.members
 
 
-def is_wanted(rollout: Rollout, whole: GroupCount) -> bool:
+def is_wanted(rollout: Rollout, group_count: GroupCount) -> bool:
     """Return whether a finished or replaced rollout still has a machine that needs its version."""
-    has_older_machines = any(above(rollout.version, running) for running in whole.versions)
-    return (has_older_machines or rollout.plan.downgrade) and whole.members > whole.updated
+    has_older_machines = any(is_newer(rollout.version, running) for running in group_count.versions)
+    return (
+        has_older_machines or rollout.plan.downgrade
+    ) and group_count.members > group_count.updated
 
 
-def awaits_update(rollout: Rollout, alike: Alike) -> bool:
+def awaits_update(rollout: Rollout, count: MachineCount) -> bool:
     """Return whether the rollout has yet to update some machines."""
-    is_present = alike.in_group and alike.state != State.GONE
-    return is_present and alike.reason not in EXEMPT and needs(rollout, alike.version)
+    is_present = count.in_group and count.state != State.GONE
+    return is_present and count.reason not in EXEMPT and needs(rollout, count.version)
 
 
-def total(some: Iterable[Alike]) -> int:
-    return sum(alike.machines for alike in some)
+def total(some: Iterable[MachineCount]) -> int:
+    return sum(count.machines for count in some)

@@ -2,9 +2,6 @@
 
 Examples are a paused group, a withdrawn release, and files that the repository lacks. The code that
 widens a rollout and the code that describes its status both ask here, so they agree.
-
-A *variant* is a flavor of x86-64, or another architecture. A *ramp* is a rollout whose share of the
-group grows steadily with time.
 """
 
 from __future__ import annotations
@@ -14,7 +11,7 @@ from typing import NamedTuple
 
 from services.update_server.model import Evidence, Rollout
 from services.update_server.policy import architecture, halts
-from services.update_server.policy.catalog import above
+from services.update_server.policy.catalog import is_newer
 from services.update_server.policy.group_state import GroupState
 
 REPAIR_REPOSITORY = "see the server's log, and check the repository with `./strake verify`"
@@ -36,13 +33,13 @@ def suspension(state: GroupState, rollout: Rollout) -> Obstacle | None:
         return Obstacle(wait.text, "run `rollout start` with another version")
     if problem := catalog.application.problem:
         return Obstacle(f"the release repository cannot be used: {problem}", REPAIR_REPOSITORY)
-    if above(version, group.policy.max_version):
+    if is_newer(version, group.policy.max_version):
         return Obstacle(
             f"{version} is above the group's highest version",
             "raise it with `group update --max-version`",
         )
     # The group has stopped or cancelled an earlier rollout of this version.
-    if wait := halts.wait(group, wanted=version, step=version):
+    if wait := halts.wait(group, wanted=version, next_version=version):
         return Obstacle(wait.text, "run `rollout reset` to allow the version again")
     return None
 

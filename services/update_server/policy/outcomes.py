@@ -3,12 +3,6 @@
 An outcome counts once, in the rollout of the group that granted the update (`change.origin`), even
 if the machine has left that group. A `Participant` record holds what a machine has contributed to
 one rollout.
-
-A machine's *goal* (`granted_for`) is the version of the rollout, and its `target` is the version
-that it was last granted. They differ if an update barrier, which cannot be skipped, is in between.
-*Clones* are machines that share one ID, and their record has `shared_at` set.
-
-`state` is the machine's group, and `change.machine` is the record that the functions modify.
 """
 
 from __future__ import annotations
@@ -20,7 +14,7 @@ from functools import partial
 from services.lib.omaha import ErrorCode
 from services.update_server.model import Event, EventKind, MachineRecord, Participant, State
 from services.update_server.policy import architecture, rollouts, stages, tally
-from services.update_server.policy.catalog import above
+from services.update_server.policy.catalog import is_newer
 from services.update_server.policy.change import Change
 from services.update_server.policy.group_state import GroupState
 
@@ -64,7 +58,7 @@ def fail(state: GroupState, change: Change, event: Event, outcome: State) -> Non
     # and has not updated since, its next error says little about this release.
     last_failed = machine.failed_version
     was_error = not has_rolled_back(machine, last_failed)
-    is_unresolved = was_error and above(last_failed, machine.version)
+    is_unresolved = was_error and is_newer(last_failed, machine.version)
     machine.target = machine.failed_version = version
     machine.failed_at, machine.installed_in = change.now, None
     machine.error_code, machine.error_text = event.error_code, event.detail

@@ -1,9 +1,7 @@
 """When a machine that may have a version can download it, and when it can reboot.
 
 The group's time windows and limits decide. A machine that is updating is `BUSY`, and holds one of
-the *slots* that those limits allow. A version is *staged* on a machine that has installed it and
-has not booted it yet. Only Strake's agent sends `report.channel`, so that field tells it from other
-Omaha clients.
+the slots that those limits allow.
 """
 
 from __future__ import annotations
@@ -62,7 +60,7 @@ def yields_slot(group: Group, machine: MachineRecord, report: Report, now: float
     """
     policy = group.policy
     has_slots = policy.max_concurrent or policy.max_per_zone or policy.max_zones
-    if not (has_slots and report.channel and report.wait_reason):
+    if not (has_slots and report.is_from_agent and report.wait_reason):
         return False
     if machine.state is State.HELD:
         return machine.reason == Reason.MACHINE
@@ -72,6 +70,6 @@ def yields_slot(group: Group, machine: MachineRecord, report: Report, now: float
 def is_staged(machine: MachineRecord, report: Report, version: str) -> bool:
     # Strake's agent reports what it has staged. For other clients, the server infers that from the
     # state that their events have led to.
-    if report.staged or report.channel:
+    if report.staged or report.is_from_agent:
         return report.staged == version
     return machine.state in _STAGED and machine.target == version

@@ -7,24 +7,6 @@ The status is the first of these that applies:
 3. It goes on by itself, as in "stage 1 of 3: 4 of 10 machines updated, 9 needed".
 
 The time left is estimated only in the last case, and only if it depends on no operator or window.
-
-These terms are used:
-
-- Each *stage* of a plan covers a larger *share* of the group. A *ramp* is a plan without stages,
-  whose share grows steadily. *Canaries* are the machines that a plan names for its first stage.
-- A stage *soaks* for a set time after enough machines have updated. A *proof* is an updated machine
-  that was heard from after that time.
-- A *variant* is a flavor of x86-64, or another architecture. Each has its own stage, and the
-  rollout's `stage` and `percent` are those of the variant that has come furthest.
-  `rollout.evidence` has the last count of machines for each variant that is below 100 %.
-- `moved_at` is when the rollout last made progress, and `stalled_at` when a stall was reported.
-- `whole` has the counts of the whole group. `members` is the number of machines that have or need
-  the version. `failed` includes the `silent` ones, which have only stopped reporting. `reasons`
-  counts the machines that need the version by their reason to wait.
-- `Reason.MACHINE` means that a machine puts off the update itself. `Reason.UNPROVEN` means that it
-  waits for other machines to try the version or its update barrier first.
-- `names` is a text with the names of some machines that the rollout waits for.
-- An `Obstacle` is a status text with a hint.
 """
 
 from __future__ import annotations
@@ -45,7 +27,7 @@ from services.update_server.model import (
 )
 from services.update_server.model.settings import DEFAULT_INTERVAL
 from services.update_server.policy import holds, limits, obstacles, rollouts, stages
-from services.update_server.policy.catalog import above
+from services.update_server.policy.catalog import is_newer
 from services.update_server.policy.group_state import GroupState
 from services.update_server.policy.machine_counts import DAY, GroupCount, is_enough
 from services.update_server.policy.obstacles import Obstacle
@@ -64,7 +46,7 @@ _LEFT_OUT = {
 def describe(
     state: GroupState,
     rollout: Rollout,
-    whole: GroupCount,
+    group_count: GroupCount,
     awaited: Sequence[AwaitedMachine],
     now: float,
 ) -> Progress:
@@ -75,28 +57,28 @@ def describe(
     """
     names = ", ".join(machine.alias or machine.id for machine in awaited[:MAX_NAMED])
     names += " and others" if len(awaited) > MAX_NAMED else ""
-    blocked = _at_rest(state, rollout) or blocker(state, rollout, whole, names)
-    text, hint = blocked or Obstacle(_activity(state, rollout, whole, now))
+    blocked = _at_rest(state, rollout) or blocker(state, rollout, group_count, names)
+    text, hint = blocked or Obstacle(_activity(state, rollout, group_count, now))
     seconds = None
     if rollout.state is RolloutState.FINISHED:
         seconds = 0.0
-    elif not blocked and _is_predictable(state, rollout, whole, now):
-        seconds = _seconds_left(state, rollout, whole, now)
+    elif not blocked and _is_predictable(state, rollout, group_count, now):
+        seconds = _seconds_left(state, rollout, group_count, now)
     elif not blocked:
         needs_a_look = rollout.stalled_at and names
         hint = _look_at(names) if needs_a_look else "the rollout goes on by itself"
-    if rollout.moved_at and stands_still(rollout, whole, now):
-        causes = [] if blocked else list(_causes(whole))
+    if rollout.moved_at and stands_still(rollout, group_count, now):
+        causes = [] if blocked else list(_causes(group_count))
         # Once a stall has been reported, the report names the awaited machines. Otherwise the
         # rollout only waits for machines to reboot, and the status has to name them.
         if names and not rollout.stalled_at:
             causes.append(f"waiting for {names}")
         text = "; ".join((f"no progress since {moment(rollout.moved_at)}: {text}", *causes))
     is_current = state.group.rollout_id == rollout.id
-    warnings = _warnings(state, rollout, whole, names) if is_current else ()
+    warnings = _warnings(state, rollout, group_count, names) if is_current else ()
     return Progress(
-        total=whole.members,
-        done=whole.updated,
+        total=group_count.members,
+        done=group_count.updated,
         needed=_needed(rollout),
         status=text,
         seconds_left=seconds,
@@ -105,21 +87,21 @@ def describe(
             f"{problem}; {remedy}" for problem, remedy in warnings if problem not in text
         ),
         machines=tuple(awaited[:MAX_NAMED]),
-        earlier=tuple(_going_on(state, whole)) if is_current else (),
+        earlier=tuple(_going_on(state, group_count)) if is_current else (),
     )
 
 
-def stands_still(rollout: Rollout, whole: GroupCount, now: float) -> bool:
+def stands_still(rollout: Rollout, group_count: GroupCount, now: float) -> bool:
     """Return whether a running rollout has stalled, or has waited a day for machines to reboot."""
-    is_put_off = whole.reasons[Reason.MACHINE] and now - (rollout.moved_at or now) >= DAY
+    is_put_off = group_count.reasons[Reason.MACHINE] and now - (rollout.moved_at or now) >= DAY
     return rollout.state is RolloutState.RUNNING and bool(rollout.stalled_at or is_put_off)
 
 
-def _causes(whole: GroupCount) -> Iterator[str]:
+def _causes(group_count: GroupCount) -> Iterator[str]:
     """Yield what keeps the machines of a rollout from updating."""
-    if deferring := whole.reasons[Reason.MACHINE]:
+    if deferring := group_count.reasons[Reason.MACHINE]:
         yield f"the update is put off by {counted(deferring, 'machine')}"
-    if failed := whole.failed - whole.silent:
+    if failed := group_count.failed - group_count.silent:
         yield f"the update failed on {counted(failed, 'machine')}"
 
 
@@ -139,14 +121,14 @@ def _needed(rollout: Rollout) -> int:
     return math.ceil(members * success_percent / 100)
 
 
-def _going_on(state: GroupState, whole: GroupCount) -> Iterator[EarlierRollout]:
+def _going_on(state: GroupState, group_count: GroupCount) -> Iterator[EarlierRollout]:
     """Yield the replaced rollouts that are still on their way to some machines.
 
     For example, the rollout of 402.0.0 has replaced that of 401.0.0. The old one is listed while
     some machine runs a version below 401.0.0, unless one of the two rollouts is paused.
     """
     for version, rollout in state.earlier.items():
-        is_needed = any(above(version, running) for running in whole.versions)
+        is_needed = any(is_newer(version, running) for running in group_count.versions)
         if is_needed and rollout.state is RolloutState.SUPERSEDED and state.may_widen(rollout):
             yield EarlierRollout(rollout.id, version, rollout.percent)
 
@@ -185,32 +167,38 @@ def _at_rest(state: GroupState, rollout: Rollout) -> Obstacle | None:
 
 
 def blocker(
-    state: GroupState, rollout: Rollout, whole: GroupCount, names: str = ""
+    state: GroupState, rollout: Rollout, group_count: GroupCount, names: str = ""
 ) -> Obstacle | None:
     """Return why time alone will not move a running rollout on, or None."""
     no_files = obstacles.missing_files(state, rollout, rollout.evidence)
     if obstacle := obstacles.suspension(state, rollout) or no_files:
         return obstacle
-    if not whole.versions and not rollout.had_members:
+    if not group_count.versions and not rollout.had_members:
         hint = f"set GROUP={rollout.group_id} in a machine's update.conf"
         return Obstacle("waiting for the group's first machine", hint)
-    if whole.members and (obstacle := obstacles.restriction(state, rollout, rollout.percent)):
+    if group_count.members and (obstacle := obstacles.restriction(state, rollout, rollout.percent)):
         return obstacle
     if rollouts.lacks_canaries(rollout):
         return _unmatched(rollout)
     if obstacle := next(_held_up(rollout, names), None):
         return obstacle
-    is_all_tried = whole.updated + whole.failed >= whole.members
-    if is_all_tried and whole.silent:
-        text = f"waiting for {counted(whole.silent, 'machine')} that stopped reporting"
+    is_all_tried = group_count.updated + group_count.failed >= group_count.members
+    if is_all_tried and group_count.silent:
+        text = f"waiting for {counted(group_count.silent, 'machine')} that stopped reporting"
         return Obstacle(text, _look_at(names))
-    if is_all_tried and whole.failed and not is_enough(rollout, whole.updated, whole):
-        text = f"too few updates succeeded: {counted(whole.failed, 'machine')} failed"
+    if (
+        is_all_tried
+        and group_count.failed
+        and not is_enough(rollout, group_count.updated, group_count)
+    ):
+        text = f"too few updates succeeded: {counted(group_count.failed, 'machine')} failed"
         return Obstacle(text, f"{_look_at(names)}; `rollout reset --retry` tries again now")
     # If all machines were installed with the version, no update can prove the stage.
     has_updated = any(found.updated for found in rollout.evidence.values())
-    is_unneeded = whole.updated == whole.members and rollout.percent < 100 and not has_updated
-    if not whole.members or is_unneeded:
+    is_unneeded = (
+        group_count.updated == group_count.members and rollout.percent < 100 and not has_updated
+    )
+    if not group_count.members or is_unneeded:
         return Obstacle(
             f"waiting for a machine that needs the update to {rollout.version}",
             "the rollout goes on by itself when one checks in",
@@ -218,9 +206,11 @@ def blocker(
     # Some machines cannot get the release, for one of the reasons in `_LEFT_OUT`. The rollout is
     # blocked if all other members have updated or failed. A machine whose architecture has no build
     # is not one of the `members`, so it is not added to the sum.
-    left_out = sum(whole.reasons[reason] for reason in _LEFT_OUT if reason != Reason.ARCHITECTURE)
-    if left_out and whole.updated + whole.failed + left_out >= whole.members:
-        return next(_left_out(whole))
+    left_out = sum(
+        group_count.reasons[reason] for reason in _LEFT_OUT if reason != Reason.ARCHITECTURE
+    )
+    if left_out and group_count.updated + group_count.failed + left_out >= group_count.members:
+        return next(_left_out(group_count))
     return _waits_for_operator(rollout)
 
 
@@ -263,13 +253,15 @@ def _waits_for_operator(rollout: Rollout) -> Obstacle | None:
     return None
 
 
-def _activity(state: GroupState, rollout: Rollout, whole: GroupCount, now: float) -> str:
+def _activity(state: GroupState, rollout: Rollout, group_count: GroupCount, now: float) -> str:
     """Describe a rollout that goes on by itself."""
     if closed := limits.window_wait(state.group.policy, now):
         return closed.text
     phrases = [_of_variant(rollout, variant) for variant in rollout.evidence]
     if rollout.percent >= 100:
-        phrases.insert(0, f"{whole.updated} of {counted(whole.members, 'machine')} updated")
+        phrases.insert(
+            0, f"{group_count.updated} of {counted(group_count.members, 'machine')} updated"
+        )
     if not phrases and rollout.plan.ramp:
         return f"the ramp has reached {rollout.percent:g}% of machines"
     started = f"stage {rollout.stage + 1} of {len(rollout.plan.stages)} has started"
@@ -301,7 +293,7 @@ def _of_variant(rollout: Rollout, variant: str) -> str:
 
 
 def _warnings(
-    state: GroupState, rollout: Rollout, whole: GroupCount, names: str
+    state: GroupState, rollout: Rollout, group_count: GroupCount, names: str
 ) -> Iterator[Obstacle]:
     """Yield what an operator should know about the current rollout, besides its status."""
     if obstacle := obstacles.missing_files(state, rollout, rollout.evidence):
@@ -310,8 +302,8 @@ def _warnings(
         yield _unmatched(rollout)
     if rollout.state in rollouts.SERVING:
         yield from _held_up(rollout, names)
-        yield from _untested(rollout, whole)
-    yield from _left_out(whole)
+        yield from _untested(rollout, group_count)
+    yield from _left_out(group_count)
     head = state.catalog.head(state.group.channel)
     if head != rollout.version and head in state.group.halts:
         yield Obstacle(
@@ -323,7 +315,7 @@ def _warnings(
         # rollout replaced the downgrade before it had reached 100 %, so `recalled` is false. The
         # machines that are still on 402.0.0 then no longer go back.
         is_ended = halt.back_to and not halt.recalled and not rollout.plan.downgrade
-        if is_ended and (machines := whole.versions.get(version)):
+        if is_ended and (machines := group_count.versions.get(version)):
             yield Obstacle(
                 f"this rollout has ended a downgrade with {counted(machines, 'machine')}"
                 f" on {version}",
@@ -331,13 +323,13 @@ def _warnings(
             )
 
 
-def _untested(rollout: Rollout, whole: GroupCount) -> Iterator[Obstacle]:
+def _untested(rollout: Rollout, group_count: GroupCount) -> Iterator[Obstacle]:
     """Yield why some machines wait for other machines to go first.
 
     A finished rollout may have a variant that is still in an earlier stage. And an update barrier
     is first given to one machine of each variant, the `pilot` of a trial.
     """
-    if not whole.reasons[Reason.UNPROVEN]:
+    if not group_count.reasons[Reason.UNPROVEN]:
         return
     hint = "in the last stage, `rollout advance` ends the wait"
     if rollout.state is RolloutState.FINISHED:
@@ -353,10 +345,10 @@ def _untested(rollout: Rollout, whole: GroupCount) -> Iterator[Obstacle]:
             )
 
 
-def _left_out(whole: GroupCount) -> Iterator[Obstacle]:
+def _left_out(group_count: GroupCount) -> Iterator[Obstacle]:
     """Yield a sentence for each reason in `_LEFT_OUT` that some machines have."""
     for reason, text in _LEFT_OUT.items():
-        if machines := whole.reasons.get(reason):
+        if machines := group_count.reasons.get(reason):
             hint = f"see `instance list --reason {reason}`"
             yield Obstacle(text.format(machines=counted(machines, "machine")), hint)
 
@@ -382,7 +374,9 @@ def _noun(rollout: Rollout, variant: str) -> str:
     return f"{variant} machine" if len(rollout.by_variant) > 1 else "machine"
 
 
-def _is_predictable(state: GroupState, rollout: Rollout, whole: GroupCount, now: float) -> bool:
+def _is_predictable(
+    state: GroupState, rollout: Rollout, group_count: GroupCount, now: float
+) -> bool:
     """Return whether the end depends only on the plan, the limits and the machines' usual pace."""
     policy = state.group.policy
     # Progress is expected within two check intervals. If the group allows only so many updates per
@@ -398,12 +392,14 @@ def _is_predictable(state: GroupState, rollout: Rollout, whole: GroupCount, now:
     is_behind = any(
         stage_state.percent < rollout.percent for stage_state in rollout.by_variant.values()
     )
-    waits_for_machines = whole.reasons[Reason.MACHINE] or (is_behind and rollout.evidence)
+    waits_for_machines = group_count.reasons[Reason.MACHINE] or (is_behind and rollout.evidence)
     is_open_ended = needs_windows or needs_operator or waits_for_machines
     return not (rollout.stalled_at or is_slow or is_open_ended)
 
 
-def _seconds_left(state: GroupState, rollout: Rollout, whole: GroupCount, now: float) -> float:
+def _seconds_left(
+    state: GroupState, rollout: Rollout, group_count: GroupCount, now: float
+) -> float:
     """Estimate the time until the rollout ends.
 
     It is the plan's own waits (the soak times to come, or the rest of the ramp), plus the time that
@@ -418,7 +414,7 @@ def _seconds_left(state: GroupState, rollout: Rollout, whole: GroupCount, now: f
         waiting = sum(soaks) - (rollout.elapsed if soaks else 0)
         updating = _seconds_to_update(state, rollout, later_stages=len(soaks), now=now)
     if policy.max_per_period:
-        periods = (whole.members - whole.updated - 1) // policy.max_per_period
+        periods = (group_count.members - group_count.updated - 1) // policy.max_per_period
         updating = max(updating, periods * policy.period - waiting)
     return max(waiting + updating, 0)
 

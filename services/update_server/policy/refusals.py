@@ -1,13 +1,4 @@
-"""The reasons for which a machine may not have a version, even if its turn has come.
-
-`wanted` is the version meant for the machine, and `step` is the next one to install on the way
-there. They differ if an *update barrier*, a release that cannot be skipped, is in between. `source`
-is the repository's channel that must have signed both.
-
-An *order* is an operator's instruction to install a version on one machine. A version is *halted*
-in a group after its rollout was stopped or cancelled. It is *staged* on a machine that has
-installed it and has not booted it yet. `above(a, b)` says that version a is newer than b.
-"""
+"""The reasons for which a machine may not have a version, even if its turn has come."""
 
 from __future__ import annotations
 
@@ -24,7 +15,7 @@ from services.update_server.model import (
     State,
 )
 from services.update_server.policy import architecture, halts
-from services.update_server.policy.catalog import above
+from services.update_server.policy.catalog import is_newer
 from services.update_server.policy.group_state import GroupState
 from services.update_server.policy.waits import Wait, moment
 
@@ -52,7 +43,7 @@ def unusable(state: GroupState, source: str, version: str) -> Wait | None:
 
 def max_version_wait(group: Group, version: str) -> Wait | None:
     highest = group.policy.max_version
-    if not above(version, highest):
+    if not is_newer(version, highest):
         return None
     return Wait(Reason.MAX_VERSION, f"{version} is above the group's highest version, {highest}")
 
@@ -66,7 +57,7 @@ def exclusion(group: Group, machine: MachineRecord, report: Report, version: str
     left = machine.left_version
     if report.pin or not left:
         return None
-    leads_back_up = not above(version, left) and above(version, machine.version)
+    leads_back_up = not is_newer(version, left) and is_newer(version, machine.version)
     if not leads_back_up:
         return None
     text = f"an operator ordered it back from {left}, so it waits for a newer release or an order"
@@ -122,7 +113,11 @@ def earlier_rollback(
 
 
 def halt_wait(
-    group: Group, rollout: Rollout | None, wanted: str, step: str, since: float | None = None
+    group: Group,
+    rollout: Rollout | None,
+    wanted: str,
+    next_version: str,
+    since: float | None = None,
 ) -> Wait | None:
     """Return the pause, stop or cancellation that keeps a version from the group, or None.
 
@@ -138,17 +133,19 @@ def halt_wait(
     ):
         reason, text = _AT_REST[rollout.state]
         return Wait(reason, f"the rollout of {wanted} {text.format(note=rollout.note)}")
-    return halts.wait(group, wanted, step, since)
+    return halts.wait(group, wanted, next_version, since)
 
 
-def later_barrier_halt(state: GroupState, source: str, wanted: str, step: str) -> Wait | None:
-    """Return the halt of a barrier between `step` and `wanted`, or None.
+def later_barrier_halt(
+    state: GroupState, source: str, wanted: str, next_version: str
+) -> Wait | None:
+    """Return the halt of a barrier between `next_version` and `wanted`, or None.
 
     If the way to 404.0.0 leads through 402.0.0 and 403.0.0, and 403.0.0 is halted, the machine does
     not get 402.0.0 either.
     """
     for barrier in state.catalog.barriers(source, wanted):
-        if above(barrier, step) and (wait := halts.wait(state.group, wanted, barrier)):
+        if is_newer(barrier, next_version) and (wait := halts.wait(state.group, wanted, barrier)):
             return wait
     return None
 
@@ -180,8 +177,10 @@ def futile_order(state: GroupState, machine: MachineRecord, report: Report) -> s
         or catalog.refusal(report.channel or source, version)
         or max_version_wait(group, version)
     )
-    if not wait and isinstance(step := catalog.next_step(source, machine.version, version), Wait):
-        wait = step
+    if not wait and isinstance(
+        next_version := catalog.next_step(source, machine.version, version), Wait
+    ):
+        wait = next_version
     if not wait:
         own = architecture.named(machine.board, report.architecture)
         wait = architecture.wait(catalog, report.channel or source, version, own)

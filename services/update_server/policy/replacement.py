@@ -11,13 +11,9 @@ cases:
 - It is below 100 %, and either the new release is its hotfix or a newer rollout has reached 100 %.
 - It is a downgrade below 100 %, or the group moves to an older version.
 
-A stop or a cancellation *halts* the version in the group, and that outlasts the rollout. A
-downgrade halts the versions that it leaves. The group also remembers the last plan, for the next
-rollout that is given none.
-
-The rollout of a hotfix has a `cohort`: the release whose unfinished rollout the hotfix continues.
-A rollout that the group has started by itself has `AUTOMATIC` as its `created_by`. `SERVING` means
-running or finished, and `above(a, b)` says that version a is newer than b.
+A stop or a cancellation halts the version in the group, and that outlasts the rollout. A downgrade
+halts the versions that it leaves. The group also remembers the last plan, for the next rollout that
+is given none.
 """
 
 from __future__ import annotations
@@ -28,7 +24,7 @@ from dataclasses import replace
 from services.update_server.errors import ConflictError, InvalidError
 from services.update_server.model import Group, Halt, Rollout, RolloutState, version_key
 from services.update_server.policy import following, halts, rollouts
-from services.update_server.policy.catalog import Catalog, above
+from services.update_server.policy.catalog import Catalog, is_newer
 
 _MAX_COMPLETE = 50
 """The most earlier rollouts that are kept after they have reached 100 %."""
@@ -76,7 +72,7 @@ def _still_useful(earlier: list[Rollout], new: Rollout) -> tuple[str, ...]:
     staged = []
     for rollout in earlier:
         # A complete rollout counts as overtaken too, so that it is not listed twice.
-        is_overtaken = bool(complete) and not above(rollout.version, complete[-1].version)
+        is_overtaken = bool(complete) and not is_newer(rollout.version, complete[-1].version)
         has_hotfix = new.cohort == (rollout.cohort or rollout.version)
         is_tried = rollout.succeeded > 0
         is_recent = rollout in earlier[-_MAX_UNTRIED:]
@@ -96,7 +92,9 @@ def adopt(catalog: Catalog, group: Group, rollout: Rollout) -> Group:
         rollout_id=rollout.id,
         followed=catalog.head(group.channel, group.policy.max_version),
         last_plan=group.last_plan if rollout.plan.downgrade or is_continued else rollout.plan,
-        earlier=tuple(version for version in group.earlier if not above(version, rollout.version)),
+        earlier=tuple(
+            version for version in group.earlier if not is_newer(version, rollout.version)
+        ),
     )
 
 
@@ -147,7 +145,7 @@ def choose(catalog: Catalog, group: Group, previous: Rollout | None, rollout: Ro
     for version, package in catalog.packages.items():
         # In an application without signed metadata, every version counts as part of the channel.
         in_channel = source in package.offers or not catalog.application.signed
-        if in_channel and above(version, rollout.version) and not above(version, newest):
+        if in_channel and is_newer(version, rollout.version) and not is_newer(version, newest):
             halt = group.halts.get(version) or Halt(version, 0, cancelled=True)
             left_behind[version] = replace(
                 halt, time=rollout.created_at, back_to=rollout.version, recalled=False

@@ -1,11 +1,4 @@
-"""Apply the events that a machine reports, such as a finished download or an error.
-
-The machine's `target` is the version that it was last granted, by the group `granted_by` and for
-that group's rollout of `granted_for`. `installed_in` is the ID of the boot in which it installed
-the target, or None. `cleared` says whether it has been allowed to reboot into it.
-
-`state` is the machine's group, and `change.machine` is the record that the functions modify.
-"""
+"""Apply the events that a machine reports, such as a finished download or an error."""
 
 from __future__ import annotations
 

@@ -1,29 +1,11 @@
 """What operators and rollbacks do to a rollout. Each function returns the new record.
 
-A rollout takes one version to a group of machines. Its *plan* has either stages, such as 10 %, 50 %
-and 100 %, or a steadily growing *ramp*. A first stage of 0 % has only the named *canaries*. A stage
-is passed when enough updated machines have still checked in after its *soak* time.
-
-Each *variant* (a flavor of x86-64, or another architecture) goes through the stages on its own:
-
-- `by_variant` has each variant's stage. The rollout's `stage` and `percent` are the furthest of
-  them: with metal at 50 % and arm64 at 10 %, the rollout is at 50 %.
-- `evidence` has each variant's machines as they were last counted, and `variants` has each
-  variant's running totals of granted, successful and failed updates.
-- `cleared` lists the variants that have left their first stage. If the group's first arm64 machine
-  appears while metal is at 50 %, arm64 is not listed, and so starts in the first stage.
-- `cleared` is None until some variant has left its first stage, and again after an operator has
-  ended all waits (see `_waive`). A new variant then starts in the rollout's own stage.
-
 Three things keep machines from getting the version after failures:
 
-- Errors and silent machines put a variant *on hold*, which ends when the machines work again.
-- Rollbacks *stop* the rollout until an operator resets it, and its `note` says why. The totals that
+- Errors and silent machines put a variant on hold, which ends when the machines work again.
+- Rollbacks stop the rollout until an operator resets it, and its `note` says why. The totals that
   decide this are the `brake_*` fields, which count from the last reset.
-- A stop or a cancellation also *halts* the version in the group, which outlasts the rollout.
-
-For example, a machine rolls back 402.0.0. `brake` stops the rollout, and `remember` halts the
-version. If the channel later returns to 402.0.0, `under_halt` stops its new rollout too.
+- A stop or a cancellation also halts the version in the group, which outlasts the rollout.
 
 An operator's pause also outlasts a rollout. If a paused rollout is superseded, its state is no
 longer `PAUSED`, so `was_paused` records the pause.
@@ -45,7 +27,7 @@ from services.update_server.model import (
     version_key,
 )
 from services.update_server.policy import halts, stages, thresholds
-from services.update_server.policy.catalog import Catalog, above
+from services.update_server.policy.catalog import Catalog, is_newer
 
 SERVING = (RolloutState.RUNNING, RolloutState.FINISHED)
 """The states in which machines get the version."""
@@ -87,7 +69,7 @@ def with_cohort(catalog: Catalog, group: Group, rollout: Rollout) -> Rollout:
 def require_version(catalog: Catalog, group: Group, version: str) -> None:
     """Raise `InvalidError` unless a group's machines may be given a version."""
     catalog.require(group.channel, version)
-    if above(version, group.policy.max_version):
+    if is_newer(version, group.policy.max_version):
         raise InvalidError(
             f"{version} is above the highest version of group {group.id}, "
             f"{group.policy.max_version}",

@@ -1,27 +1,12 @@
 """Which machines a rollout's stage lets update.
 
-A stage covers a *share* of the group, such as 25 %. Each *variant* (a flavor of x86-64, or another
-architecture) is in a stage of its own, which has as many *places* as the share has machines of that
-variant, and at least one. The next stage needs *proofs*: updated machines that were heard from
-after the stage's soak time.
+A variant's stage has as many places as the share has machines of that variant, and at least one.
 
 1. The machines of the share, and the named canaries, take the places first.
-2. If one of them does not update, its place goes to a *substitute*: any other machine that asks.
+2. If one of them does not update, its place goes to a substitute: any other machine that asks.
 3. A machine keeps its place while it updates. After an error, it needs a free place to try again.
 
-For example, a 25 % stage has web-2 and web-5. The disk of web-2 is full, so web-7 updates in its
-place. When web-2 asks again, both places are taken, and it waits for the next stage.
-
-The module `widening` counts the free places. Each *grant*, the permission for one machine to
-update, takes a place under the group's lock. The functions use these names:
-
-- `stage_state` is how far one variant has come. It says how many more machines may update: `places`
-  for those of the share, `substitutes` for others, and `retries` for those that have tried before.
-  `places` is None while the whole share may update.
-- `record` is a machine's outcome in the rollout so far, or None if it has had no grant.
-- `rollout.cleared` lists the variants that have left their first stage. It is None until a variant
-  has. It becomes None again if an operator *ends all waits*, by running `rollout advance` in the
-  last stage.
+The module `widening` counts the free places. Each grant takes a place under the group's lock.
 """
 
 from __future__ import annotations
@@ -88,7 +73,7 @@ def of_machine(rollout: Rollout, machine: MachineRecord) -> VariantStage:
     return of_variant(rollout, architecture.counted_as(machine.variant))
 
 
-def needs_proofs(plan: Plan, stage_state: VariantStage) -> bool:
+def needs_soaked_machines(plan: Plan, stage_state: VariantStage) -> bool:
     """Return whether a variant has a further stage ahead, or its ramp is below 100 %."""
     return stage_state.percent < 100 if plan.ramp else stage_state.stage + 1 < len(plan.stages)
 
@@ -116,9 +101,9 @@ def longest_soak(rollout: Rollout) -> float:
 
 
 def end_of_soak(rollout: Rollout, machine: MachineRecord) -> float | None:
-    """Return when a machine that runs the version becomes a proof, if its stage needs proofs."""
+    """Return when a machine that runs the version will have soaked, if its stage needs that."""
     stage_state = of_machine(rollout, machine)
-    if machine.updated_at is None or not needs_proofs(rollout.plan, stage_state):
+    if machine.updated_at is None or not needs_soaked_machines(rollout.plan, stage_state):
         return None
     return machine.updated_at + settings(rollout.plan, stage_state.stage).soak
 
@@ -131,7 +116,7 @@ def admits(rollout: Rollout, machine: MachineRecord, record: Participant | None)
     if shares.is_canary(rollout, machine):
         return True
     in_share = shares.includes(stage_state.percent, machine.id, rollout.cohort or rollout.version)
-    is_last_stage = not needs_proofs(rollout.plan, stage_state)
+    is_last_stage = not needs_soaked_machines(rollout.plan, stage_state)
     whole_share_may_update = stage_state.places is None or is_last_stage
     if in_share and whole_share_may_update:
         return True

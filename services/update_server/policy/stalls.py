@@ -1,8 +1,7 @@
 """When a rollout has stalled, and what the machines that it waits for are doing.
 
-A rollout *moves* when a machine updates, a stage's soak time runs, or its share of the group grows.
-It is *on hold* while too many of its updates have failed or ended in silence. It has *stalled* in
-these cases, and stays so until it moves:
+A rollout moves when a machine updates, a stage's soak time runs, or its share of the group grows.
+It has stalled in these cases, and stays so until it moves:
 
 - It is on hold. There is one exception: with the default thresholds, a hold that only errors have
   caused ends by itself after an hour. That hold is a stall only if nothing has moved for an hour.
@@ -12,11 +11,6 @@ these cases, and stays so until it moves:
 Machines that keep checking in, and only wait for their own reboot window, get eight days instead of
 one, which covers a weekly window. Other causes, such as a reboot lock or a failed hook, may never
 end, so they get one day.
-
-Throughout, `whole` counts the whole group: its `members` have or need the version, and some of them
-have `updated` or `failed`. A rollout's own `members` and `updated` count only the share of the
-group that the rollout has reached. A snapshot's `reboot_waits` are the reasons that machines give
-for putting off their reboot.
 """
 
 from __future__ import annotations
@@ -57,7 +51,7 @@ _WINDOW_GRACE = 6 * HOUR
 
 
 def watch(
-    state: GroupState, rollout: Rollout, whole: GroupCount, snapshot: Snapshot, now: float
+    state: GroupState, rollout: Rollout, group_count: GroupCount, snapshot: Snapshot, now: float
 ) -> Rollout:
     """Return a group's current rollout with `stalled_at` set or cleared.
 
@@ -66,7 +60,7 @@ def watch(
     """
     if rollout.state not in rollouts.SERVING:
         return replace(rollout, stalled_at=None) if rollout.stalled_at else rollout
-    if not _has_work(rollout, whole):
+    if not _has_work(rollout, group_count):
         return replace(rollout, moved_at=None, stalled_at=None)
     # The rollout of 401.0.0 may go on after that of 402.0.0 has replaced it. Its moves count too.
     earlier = (replaced.moved_at or 0 for replaced in state.earlier.values())
@@ -77,7 +71,9 @@ def watch(
         is_stalled = True
     elif _is_overdue(state.group.policy, moved_at, now):
         # `RESERVED_FOR` is the eight days that machines get for their own reboot windows.
-        is_excused = still_for <= RESERVED_FOR and _only_waits(state, rollout, whole, snapshot)
+        is_excused = still_for <= RESERVED_FOR and _only_waits(
+            state, rollout, group_count, snapshot
+        )
         is_stalled = not is_excused
     else:
         is_stalled = False
@@ -97,21 +93,25 @@ def _is_held_up(rollout: Rollout, still_for: float) -> bool:
     return bool(holds.reasons(rollout)) and not may_end
 
 
-def _has_work(rollout: Rollout, whole: GroupCount) -> bool:
+def _has_work(rollout: Rollout, group_count: GroupCount) -> bool:
     """Return whether a rollout still has machines to update."""
     if rollout.state is RolloutState.FINISHED:
         # Some machines may still wait for others of their kind to try the update. For example,
         # x86-64 has passed all stages, but arm64 is still in the first.
-        return whole.reasons[Reason.UNPROVEN] > 0
+        return group_count.reasons[Reason.UNPROVEN] > 0
     # A plan may end below 100 %. The machines outside its last share are then not waited for.
     if rollout.plan.stages and rollouts.is_last_stage(rollout) and rollout.percent < 100:
         return rollout.updated < rollout.members
-    # If all machines of the group have been silent for so long that they count as gone, `whole` is
-    # empty. The rollout has not ended then, and must still be able to stall.
-    return whole.updated < whole.members or (rollout.had_members and not whole.versions)
+    # If all machines of the group have been silent for so long that they count as gone, the
+    # count is empty. The rollout has not ended then, and must still be able to stall.
+    return group_count.updated < group_count.members or (
+        rollout.had_members and not group_count.versions
+    )
 
 
-def _only_waits(state: GroupState, rollout: Rollout, whole: GroupCount, snapshot: Snapshot) -> bool:
+def _only_waits(
+    state: GroupState, rollout: Rollout, group_count: GroupCount, snapshot: Snapshot
+) -> bool:
     """Return whether a rollout waits for nothing but its machines' own reboot windows.
 
     All machines that put off their reboot must name that reason, and nothing else, such as missing
@@ -120,8 +120,12 @@ def _only_waits(state: GroupState, rollout: Rollout, whole: GroupCount, snapshot
     """
     if not snapshot.reboot_waits or not all(map(_is_own_window, snapshot.reboot_waits)):
         return False
-    can_succeed = machine_counts.is_enough(rollout, whole.members - whole.failed, whole)
-    return (can_succeed or rollout.percent < 100) and not progress.blocker(state, rollout, whole)
+    can_succeed = machine_counts.is_enough(
+        rollout, group_count.members - group_count.failed, group_count
+    )
+    return (can_succeed or rollout.percent < 100) and not progress.blocker(
+        state, rollout, group_count
+    )
 
 
 def _is_own_window(reason: str) -> bool:

@@ -3,9 +3,6 @@
 `World` takes the place of the database and the ticker. It calls the real policy with machines'
 requests, operators' commands and the passing of time. For example, `World().check("web-1")` returns
 "2.0.0" if that version is offered, or a reason such as "paused".
-
-A machine's *record* in a rollout is its `Participant`, which is stored by version and machine. A
-group's *earlier* rollouts are those that a newer one has replaced. They may still go on.
 """
 
 from __future__ import annotations
@@ -59,10 +56,10 @@ from services.update_server.policy.group_state import GroupState
 from services.update_server.policy.machine_counts import (
     DAY,
     HOUR,
-    Alike,
-    Count,
     GroupCount,
+    MachineCount,
     Snapshot,
+    StateCount,
     overdue_before,
 )
 from services.update_server.policy.rollouts import needs
@@ -241,19 +238,19 @@ class World:
             since, self.now = self.now, self.now + step
             earlier = [state.earlier[v] for v in state.group.earlier if v != self.rollout.version]
             for rollout in (*earlier, self.rollout):
-                whole = self._whole(rollout)
-                if rollout.ended_at is None or machine_counts.is_wanted(rollout, whole):
+                group_count = self._group_count(rollout)
+                if rollout.ended_at is None or machine_counts.is_wanted(rollout, group_count):
                     found = self.snapshot(rollout)
-                    state.put(widening.tick(state, rollout, whole, found, self.now, since))
+                    state.put(widening.tick(state, rollout, group_count, found, self.now, since))
             waits = Snapshot(self.rollout, reboot_waits=self._reboot_waits(self.rollout))
-            self.rollout = stalls.watch(state, self.rollout, whole, waits, self.now)
+            self.rollout = stalls.watch(state, self.rollout, group_count, waits, self.now)
 
     def progress(self, awaited: Sequence[AwaitedMachine] = ()) -> Progress:
-        whole = self._whole(self.rollout)
-        return progress.describe(self.state, self.rollout, whole, awaited, self.now)
+        group_count = self._group_count(self.rollout)
+        return progress.describe(self.state, self.rollout, group_count, awaited, self.now)
 
-    def _whole(self, rollout: Rollout) -> GroupCount:
-        counts = (Count(m.state, m.version, m.reason, 1) for m in self.machines.values())
+    def _group_count(self, rollout: Rollout) -> GroupCount:
+        counts = (StateCount(m.state, m.version, m.reason, 1) for m in self.machines.values())
         return machine_counts.of_group(rollout, counts)
 
     def snapshot(self, rollout: Rollout) -> Snapshot:
@@ -264,7 +261,7 @@ class World:
             if goal == rollout.version
         }
         waits = self._reboot_waits(rollout)
-        if not machine_counts.needs_complete_count(rollout, self._whole(rollout)):
+        if not machine_counts.needs_complete_count(rollout, self._group_count(rollout)):
             names = [name for name, record in records.items() if record.failure]
             return Snapshot(
                 rollout, self._count(rollout, names), is_complete=False, reboot_waits=waits
@@ -294,11 +291,11 @@ class World:
                 waits.add("")
         return frozenset(waits)
 
-    def _count(self, rollout: Rollout, names: Collection[str]) -> list[Alike]:
+    def _count(self, rollout: Rollout, names: Collection[str]) -> list[MachineCount]:
         found = Counter(self._facts(rollout, name) for name in sorted(names))
-        return [alike._replace(machines=machines) for alike, machines in found.items()]
+        return [count._replace(machines=machines) for count, machines in found.items()]
 
-    def _facts(self, rollout: Rollout, name: str) -> Alike:
+    def _facts(self, rollout: Rollout, name: str) -> MachineCount:
         """Return the facts about one machine that decide its part in a stage.
 
         The machine may have been deleted, or may have no record in the rollout. A blank one then
@@ -310,7 +307,7 @@ class World:
         machine = self.machines.get(name) or MachineRecord(
             "os", name, "", "", 0, self.now, state=State.GONE, variant=record.variant
         )
-        ran = record.ran_for
+        soaked_for = record.ran_for
         # A downgrade counts only the machines that came to its version after it began. A machine
         # that registered with the version has no `updated_at`, and never counts.
         earliest = rollout.created_at if rollout.plan.downgrade else 0
@@ -318,7 +315,7 @@ class World:
             same_version(machine.version, rollout.version)
             and (machine.updated_at or -1) >= earliest
         ):
-            ran = machine.last_seen - (machine.updated_at or 0)
+            soaked_for = machine.last_seen - (machine.updated_at or 0)
         percent = stages.of_machine(rollout, machine).percent
         is_canary = is_known and shares.is_canary(rollout, machine)
         is_ranked = is_known and shares.includes(percent, name, rollout.cohort or rollout.version)
@@ -326,13 +323,15 @@ class World:
         is_of_this_round = record.resets == rollout.resets
         age = self.now - record.changed_at
         completed_soaks = [
-            soak for soak in machine_counts.soaks(rollout) if ran is not None and soak <= ran
+            soak
+            for soak in machine_counts.soaks(rollout)
+            if soaked_for is not None and soak <= soaked_for
         ]
         # An update barrier's `pilot` is the one machine that tests it for the others.
         tests_barrier = is_known and any(
             barrier.pilot == name and not barrier.passed for barrier in rollout.barriers
         )
-        return Alike(
+        return MachineCount(
             architecture.counted_as(machine.variant),
             machine.state,
             machine.version,
@@ -347,9 +346,9 @@ class World:
             forgiven=not is_of_this_round or not (is_known or record.member),
             granted=(machine.granted_by, machine.granted_for) == ("g", rollout.version),
             installed=machine.installed_in is not None,
-            ran=max(completed_soaks, default=-1.0),
+            soaked_for=max(completed_soaks, default=-1.0),
             overdue=machine.last_seen < overdue_before(self.state.group.policy, self.now),
             age=max((step for step in machine_counts.AGES if step <= age), default=0),
-            tester=name if tests_barrier else "",
+            barrier_tester=name if tests_barrier else "",
             machines=1,
         )

@@ -3,20 +3,12 @@
 A history keeps its own record of what machines and operators did, and judges the policy by that.
 `search` also runs the fleets of `testkit_fleet`, whose rules say what has to happen in the end.
 
-A *variant* is a flavor of x86-64, or another architecture. A *floor* is the update barrier of a
-release. Each update has a random *fate*, such as an error or a rollback. The `_judge_*` methods
-compare what the server has offered with the history's own record.
+Each update has a random *fate*, such as an error or a rollback. The `_judge_*` methods compare what
+the server has offered with the history's own record.
 
 For example, a history draws "publish", "update" and "steer". 3.0.0 appears, one machine installs it
 and rolls it back, and an operator tries to resume the rollout. The rule "rollback" expects the
 rollout to stop, and from then on the rule "halt" expects that no machine is offered 3.0.0.
-
-A *fallback* is the version of a replaced rollout, offered to a machine that cannot have the current
-rollout's version. A *ramp* is a plan whose share of the group grows steadily with time.
-
-`world` is the policy under test, with a simulated clock. A stage passes only after its *soak* time,
-for which updated machines must keep running. A *substitute* is a machine outside a stage's share
-that gets the update in place of one that is missing.
 """
 
 from __future__ import annotations
@@ -609,14 +601,16 @@ class History:
         plan = rollout.plan
         # The ramp in `_PLANS` has four steps, so its first is 25 %.
         first = plan.stages[0].percent if plan.stages else 25 if plan.ramp else 100
-        alike = {other.id for other in self.hosts if other.variant == host.variant}
+        same_variant = {other.id for other in self.hosts if other.variant == host.variant}
         share = {
-            name for name in alike if name in plan.canaries or shares.includes(first, name, goal)
+            name
+            for name in same_variant
+            if name in plan.canaries or shares.includes(first, name, goal)
         }
         if host.id in share:
             return
         self.memory.exposed.add((goal, host.id))
-        substitutes = [name for name in alike if (goal, name) in self.memory.exposed]
+        substitutes = [name for name in same_variant if (goal, name) in self.memory.exposed]
         is_within = len(substitutes) <= max(len(share), 1) + 1
         self.expect("variant", is_within or host.variant in self.witnessed[goal])
 

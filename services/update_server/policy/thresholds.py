@@ -1,8 +1,7 @@
 """Compare a rollout's failures with the threshold of its plan.
 
 A plan can set the threshold as a number of failures, or as a percentage of the granted updates. The
-rollout's `brake_*` totals count from its last reset. `variants` has the totals of each *variant*,
-which is a flavor of x86-64, or another architecture.
+rollout's `brake_*` totals count from its last reset.
 """
 
 from __future__ import annotations

@@ -1,12 +1,4 @@
-"""Whether it is a machine's turn to get a version that is being rolled out.
-
-`wanted` is the version meant for the machine, and `step` is the next one to install on the way
-there. They differ if an *update barrier*, a release that cannot be skipped, is in between. `source`
-is the repository's channel that must have signed both.
-
-A *variant* is a flavor of x86-64, or another architecture. A *soak time* is how long updated
-machines must run a version before its rollout widens.
-"""
+"""Whether it is a machine's turn to get a version that is being rolled out."""
 
 from __future__ import annotations
 
@@ -20,7 +12,7 @@ from services.update_server.policy import (
     shares,
     stages,
 )
-from services.update_server.policy.catalog import above
+from services.update_server.policy.catalog import is_newer
 from services.update_server.policy.group_state import GroupState
 from services.update_server.policy.waits import Wait, moment
 
@@ -31,7 +23,7 @@ def turn_wait(
     machine: MachineRecord,
     report: Report,
     wanted: str,
-    step: str,
+    next_version: str,
     now: float,
 ) -> Wait | None:
     """Return why it is not a machine's turn yet, or None if it is.
@@ -42,11 +34,13 @@ def turn_wait(
     """
     if rollout is None and report.pin:
         return None
-    if rollout is None and above(wanted, machine.version):
+    if rollout is None and is_newer(wanted, machine.version):
         rollout = state.earlier.get(wanted)
     source = report.channel or state.catalog.source(state.group.channel)
-    wait = _share_wait(state, rollout, machine, source, wanted, step)
-    return wait if wait or not rollout else _evidence_wait(state, rollout, machine, step, now)
+    wait = _share_wait(state, rollout, machine, source, wanted, next_version)
+    return (
+        wait if wait or not rollout else _evidence_wait(state, rollout, machine, next_version, now)
+    )
 
 
 def _share_wait(
@@ -55,7 +49,7 @@ def _share_wait(
     machine: MachineRecord,
     source: str,
     version: str,
-    step: str,
+    next_version: str,
 ) -> Wait | None:
     """Return the wait for the smallest percentage that leaves a machine out, or None.
 
@@ -75,7 +69,7 @@ def _share_wait(
         excluding.append((percent, Reason.STAGE, f"the rollout of {version} has reached"))
     if not shares.includes(group_percent, machine.id, state.catalog.cohort(source, version)):
         excluding.append((group_percent, Reason.PERCENT, f"the group limits {version} to"))
-    for needed in dict.fromkeys((version, step)):
+    for needed in dict.fromkeys((version, next_version)):
         signed = state.catalog.offer(source, needed).percent
         if not shares.includes(signed, machine.id, state.catalog.cohort(source, needed)):
             excluding.append((signed, Reason.SIGNED_PERCENT, f"{needed} is signed for"))
@@ -88,21 +82,21 @@ def _share_wait(
 
 
 def _evidence_wait(
-    state: GroupState, rollout: Rollout, machine: MachineRecord, step: str, now: float
+    state: GroupState, rollout: Rollout, machine: MachineRecord, next_version: str, now: float
 ) -> Wait | None:
     """Return what a machine still waits for although its stage includes it, or None.
 
     There are three such waits:
 
     - Too many updates of its variant have failed, and the rollout is on hold for that variant.
-    - `step` is a barrier, which another machine has to test first.
+    - `next_version` is a barrier, which another machine has to test first.
     - The machine is itself still testing the release that it runs.
     """
     record = state.participants.get((rollout.version, machine.id))
     if wait := holds.wait(rollout, machine, record):
         return wait
-    if step != rollout.version and not state.is_proven(step, machine):
-        return barrier_trials.wait(rollout, machine, step)
+    if next_version != rollout.version and not state.is_proven(next_version, machine):
+        return barrier_trials.wait(rollout, machine, next_version)
     # The machine may have taken 401.0.0 in an early stage just before 402.0.0 appeared. It then
     # finishes the soak time of 401.0.0 first. Otherwise, if releases came faster than a stage
     # soaks, no rollout would ever get past its first stage.

@@ -1,13 +1,4 @@
-"""Apply a change of a machine's version, which may be a completed update or a rollback.
-
-The machine's `target` is the version that it was last granted. An *order* is an operator's
-instruction to install a version on one machine. *Clones* are machines that share one ID, and their
-record has `shared_at` set. Only Strake's agent sends `report.channel`.
-
-`state` is the machine's group, and `change.machine` is the record that the functions modify.
-`above(a, b)` says that version a is newer than b, and `catalog.runs(a, b)` that a machine which
-reports a has the version b.
-"""
+"""Apply a change of a machine's version, which may be a completed update or a rollback."""
 
 from __future__ import annotations
 
@@ -24,7 +15,7 @@ from services.update_server.model import (
     version_key,
 )
 from services.update_server.policy import outcomes
-from services.update_server.policy.catalog import above
+from services.update_server.policy.catalog import is_newer
 from services.update_server.policy.change import Change, end_order
 from services.update_server.policy.group_state import GroupState
 from services.update_server.policy.rollouts import needs
@@ -47,7 +38,7 @@ def apply(state: GroupState, change: Change, report: Report, last_seen: float) -
         machine.updated_at = change.now
     record = state.participants.get((previous, machine.id))
     # The rollout of `previous` may still go on, and needs to know how long the machine ran it.
-    if record and previous_since is not None and above(version, previous):
+    if record and previous_since is not None and is_newer(version, previous):
         ran_for = max(last_seen - previous_since, 0)
         state.participants[previous, machine.id] = replace(record, ran_for=ran_for)
     _settle_order(state, change, previous)
@@ -59,7 +50,7 @@ def apply(state: GroupState, change: Change, report: Report, last_seen: float) -
     abandoned = _abandoned(state, machine, previous)
     # Strake's agent lists its rollbacks. For other clients, a quick return counts as one.
     is_rollback = abandoned in report.failed or (
-        not report.channel and _is_quick_return(state, change, previous, previous_since)
+        not report.is_from_agent and _is_quick_return(state, change, previous, previous_since)
     )
     is_clone = machine.shared_at is not None
     if (
@@ -90,7 +81,7 @@ def _is_quick_return(
     if previous_since is None:
         return False
     predates_rollout = state.rollout is not None and previous_since < state.rollout.created_at
-    if predates_rollout and above(change.machine.version, previous):
+    if predates_rollout and is_newer(change.machine.version, previous):
         return False
     return change.now - previous_since < _RETURN_IS_ROLLBACK
 
@@ -103,15 +94,15 @@ def _settle_order(state: GroupState, change: Change, previous: str) -> None:
     """
     machine = change.machine
     version, ordered = machine.version, machine.ordered_version
-    if not above(machine.left_version, version):
+    if not is_newer(machine.left_version, version):
         machine.left_version = ""
     if not ordered:
         return
-    is_on_way_up = above(ordered, previous) and above(ordered, version)
-    is_on_way_down = above(previous, version) and above(version, ordered)
+    is_on_way_up = is_newer(ordered, previous) and is_newer(ordered, version)
+    is_on_way_down = is_newer(previous, version) and is_newer(version, ordered)
     if state.catalog.runs(version, ordered):
         newest = max(previous, machine.left_version, key=version_key)
-        machine.left_version = newest if above(newest, version) else ""
+        machine.left_version = newest if is_newer(newest, version) else ""
         machine.ordered_version = machine.ordered_at = None
     elif not (is_on_way_up or is_on_way_down):
         end_order(change, f"the machine changed to {version} in another way")
@@ -137,4 +128,4 @@ def _abandoned(state: GroupState, machine: MachineRecord, previous: str) -> str 
     if (halt := state.group.halts.get(previous)) and halt.back_to == machine.version:
         return None
     was_granted = machine.granted_by and catalog.runs(previous, machine.target)
-    return machine.target if was_granted and above(previous, machine.version) else None
+    return machine.target if was_granted and is_newer(previous, machine.version) else None

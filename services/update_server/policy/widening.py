@@ -1,27 +1,15 @@
 """Widen a rollout as time passes and machines update. No other module widens one automatically.
 
-Each *variant* (a flavor of x86-64, or another architecture) goes through the stages on its own. It
-leaves a stage when all of this holds:
+Each variant goes through the stages on its own. It leaves a stage when all of this holds:
 
 1. Enough of its machines have updated.
 2. The stage's soak time has passed since then.
-3. The same number of machines are *proofs*: each was heard from after it had run the version for
-   the soak time.
+3. The same number of machines have soaked.
 
 For example, a stage of ten machines needs nine, and soaks for an hour. The ninth updates at 10:00.
 The next stage begins at 11:00, or later, once nine have checked in an hour after their own update.
 
-A *ramp* has no stages. Its share grows with time, once it has one proof.
-
-A `Snapshot` is a count of the group's machines, from which `evidence.judge` makes a `Verdict` for
-each variant: its proofs, and how many more machines its stage lets update.
-
-Throughout, `stage_state` is how far one variant has come, and `whole` counts the whole group. An
-`Alike` stands for machines with the same facts. A variant is *on hold* while too many of its
-updates have failed. A stage has one *place* for each machine of its share, and a *grant*, the
-permission to update, takes a place. A *substitute* is a machine outside the share that gets the
-place of a machine that does not update. A plan may name *canaries*, which are the only machines of
-a first stage of 0 %.
+A ramp's share grows with time, once one machine has soaked.
 """
 
 from __future__ import annotations
@@ -50,7 +38,7 @@ from services.update_server.policy import (
 )
 from services.update_server.policy.evidence import Verdict
 from services.update_server.policy.group_state import GroupState
-from services.update_server.policy.machine_counts import Alike, GroupCount, Snapshot
+from services.update_server.policy.machine_counts import GroupCount, MachineCount, Snapshot
 from services.update_server.policy.stage_parts import Part
 
 MAX_TICK = 30
@@ -60,7 +48,7 @@ MAX_TICK = 30
 def tick(
     state: GroupState,
     rollout: Rollout,
-    whole: GroupCount,
+    group_count: GroupCount,
     snapshot: Snapshot,
     now: float,
     since: float = 0.0,
@@ -81,7 +69,7 @@ def tick(
         # A snapshot that is not complete has only the failed machines, and allows no verdict.
         if snapshot.is_complete and stage_state.percent < 100 and variant in machines:
             verdicts[variant] = evidence.judge(rollout, stage_state, machines[variant], now)
-    members, updated = whole.members, whole.updated
+    members, updated = group_count.members, group_count.updated
     if rollout.percent < 100:
         members = sum(verdict.evidence.members for verdict in verdicts.values())
         updated = sum(verdict.running for verdict in verdicts.values())
@@ -92,7 +80,7 @@ def tick(
         rollout = _widen(state, rollout, snapshot, verdicts, now, seconds)
         if snapshot.is_complete:
             rollout = replace(rollout, barriers=_barriers(state, rollout, snapshot, now))
-        rollout = _finish(rollout, whole, now)
+        rollout = _finish(rollout, group_count, now)
     else:
         # The rollout is paused or stopped, or the group must not give out the version. `since` is
         # when a stage began to wait for its machines, and that wait starts again afterwards.
@@ -134,27 +122,29 @@ def can_use(snapshot: Snapshot, rollout: Rollout) -> bool:
     return key(snapshot.rollout) == key(rollout)
 
 
-def _by_variant(state: GroupState, rollout: Rollout, snapshot: Snapshot) -> dict[str, list[Alike]]:
+def _by_variant(
+    state: GroupState, rollout: Rollout, snapshot: Snapshot
+) -> dict[str, list[MachineCount]]:
     """Return the counted machines by variant, without those that the version is not for."""
     source = state.catalog.source(state.group.channel)
     found = defaultdict(list)
-    for alike in snapshot.machines:
+    for count in snapshot.machines:
         # A machine whose flavor has no build may switch to another, so it is offered the version.
-        if alike.variant in flavors.ALL or architecture.has_build(
-            state.catalog, source, rollout.version, alike.variant
+        if count.variant in flavors.ALL or architecture.has_build(
+            state.catalog, source, rollout.version, count.variant
         ):
-            found[alike.variant].append(alike)
+            found[count.variant].append(count)
     return dict(found)
 
 
-def _with_holds(rollout: Rollout, machines: dict[str, list[Alike]]) -> Rollout:
+def _with_holds(rollout: Rollout, machines: dict[str, list[MachineCount]]) -> Rollout:
     """Give each variant a `stage_state` of its own, which says whether the variant is on hold.
 
     Machines can send any text as their architecture, so the number of variants is limited. Those
     that the rollout knows already come first: the ones in `by_variant`, and the `cleared` ones,
     which have left their first stage. New variants follow, by their number of machines.
     """
-    sizes = {name: sum(alike.machines for alike in alikes) for name, alikes in machines.items()}
+    sizes = {name: sum(count.machines for count in counts) for name, counts in machines.items()}
     largest_first = sorted(sizes, key=lambda name: (-sizes[name], name))
     variants = dict.fromkeys([*rollout.by_variant, *(rollout.cleared or ()), *largest_first])
     by_variant = {}
@@ -195,9 +185,9 @@ def _widen(
             retries=max(verdict.retries - granted_since_count, 0),
         )
         # A stage is `stuck` while too many of its updated machines are silent or have rolled back.
-        # The last stage needs no proofs, because no further stage follows it.
+        # The last stage needs no soaked machines, because no further stage follows it.
         may_go_on = not (is_suspended or stage_state.hold or stage_evidence.stuck)
-        if may_go_on and stages.needs_proofs(rollout.plan, stage_state):
+        if may_go_on and stages.needs_soaked_machines(rollout.plan, stage_state):
             if not rollout.plan.ramp:
                 stage_state = _soak(rollout, variant, stage_state, stage_evidence, seconds)
             elif not is_idle and not limits.window_wait(state.group.policy, now):
@@ -266,7 +256,7 @@ def _soak(
 
 
 def _climb(ramp: Ramp, stage_state: VariantStage, found: Evidence, seconds: float) -> VariantStage:
-    """Let a ramp's share grow, if it has a proof and no machines are queuing.
+    """Let a ramp's share grow, if a machine has soaked and no machines are queuing.
 
     Machines queue, for example, for the group's limit on concurrent updates. If the share grew
     meanwhile, they would all update at once later.
@@ -283,20 +273,22 @@ def _barriers(
     """Return the tests of update barriers, brought up to date with their testers' state.
 
     An *update barrier* is a release that cannot be skipped. One machine, the trial's `pilot`, goes
-    through it first. The test has passed when that machine is a proof for the rollout's version.
+    through it first. The test has passed when that machine has soaked the rollout's version.
     The soak counts only since the server's clock last jumped (`steady_since`). If the machine could
     not install the update, has left the group or has given up, its test is dropped, so that another
     machine may try. The test of a machine that has rolled back or is missing stays.
     """
-    testers = {alike.tester: alike for alike in snapshot.machines if alike.tester}
+    testers = {count.barrier_tester: count for count in snapshot.machines if count.barrier_tester}
     soak = max(stages.longest_soak(rollout), stages.settings(rollout.plan, 0).soak)
     trials = []
     for trial in rollout.barriers:
         if trial.passed:
             trials.append(trial)
-        elif (tester := testers.get(trial.pilot)) and tester.variant == trial.variant:
-            part = stage_parts.part_of(rollout, tester, soak, waited=tester.age)
-            is_passed = part is Part.PROOF and now - state.steady_since >= soak
+        elif (
+            barrier_tester := testers.get(trial.pilot)
+        ) and barrier_tester.variant == trial.variant:
+            part = stage_parts.part_of(rollout, barrier_tester, soak, waited=barrier_tester.age)
+            is_passed = part is Part.SOAKED and now - state.steady_since >= soak
             # With one of these parts, the machine is not on its way through the barrier any more.
             has_given_up = part in (Part.EXPECTED, Part.SPARE, Part.UNABLE, Part.EXEMPT)
             if not has_given_up:
@@ -304,19 +296,23 @@ def _barriers(
     return tuple(trials)
 
 
-def _finish(rollout: Rollout, whole: GroupCount, now: float) -> Rollout:
+def _finish(rollout: Rollout, group_count: GroupCount, now: float) -> Rollout:
     """Finish a rollout at 100 % once all machines have tried, and enough have succeeded."""
     if rollout.state is not RolloutState.RUNNING or rollout.percent < 100 or holds.reasons(rollout):
         return rollout
-    has_machines = bool(whole.versions)
-    all_tried = not rollout.stuck and has_machines and whole.updated + whole.failed >= whole.members
-    all_failed = (whole.failed or rollout.failed) and not whole.updated
+    has_machines = bool(group_count.versions)
+    all_tried = (
+        not rollout.stuck
+        and has_machines
+        and group_count.updated + group_count.failed >= group_count.members
+    )
+    all_failed = (group_count.failed or rollout.failed) and not group_count.updated
     success_percent = stages.settings(rollout.plan, rollout.stage).success_percent
     # Suppose that the only machine that needed the version is deleted, and a pinned one remains.
     # With 0 of 0 updated, the rollout would finish. So a rollout that has ever had a member is
     # measured against at least one machine.
-    expected = max(whole.members, 1 if rollout.had_members else 0)
-    is_enough = 100 * whole.updated >= success_percent * expected
+    expected = max(group_count.members, 1 if rollout.had_members else 0)
+    is_enough = 100 * group_count.updated >= success_percent * expected
     if not all_tried or all_failed or not is_enough:
         return rollout
     return replace(rollout, state=RolloutState.FINISHED, ended_at=now, ticked_at=now)

@@ -1,23 +1,11 @@
 """The queries that count a rollout's machines, and that find those for which it waits.
 
-`snapshot` joins each machine with its *record*, the row of `participants` that holds its outcome in
-the rollout. It computes the facts that matter for a stage, such as the machine's state and how long
-it has run the version, and counts the machines with the same facts together as one `Alike`. So a
-group of any size gives few rows, which `policy.evidence` then judges.
+`snapshot` joins each machine with its row of `participants`, which holds its outcome in the
+rollout. It computes the facts that matter for a stage, such as the machine's state and how long it
+has run the version, and counts the machines with the same facts together as one `MachineCount`. So
+a group of any size gives few rows, which `policy.evidence` then judges.
 
-Each condition here mirrors a rule of `policy` in SQL, and uses its terms:
-
-    variant   a flavor of x86-64, or another architecture. Each goes through the stages on its own
-    share     the part of the group that the current stage covers, such as 10 %
-    canaries  the machines that the plan lists to go first. They are in every share
-    grant     the server's permission for a machine to update
-    proof     an updated machine that was heard from after the stage's soak time. A stage needs
-              enough proofs before the next one begins
-    overdue   a machine that has missed an update check
-    reset     an operator's command that makes a rollout count its failures from zero again
-    strike    a machine's worst failure since the last reset
-    stuck     a rollout that waits, because too many machines fell silent or rolled back
-    hold      a pause for one variant, because too many of its updates have failed
+Each condition here mirrors a rule of `policy` in SQL.
 """
 
 from __future__ import annotations
@@ -63,7 +51,7 @@ async def snapshot(
 ) -> machine_counts.Snapshot:
     """Count a rollout's machines.
 
-    While some machines may still wait for proofs, all machines are counted, and the count is
+    While some machines may still wait for a stage, all machines are counted, and the count is
     *complete*. After that, only failures can affect the rollout, so only failed machines are read.
     """
     counts = await machines.counts(conn, rollout.app_id, rollout.group_id)
@@ -83,13 +71,13 @@ async def snapshot(
         rows = recorded.where(_record.failure > "").subquery()
     found = await conn.execute(sa.select(rows, sa.func.count()).group_by(*rows.c))
     names = await unmatched(conn, rollout) if is_complete else ()
-    alike = [machine_counts.Alike._make(row) for row in found]
+    count = [machine_counts.MachineCount._make(row) for row in found]
     waits = await _reboot_waits(conn, rollout, counts, now)
-    return machine_counts.Snapshot(rollout, alike, names, is_complete, waits)
+    return machine_counts.Snapshot(rollout, count, names, is_complete, waits)
 
 
 async def _reboot_waits(
-    conn: AsyncConnection, rollout: Rollout, counts: Sequence[machine_counts.Count], now: float
+    conn: AsyncConnection, rollout: Rollout, counts: Sequence[machine_counts.StateCount], now: float
 ) -> frozenset[str]:
     """Return the reasons that machines seen within a day give for putting off their reboot.
 
@@ -174,7 +162,7 @@ def _pending_kinds(
     """Return the kinds of machines that a rollout waits for when nothing blocks it.
 
     1. The machines that need the version, and have a grant or are let in by the stage.
-    2. Overdue machines that have updated, if some updated machines are not proofs yet.
+    2. Overdue machines that have updated, if some updated machines have not soaked yet.
     """
     # With either of these reasons, the server has told the machine to wait for other machines.
     has_place: _Condition = _machine.reason.not_in((Reason.STAGE, Reason.UNPROVEN))
@@ -191,10 +179,10 @@ def _facts(
     conn: AsyncConnection,
     state: GroupState,
     rollout: Rollout,
-    counts: Sequence[machine_counts.Count],
+    counts: Sequence[machine_counts.StateCount],
     now: float,
 ) -> list[sa.ColumnElement[Any]]:
-    """Return the fields of an `Alike` for a machine and its record.
+    """Return the fields of an `MachineCount` for a machine and its record.
 
     They come from an outer join. A machine that was never granted the version has no record, and a
     deleted machine has only its record.
@@ -211,7 +199,7 @@ def _facts(
 
     variant = _counted_as(sa.func.coalesce(_machine.variant, _record.variant))
     running_for = _machine.last_seen - _machine.updated_at
-    ran = sa.case((_has_updated(rollout, counts), running_for), else_=_record.ran_for)
+    soaked_for = sa.case((_has_updated(rollout, counts), running_for), else_=_record.ran_for)
     # A reset starts a new round. A strike from an earlier round does not count.
     is_of_this_round = sa.func.coalesce(_record.resets, 0) == rollout.resets
     # `member` becomes false when an operator deletes the machine.
@@ -233,12 +221,12 @@ def _facts(
         flag("forgiven", ~is_of_this_round | is_deleted),
         flag("granted", _granted(rollout)),
         flag("installed", _machine.installed_in.is_not(None)),
-        longest(ran, machine_counts.soaks(rollout), -1).label("ran"),
+        longest(soaked_for, machine_counts.soaks(rollout), -1).label("soaked_for"),
         flag(
             "overdue", _machine.last_seen < machine_counts.overdue_before(state.group.policy, now)
         ),
         longest(now - _record.changed_at, machine_counts.AGES, 0).label("age"),
-        sa.case((_machine.id.in_(testers), _machine.id), else_="").label("tester"),
+        sa.case((_machine.id.in_(testers), _machine.id), else_="").label("barrier_tester"),
     ]
 
 
@@ -250,7 +238,7 @@ def _granted(rollout: Rollout) -> _Condition:
     return (_machine.granted_by == rollout.group_id) & (_machine.granted_for == rollout.version)
 
 
-def _has_updated(rollout: Rollout, counts: Sequence[machine_counts.Count]) -> _Condition:
+def _has_updated(rollout: Rollout, counts: Sequence[machine_counts.StateCount]) -> _Condition:
     """Return the condition that a machine runs the version, and came to it by an update."""
     # Machines can report one version in several ways, such as 1.2.3 and 1.2.3+build5.
     spellings = {c.version for c in counts if same_version(c.version, rollout.version)}

@@ -9,7 +9,7 @@ from services.update_server.store.testkit import on_sqlite
 
 @on_sqlite
 async def test_the_database_and_the_histories_agree_on_the_evidence(db):
-    proofs = 0
+    soaked = 0
     for seed in range(40):
         history = History(seed, Counter())
         history.run(12)
@@ -28,5 +28,5 @@ async def test_the_database_and_the_histories_agree_on_the_evidence(db):
             expected.is_complete,
         )
         assert counted.reboot_waits == expected.reboot_waits, seed
-        proofs += sum(alike.ran > 0 for alike in counted.machines)
-    assert proofs
+        soaked += sum(count.soaked_for > 0 for count in counted.machines)
+    assert soaked

@@ -1,7 +1,7 @@
 """Machines and their timelines. Every change to a machine also changes the tallies.
 
 The table `tallies` holds each group's number of machines by state, version, reason to wait and
-zone, so that counting never has to scan a group. A *timeline* is a machine's list of events.
+zone, so that counting never has to scan a group.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from sqlalchemy.ext.asyncio import AsyncConnection
 
 from services.lib.machine.zincati import node_id
 from services.update_server.model import BUSY, Event, MachineRecord, State
-from services.update_server.policy.machine_counts import Count
+from services.update_server.policy.machine_counts import StateCount
 from services.update_server.store.database import insert
 from services.update_server.store.prepared import Prepared, Rows, one_of
 from services.update_server.store.schema import events, groups, machines, tallies
@@ -180,12 +180,12 @@ async def stored_events(
     return {(row[0], row[1]) for row in found}
 
 
-async def counts(conn: AsyncConnection, app_id: str, group_id: str) -> list[Count]:
+async def counts(conn: AsyncConnection, app_id: str, group_id: str) -> list[StateCount]:
     """Count a group's machines, without reading them."""
-    query = sa.select(*(tallies.c[name] for name in Count._fields)).where(
+    query = sa.select(*(tallies.c[name] for name in StateCount._fields)).where(
         tallies.c.app_id == app_id, tallies.c.group_id == group_id, tallies.c.machines > 0
     )
-    return [Count._make(row) for row in await conn.execute(query)]
+    return [StateCount._make(row) for row in await conn.execute(query)]
 
 
 async def total(conn: AsyncConnection) -> int:

@@ -59,7 +59,7 @@ async def test_the_database_and_the_policy_agree_on_a_share(db):
             rollout = rollouts.new(Group("a", "g", "c"), "2", Plan((Stage(percent),)), "", NOW)
             state = GroupState(await catalog.load(conn, "a"), Group("a", "g", "c"))
             counted = await evidence.snapshot(conn, state, rollout, NOW)
-            members = sum(alike.machines for alike in counted.machines if alike.in_share)
+            members = sum(count.machines for count in counted.machines if count.in_share)
             assert members == sum(shares.includes(percent, each.id, "2") for each in fleet)
 
 

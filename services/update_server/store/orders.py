@@ -1,7 +1,4 @@
-"""What operators do to a single machine: order an update, set its attributes, or delete it.
-
-An *order* tells one machine to install a version, whatever stage its group's rollout is in.
-"""
+"""What operators do to a single machine: order an update, set its attributes, or delete it."""
 
 from __future__ import annotations
 

@@ -182,14 +182,14 @@ async def _describe(
     conn: AsyncConnection, state: GroupState, rollout: Rollout, now: float
 ) -> Progress:
     """Return the progress of a current rollout, with some machines that it waits for."""
-    whole = await evidence.of_group(conn, rollout)
+    group_count = await evidence.of_group(conn, rollout)
     is_running = rollout.state is RolloutState.RUNNING
     found = []
-    is_still = rollout.stalled_at or progress_rules.stands_still(rollout, whole, now)
-    if is_still or (is_running and (rollout.stuck or whole.members < _SMALL_GROUP)):
+    is_still = rollout.stalled_at or progress_rules.stands_still(rollout, group_count, now)
+    if is_still or (is_running and (rollout.stuck or group_count.members < _SMALL_GROUP)):
         found = await evidence.awaited(conn, state, rollout, now, progress_rules.MAX_NAMED + 1)
     awaited = [stalls.explain(state, rollout, machine, now) for machine in found]
-    return progress_rules.describe(state, rollout, whole, awaited, now)
+    return progress_rules.describe(state, rollout, group_count, awaited, now)
 
 
 async def announce_stall(
