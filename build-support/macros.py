@@ -309,10 +309,6 @@ def manual_step(name, brand, look):
     )
 
 
-release_papers = release_sbom
-"""An alias of `release_sbom`, for BUILD files that use this name."""
-
-
 def brand_image(
     packages=False,
     kernel=False,
@@ -326,7 +322,6 @@ def brand_image(
     modules=False,
     module_packages=False,
     metal_only=False,
-    dpkg=False,
     without=(),
 ):
     """Define all targets of a brand in the current directory.
@@ -347,9 +342,6 @@ def brand_image(
         module_packages: whether those modules need the Debian packages in modules/packages.lock.
         metal_only: whether the brand has the metal flavor in place of the default one. `image`,
             `qcow2` and the other targets are then of that flavor, and none compiles a kernel.
-        dpkg: whether dpkg installs the `packages`, which runs their maintainer scripts. A lock that
-            an earlier version of Strake wrote lacks the tools for that. Its packages are only
-            unpacked into the base.
         without: the optional parts that the brand removes, such as `etcd` or `docker`.
     """
     # A brand needs no overlay. The steps report a required file that is missing.
@@ -379,21 +371,9 @@ def brand_image(
     # dpkg's installation, if there is one, and the parts to leave out.
     additions = {"inputs": [], "without": tuple(without)}
     own_payload_step("payload", "x86_64", without)  # noqa: F821
-    if packages and dpkg:
+    if packages:
         debs.append(":added-packages")
         additions["inputs"] = [install_step()]  # noqa: F821
-    elif packages:
-        debs.append(":packages")
-        base = ":base"
-        debian_packages(name="packages", lock="packages.lock", set="brand")  # noqa: F821
-        strake_step(  # noqa: F821
-            name="base",
-            program="tools.image.base_step",
-            tools="os/packages:mkimage",
-            debs=debs,
-            dependencies=PACKAGE_INPUTS,
-            outputs=["base.tar", "base.json"],
-        )
     if kernel:
         own_kernel = ":kernel"
         files(name="kernel.d", sources=["kernel.d/*"])  # noqa: F821
@@ -422,7 +402,7 @@ def brand_image(
         metal_steps(":brand", debs, [*inputs, *drivers], params, is_only=metal_only)  # noqa: F821
     for name in architectures:
         architecture_steps(  # noqa: F821
-            name, ":brand", packages=packages, extensions=extensions, dpkg=dpkg, without=without
+            name, ":brand", packages=packages, extensions=extensions, without=without
         )
     if extensions:
         files(name="extensions", sources=["extensions/**", "!extensions/**/BUILD"])  # noqa: F821

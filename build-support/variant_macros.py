@@ -226,23 +226,18 @@ def metal_steps(
 
 
 def architecture_steps(
-    architecture, brand, *, packages=False, extensions=(), dpkg=False, without=()
+    architecture, brand, *, packages=False, extensions=(), without=()
 ):
     """Define all targets of an architecture besides x86-64, such as `arm64` and `arm64-docker`.
 
-    `packages` says that the brand adds Debian packages. With `dpkg`, dpkg installs them and runs
-    their scripts. Otherwise they are only unpacked. `extensions` names the brand's own system
+    `packages` says that the brand adds Debian packages. `extensions` names the brand's own system
     extensions, and `without` names the optional parts that the brand removes.
     """
     locked = f"os/packages/{architecture}"
     debs, own = [f"{locked}:image"], {"flavor": "metal", "architecture": architecture}
-    installed = [install_step(architecture)] if packages and dpkg else []
+    installed = [install_step(architecture)] if packages else []
     if installed:
         debs.append(f":{architecture}-added-packages")
-    elif packages:
-        name, lock = f"{architecture}-packages", f"{architecture}/packages.lock"
-        debian_packages(name=name, lock=lock, set="brand")
-        debs.append(f":{name}")
     own_payload_step(f"{architecture}-payload", "aarch64", without)
     params = {"without": list(without)} if without else {}
     metal_steps(brand, debs, installed, params, architecture=architecture)

@@ -9,7 +9,7 @@ from keyword import iskeyword
 
 import click
 
-from cli.command_table import COMMANDS, FORMER_NAMES
+from cli.command_table import COMMANDS
 from cli.exit_status import PROGRAM_NAME_ENV
 from cli.groups import SuggestingGroup
 from cli.remote import check_options, remote_options
@@ -25,16 +25,12 @@ class LazyGroup(SuggestingGroup):
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         """Import and return a command, or return None if the name is unknown."""
-        # A former name may stand for a subcommand: `new` is now `product new`.
-        current, *subcommand = FORMER_NAMES.get(cmd_name, (cmd_name,))
-        entry = COMMANDS.get(current)
+        entry = COMMANDS.get(cmd_name)
         if entry is None:
             return None
         # The function of `try` is `try_`, and that of `man-pages` is `man_pages`.
         function = f"{entry.name}_" if iskeyword(entry.name) else entry.name.replace("-", "_")
         command = getattr(importlib.import_module(entry.module), function)
-        for word in subcommand:
-            command = command.commands[word]
         assert isinstance(command, click.Command)
         if name := os.environ.get(PROGRAM_NAME_ENV):
             _rename_program_in_help(command, name)

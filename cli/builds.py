@@ -62,7 +62,7 @@ def image_target(
     # Imported lazily: booting the default brand does not need the release code.
     from cli.options.release_options import brand_dir
     from release.branding.brand import find_inconsistencies
-    from release.branding.brand.packages import lock_path, unlocked, uses_dpkg
+    from release.branding.brand.packages import unlocked
 
     selected = load_brand(brand_dir(brand))
     if missing := unlocked(repo_root(), selected):
@@ -74,12 +74,6 @@ def image_target(
     _check_overlay(selected)
     for line in find_inconsistencies(repo_root(), selected):
         click.echo(f"warning: {line}", err=True)
-    if selected.packages and lock_path(selected).exists() and not uses_dpkg(selected):
-        click.echo(
-            f"warning: the packages of {selected.name} are only unpacked, so they get no accounts "
-            f"and no /var; to install them: ./strake brand lock {brand} --keep-versions",
-            err=True,
-        )
     if variant not in selected.variants:
         kind = "flavor" if variant.is_x86 else "architecture"
         change = f'add {kind}s = ["{variant}"] to [add] in'

@@ -46,9 +46,9 @@ _SECTIONS = {
     "Publishing": (
         ("cut", "releases.cut", "Build, check, sign and publish a release."),
         ("qualify", "releases.qualify", "Run a channel's checks on a release or the work tree."),
-        ("promote", "releases.channels", "Publish a release in the next channel, unchanged."),
-        ("rollout", "releases.channels", "Set a release's signed percentage, without stages."),
-        ("withdraw", "releases.channels", "Withdraw a release from its channels."),
+        ("promote", "releases.promote", "Publish a release in the next channel, unchanged."),
+        ("rollout", "releases.promote", "Set a release's signed percentage, without stages."),
+        ("withdraw", "releases.promote", "Withdraw a release from its channels."),
         ("hotfix", "releases.hotfix", "Switch to a branch at a published release, to fix it."),
         ("sources", "releases.sources", "Collect or publish the source code of a release."),
         ("package", "releases.package", "Build Python packages of the services."),
@@ -62,7 +62,7 @@ _SECTIONS = {
     "Repository": (
         ("repository", "releases.repository", "Configure, copy, restore or move a repository."),
         ("rules", "releases.rules", "Show or change the published rules of channels."),
-        ("refresh", "releases.channels", "Re-sign metadata that expires soon; run this daily."),
+        ("refresh", "releases.refresh", "Re-sign metadata that expires soon; run this daily."),
         ("monitor", "releases.monitor", "Tell from outside if a repository is about to expire."),
         ("serve", "releases.serve", "Serve a release repository over HTTP."),
         ("export", "releases.export", "Export to a registry, a USB stick, OSTree or an image."),
@@ -100,11 +100,6 @@ COMMANDS: Mapping[str, CommandEntry] = MappingProxyType(
     }
 )
 
-FORMER_NAMES: Mapping[str, tuple[str, ...]] = MappingProxyType(
-    {"advise": ("publish-advisories",), "manual": ("man-pages",), "new": ("product", "new")}
-)
-"""The released names that still work but are not listed, and the words that replaced each."""
-
 
 def command_name() -> str:
     """Return the command being run or completed, or an empty string if there is none."""
@@ -115,6 +110,4 @@ def command_name() -> str:
         if "=" not in name:
             next(words, "")  # Skip the option's value, as in `--remote URL`.
         name = next(words, "")
-    if name in FORMER_NAMES:
-        return FORMER_NAMES[name][0]
     return name if name in COMMANDS else ""

@@ -48,21 +48,10 @@ class SuggestingGroup(click.Group):
 
 
 class SubcommandGroup(SuggestingGroup):
-    """A click group whose help lists the first sentence of each subcommand untruncated.
-
-    A command that is also added under a former name works under both, and is listed under its own.
-    """
-
-    def list_commands(self, ctx: click.Context) -> list[str]:
-        """Return the current names of the subcommands, sorted."""
-        return sorted(name for name, command in self.commands.items() if name == command.name)
+    """A click group whose help lists the first sentence of each subcommand untruncated."""
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write the subcommand list. The formatter wraps long lines."""
-        rows = [
-            (name, command.get_short_help_str(500))
-            for name, command in self.commands.items()
-            if name == command.name
-        ]
+        rows = [(name, command.get_short_help_str(500)) for name, command in self.commands.items()]
         with formatter.section("Commands"):
             formatter.write_dl(rows)

@@ -320,7 +320,7 @@ def test_every_suggested_command_runs(
     if command.startswith("./strake brand new"):  # The example's brand exists already.
         command = command.replace("acme", "other")
     if command.startswith(("./strake base", "./strake product new")):
-        assert call("new", str(tmp_path / "other")).exception is None
+        assert call("product", "new", str(tmp_path / "other")).exception is None
         monkeypatch.setenv("STRAKE_CALLER_DIR", str(tmp_path / "other"))
     result = call(*shlex.split(with_caller_options(command, options))[1:])
     assert result.exit_code == 0, (SUGGESTED[command], result.output, result.exception)

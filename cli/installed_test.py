@@ -44,7 +44,7 @@ def strake(home: Path, where: str, typed: str, **more: str) -> str:
 
 CALLS = {
     "boot anywhere": (".", "boot --check", "tree boot --check\n"),
-    "new from a wheel": (".", "new acme", "tree new acme\n"),
+    "new from a wheel": (".", "product new acme", "tree product new acme\n"),
     "a cut needs a product": (".", "cut alpha", "or create one: strake product new acme\n"),
     "help needs no product": (".", "cut --help", "tree cut --help\n"),
     "a cut in a product": ("acme/overlay", "cut alpha", "tree cut alpha\n"),
@@ -72,7 +72,10 @@ def test_completion_is_dispatched_the_same_way(home: Path) -> None:
 def test_the_git_origin_is_passed_to_the_tree(home: Path) -> None:
     direct_url = {"url": "file:///srv/strake.git", "vcs_info": {"vcs": "git", "commit_id": "abc"}}
     (home / _DIST_INFO / "direct_url.json").write_text(json.dumps(direct_url))
-    assert strake(home, ".", "new acme") == "tree file:///srv/strake.git abc new acme\n"
+    assert (
+        strake(home, ".", "product new acme")
+        == "tree file:///srv/strake.git abc product new acme\n"
+    )
 
 
 def test_compiled_etcd_runs_from_the_tree(home: Path) -> None:

@@ -13,7 +13,7 @@ from typing import Any
 
 import click
 
-from tools.workspace import HOTFIX_TREE_ENV, repo_root
+from tools.workspace import repo_root
 
 PRODUCT_FILE = "strake.toml"
 ASSEMBLED_FOR_ENV = "STRAKE_LAID_OUT_FOR"
@@ -45,8 +45,6 @@ def resolve_from_caller(path: Path) -> Path:
 
 def calling_product() -> Path | None:
     """Return the product whose launcher was run or that contains the caller's directory."""
-    if (hotfix := os.environ.get(HOTFIX_TREE_ENV)) and Path(hotfix, PRODUCT_FILE).is_file():
-        return Path(hotfix)
     if given := os.environ.get("STRAKE_PRODUCT"):
         return Path(given)
     here = resolve_from_caller(Path())

@@ -1,4 +1,4 @@
-"""Former names, units, slips and completion on the command line."""
+"""Units, slips and completion on the command line."""
 
 import pytest
 from click.shell_completion import ShellComplete
@@ -14,22 +14,6 @@ def completions(*words):
 
 
 @pytest.mark.parametrize(
-    ("former", "current"),
-    [
-        ("advise", "publish-advisories"),
-        ("manual", "man-pages"),
-        ("new", "product new"),
-        ("repository check", "repository probe"),
-    ],
-)
-def test_a_former_name_works_but_is_not_listed(former, current):
-    *group, name = former.split()
-    assert resolve_command(former.split())[0] is resolve_command(current.split())[0] is not None
-    assert f"\n  {name} " not in call(*group, "--help").output
-    assert name not in completions(*group, "")
-
-
-@pytest.mark.parametrize(
     ("typed", "name", "value"),
     [
         ("boot --memory 2G", "memory", 2048),
@@ -37,7 +21,6 @@ def test_a_former_name_works_but_is_not_listed(former, current):
         ("boot --disk-size 1.5GiB", "disk_size", 1536),
         ("rollout 400.0.0 stable 50%", "percent", 50),
         ("cut alpha --rollout 0%", "rollout", 0),
-        ("qualify --for stable", "channel", "stable"),
         ("qualify --channel stable", "channel", "stable"),
     ],
 )
@@ -58,7 +41,7 @@ def test_a_value_is_understood(typed, name, value):
         ("promote alpha beta", "missing argument 'VERSION'"),
         ("rollout stable 50", "missing argument 'VERSION'"),
         ("rollout 400.0.0 stable 101%", "not in the range"),
-        ("qualify 400.0.0 beta --for stable", "different channels"),
+        ("qualify 400.0.0 beta --channel stable", "different channels"),
         ("verify beta", "LOCATION is a repository; for a channel, use --channel beta"),
         ("boot --memory 2K", "less than 64 MiB"),
         ("boot --memory much", "such as 512M or 2G"),

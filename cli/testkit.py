@@ -29,6 +29,8 @@ _WITH_ROOT = (
     "commands.system.build",
     "options.image_variant",
     "commands.releases.channels",
+    "commands.releases.promote",
+    "commands.releases.refresh",
     "commands.releases.ci",
     "commands.releases.cut",
     "commands.releases.diff",
@@ -77,7 +79,7 @@ def small_tree(directory: Path, monkeypatch: pytest.MonkeyPatch) -> FakeTree:
     monkeypatch.setattr("cli.commands.releases.cut.run_build", build)
     monkeypatch.setattr("cli.commands.releases.cut.make_packages", list)
     monkeypatch.setattr("cli.commands.releases.diff.run_build", build)
-    for module in ("channels", "cut"):
+    for module in ("promote", "cut"):
         monkeypatch.setattr(
             f"cli.commands.releases.{module}.boot_problems", lambda _: made.boot_problems
         )

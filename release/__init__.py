@@ -5,6 +5,16 @@ digest. The `manifest` module is the interface between the two halves of this pa
 builds artifacts writes such a directory. Code that signs, publishes or verifies reads the directory
 and does not know how the artifacts were built.
 
+These terms are used throughout:
+
+- A channel's *gate* is what it requires of a release: passed checks, days in the previous channel,
+  and rebuilders.
+- A *loss* is something that a channel's machines have and a new release lacks.
+- A *line* is a brand's own long-term channel, which stays at one BUILD, such as 400.x.y.
+- A *hold* is an entry of a brand's holds.toml, which keeps a Debian package at one version.
+- A *product* is a brand in a git repository of its own. Its *base* is the commit of Strake that it
+  pins, and its builds run in a *merged tree* that combines the two.
+
 The parts, from top to bottom:
 
     manual       builds the manual into a static site

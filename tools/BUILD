@@ -3,7 +3,7 @@ python_sources()
 python_tests(
     name="tests",
     overrides={
-        ("brand_test.py", "package_settings_test.py"): {"dependencies": ["os/brands/strake:brand"]},
+        "package_settings_test.py": {"dependencies": ["os/brands/strake:brand"]},
         "wheel_licences_test.py": {"dependencies": ["3rdparty/python:locks"]},
     },
 )

@@ -29,7 +29,6 @@ The parts, from top to bottom:
     elf                     checks of an image's ELF files
     workspace               the paths of the repository and the cache
     selinux                 builds the SELinux policy in os/selinux, and labels file system images
-    errors                  re-exports the base class of all user-facing errors
 
 From outside `tools`, these parts import only `services.lib`, which has the helpers for errors,
 files and subprocesses.

@@ -5,7 +5,8 @@ import pytest
 
 from services.lib.release import extension_names
 from services.lib.release.version import Version
-from tools.brand import SLOT_SIZES, BrandError, load_brand, render_files
+from tools.brand import BrandError, load_brand
+from tools.brand.image_files import SLOT_SIZES, render_files
 
 
 @pytest.fixture

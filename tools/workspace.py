@@ -13,8 +13,6 @@ from pathlib import Path
 from services.lib.errors import StrakeError
 
 NAMED_CACHE = "strake"
-HOTFIX_TREE_ENV = "STRAKE_HOTFIX_TREE"
-"""Names the tree of an old release, whose launcher has handed a command to this code."""
 
 
 class WorkspaceError(StrakeError):
@@ -22,12 +20,6 @@ class WorkspaceError(StrakeError):
 
 
 def repo_root() -> Path:
-    """Return the source tree that commands work on. Raises WorkspaceError."""
-    hotfix = os.environ.get(HOTFIX_TREE_ENV)
-    return Path(hotfix) if hotfix and Path(hotfix, "pants.toml").is_file() else code_root()
-
-
-def code_root() -> Path:
     """Return the nearest directory above this file that contains `pants.toml`.
 
     Raises:

@@ -1,8 +1,4 @@
-"""The public keys of trusted rebuilders, whose statements count as reproductions.
-
-A *rebuilder* builds a published release again from its sources, and signs a statement that says
-which artifacts came out bit-identical. A `Tally` counts those statements for each artifact.
-"""
+"""The public keys of trusted rebuilders, whose statements count as reproductions."""
 
 from __future__ import annotations
 

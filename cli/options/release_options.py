@@ -113,11 +113,9 @@ def keys_option(function: _Command) -> _Command:
 
 
 def barrier_option(function: _Command) -> _Command:
-    """Add `--barrier VERSION` and its earlier name."""
+    """Add `--barrier VERSION`."""
     return click.option(
         "--barrier",
-        "--floor",
-        "barrier",
         metavar="VERSION",
         shell_complete=complete_versions,
         help="Older machines install VERSION before this release, and before all later ones.",

@@ -4,9 +4,8 @@ The artifacts are declared in `release/artifacts.toml`, and the disk image forma
 `os/image/formats/formats.toml`. A brand adds its own system extensions and container images in
 brand.toml, and each has SBOMs. The release notes are not listed; `release.workflows.cut` adds them.
 
-A *variant* is a flavor on one architecture. A *role* is the name that artifacts.toml gives to a
-Pants target, such as `uki` or `metal-tree`, and each brand has its own target for it. The role
-`papers` builds the SBOMs.
+A *role* is the name that artifacts.toml gives to a Pants target, such as `uki` or `metal-tree`, and
+each brand has its own target for it. The role `papers` builds the SBOMs.
 
 A brand's *first variant* is the one that is published in every image format. That is normally the
 default flavor on x86-64. A brand with `metal_only` has no default flavor, and its first variant is

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from release.manual.pages import GROUP_PREFIX
-from tools.brand import BASE_HOME
+from tools.brand.image_files import BASE_HOME
 
 _BASE_NAME = re.compile(r"\bStrake\b")
 _BEFORE_TITLES_ARE_COLLECTED = 100

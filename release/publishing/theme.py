@@ -17,7 +17,8 @@ from release.errors import ReleaseError
 from services.lib.text import textfile, toml
 from services.lib.text.toml import StringFormat
 from services.lib.web import style_sheet
-from tools.brand import DEFAULT_BRAND, LINE, Line, Security, load_brand
+from tools.brand import DEFAULT_BRAND, Line, Security, load_brand
+from tools.brand.parser import LINE
 
 FILE = "page.toml"
 ABOUT = "A minimal Linux for containers, with automatic updates and rollback."

@@ -4,6 +4,10 @@ Any static web server can serve the directory. It can also be in a bucket; see
 `release.repository.bucket`. `services.lib.trust.layout` describes our extensions to the TUF
 metadata.
 
+A *supplement* is a TUF role for a channel's files that change without a release, such as its
+advisories. A *statement* is a signed test result or a rebuilder's signed report, which no TUF
+metadata lists.
+
 The parts, from top to bottom:
 
     recovery                         gets a lost or outdated repository back
@@ -16,7 +20,6 @@ The parts, from top to bottom:
     move                             copies a repository into a bucket, or out of one
     garbage                          removes files that the metadata no longer references
     withdrawn                        reads the manifest and the SBOMs of a withdrawn release
-    synthetic                        a large fake channel for tests and benchmarks
     publish, releases                the operations, one transaction each: roll out, withdraw and
                                      refresh in `publish`; add and promote in `releases`
     release_files                    the files and deltas that adding and promoting publish
@@ -26,8 +29,6 @@ The parts, from top to bottom:
     channel_notes                    what a release changes for the machines of one channel
     supplements                      signed files beside the releases, such as advisories
     retention                        takes the images of old releases out of the metadata
-    old_collectors                   keeps the garbage collector of an old checkout from deleting
-                                     the files of a brand's own channels
     edit                             versions and signs changed metadata with the keys from
                                      `release.signing.keys`
     publisher                        what the operations need to know about the checkout

@@ -14,7 +14,7 @@ from release.manifest import Policy
 from release.repository import Repository, add, collect_garbage, promote, refresh, withdraw
 from release.repository.documents import with_offer
 from release.repository.edit import Edit
-from release.repository.synthetic import SHA, VERSIONS, offer, publish_all
+from release.repository.testkit_large_channel import SHA, VERSIONS, offer, publish_all
 from release.testkit import (
     DAY,
     HOUR,

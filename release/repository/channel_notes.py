@@ -5,7 +5,7 @@ from 400.0.0. The file of notes in the release is the same in every channel, and
 
 So each channel has its own notes about a release. They are a field of the *release role*, the TUF
 role that lists the release's files in that channel. The channel's key signs that role when the
-release enters. Machines and older tools ignore the field.
+release enters. Machines ignore the field.
 """
 
 from __future__ import annotations

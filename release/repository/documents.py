@@ -5,8 +5,7 @@ newest releases, and the archive role lists the rest. To add or remove a release
 combines the two roles into one list, and `split_archive` divides the list again.
 
 Each entry of that list is an `Offer`: the target of a release's manifest, with its percentage and
-barrier. The other files of a release are in a *release role* of its own. A *supplement* is a role
-for files that change without a release, such as advisories.
+barrier. The other files of a release are in a *release role* of its own.
 """
 
 from __future__ import annotations

@@ -5,8 +5,7 @@ signs it, and then signs the snapshot and the timestamp. For example, adding 401
 changes the roles `alpha-401.0.0` and `alpha`.
 
 The *ceremony* is the key directory, with the root and targets metadata that the holders of the
-offline keys have signed. A *supplement* is a role for files that change without a release, such as
-a channel's advisories. An *outage* is a period in which the timestamp had expired. The snapshot
+offline keys have signed. An *outage* is a period in which the timestamp had expired. The snapshot
 records those, because they do not count towards the days for which a release was offered.
 """
 
@@ -25,7 +24,6 @@ from release.repository.documents import (
     ChannelKeys,
     expires_in,
     is_aging,
-    location,
     merge_archive,
     needs_renewal,
     split_archive,
@@ -69,7 +67,6 @@ from services.lib.trust.layout import (
     labelled_keys,
     parse_time,
     supplement_role,
-    target_path,
 )
 
 _MAX_TAKEN_VERSIONS = 200
@@ -222,11 +219,8 @@ class Edit:
 
         The channel's role keeps the newest releases, and older ones go into the archive role, which
         is signed again only if its content changes. The channel's role also delegates to the
-        supplements, including those whose delegation an older tool has dropped; see `_detached`.
+        supplements.
         """
-        for kind in self._detached(channel):
-            name = supplement_role(channel, kind)
-            self.set(name, self.state.roles[name].signed)
         kinds = [
             kind
             for kind in SUPPLEMENTS
@@ -249,11 +243,9 @@ class Edit:
             self.set_releases(channel, self.releases(channel))
 
     def needs_renewal(self, channel: str) -> bool:
-        """Return whether some metadata of a channel expires soon, or has lost its delegation."""
+        """Return whether some metadata of a channel expires soon."""
         if channel not in self.state.roles or channel in self._changed:
             return False
-        if self._detached(channel):
-            return True
         days = self.keys.keyring.lifetime_days(channel)
         documents = [self.state.roles[name].signed for name in self.state.channel_roles(channel)]
         return any(self._is_due(document.expires, days) for document in documents)
@@ -400,39 +392,11 @@ class Edit:
         is_due = self._is_due(snapshot.signed.expires, days)
         return is_due or not _is_signed(self.root, "snapshot", snapshot)
 
-    def _detached(self, channel: str) -> list[str]:
-        """Return a channel's supplements that lost their delegation, and can regain it.
-
-        Tools that know no supplements, such as those of an old hotfix branch, drop the delegation
-        when they publish. The role stays in the snapshot, but `load_state` no longer verifies it,
-        and the garbage collector may have removed its files. So a supplement's kind is returned
-        only if the channel's keys have signed its role, and all its files exist and are in its own
-        folder.
-        """
-        found = []
-        for kind in SUPPLEMENTS:
-            name = supplement_role(channel, kind)
-            role = self.state.roles.get(name)
-            if role is None or name in self._changed or kind in self.state.supplements(channel):
-                continue
-            if self._accepted(channel, name) and all(
-                path.startswith(target_path(channel, kind, ""))
-                and (self._store.targets / location(file)).is_file()
-                for path, file in role.signed.targets.items()
-            ):
-                found.append(kind)
-        return found
-
-    def _accepted(self, channel: str, role: str = "") -> bool:
-        """Return whether a role of a channel is signed with the channel's current keys.
-
-        `role` defaults to the channel's own role. The result is False after the keys were rotated.
-        A role that this edit has changed is about to be signed, and so counts as signed.
-        """
-        role = role or channel
-        if role in self._changed:
+    def _accepted(self, channel: str) -> bool:
+        """Return whether a channel's role is signed with its current keys, or is about to be."""
+        if channel in self._changed:
             return True
-        return _is_signed(self.state.targets.signed, channel, self.state.roles[role])
+        return _is_signed(self.state.targets.signed, channel, self.state.roles[channel])
 
     def _empty(self) -> State:
         """Return the state of a new repository. Its versions are 0, so that the first is 1."""

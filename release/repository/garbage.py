@@ -32,6 +32,7 @@ collector uses a claimed file.
 from __future__ import annotations
 
 import datetime
+import shutil
 import time
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
@@ -41,7 +42,6 @@ from release.repository import unreferenced, withdrawn
 from release.repository.bucket import BucketPath
 from release.repository.documents import location
 from release.repository.errors import RefusedError
-from release.repository.old_collectors import record_path
 from release.repository.repository import Repository
 from release.repository.state import State, is_root, load_state
 from release.repository.store import Store
@@ -100,6 +100,7 @@ def collect_garbage(
             if not withdrawn.is_kept(path, withdrawn_folders)
             if not (store.is_bucket and is_ahead(state, path))
         }
+        _upgrade_record(store)
         # Record first, so that a power cut does not restart the grace periods.
         due = _record_and_claim(store, sizes.keys(), now, keep)
         removed = []
@@ -150,6 +151,20 @@ def live_files(state: State) -> Iterator[str]:
         yield from (f"targets/{location(file)}" for file in role.signed.targets.values())
 
 
+def _upgrade_record(store: Store) -> None:
+    """Replace the directory in which the tools up to base 2027-01-05 kept the record by a file.
+
+    If this is interrupted, the record may be lost, which only restarts the grace periods.
+    """
+    path = store.directory / unreferenced.FILE
+    if store.is_bucket or not path.is_dir():
+        return
+    inner = path / "record.json"
+    record = inner.read_bytes() if inner.exists() else b"{}"
+    shutil.rmtree(path)
+    store.replace(path, record)
+
+
 def _record_and_claim(
     store: Store, paths: Collection[str], now: datetime.datetime, keep: datetime.timedelta
 ) -> list[str]:
@@ -186,7 +201,7 @@ def _record_and_claim(
                 entries[path] = Entry(min(now, known.since))
         return unreferenced.encode(entries)
 
-    store.update(record_path(store), change)
+    store.update(store.directory / unreferenced.FILE, change)
     return due
 
 
@@ -215,7 +230,7 @@ def _release_claims(
                     entries[path] = Entry(now - keep)
         return unreferenced.encode(entries)
 
-    store.update(record_path(store), change)
+    store.update(store.directory / unreferenced.FILE, change)
 
 
 def _remove(path: Path, size: int) -> int:

@@ -22,8 +22,7 @@ from release.repository import (
     refresh,
     withdraw,
 )
-from release.repository.move import move
-from release.signing.keys import KeyDirectory, generate_keyring
+from release.signing.keys import KeyDirectory
 from release.testkit import (
     DAY,
     HOUR,
@@ -31,7 +30,6 @@ from release.testkit import (
     ONE,
     TWO,
     fail_on_prompt,
-    make_keys,
     make_release,
     make_repository,
     pinned_root,
@@ -214,19 +212,15 @@ def test_there_is_nothing_to_do_in_an_empty_repository(tmp_path: Path) -> None:
     assert collect_garbage(empty, NOW).removed == ()
 
 
-def test_a_collector_that_knows_only_three_channels_is_stopped(tmp_path):
-    """Commit 3e2dd324 replaces the file .unnamed.json before it removes anything."""
-    ring = generate_keyring(tmp_path / "keys", 1, 1, "", lines=["lts2027"])
-    repository = Repository(tmp_path / "repository", make_keys(tmp_path / "keys", NOW, ring))
+def test_a_record_in_a_directory_becomes_a_file_and_keeps_its_grace_periods(tmp_path):
+    repository = make_repository(tmp_path)
     add(repository, make_release(tmp_path, ONE, repository.keys), "alpha", Policy(), NOW)
     withdraw(repository, ONE, "broken", NOW)
     collect_garbage(repository, NOW)
-    assert (repository.store.directory / ".unnamed.json").is_file()
-    add(repository, make_release(tmp_path, TWO, repository.keys), "lts2027", Policy(), NOW)
-    move(repository, tmp_path / "copy")
-    for directory in (repository.store.directory, tmp_path / "copy"):
-        with pytest.raises(IsADirectoryError):
-            repository.store.replace(directory / ".unnamed.json", b"{}")
+    path = repository.store.directory / ".unnamed.json"
+    record = path.rename(tmp_path / "record.json")
+    path.mkdir()
+    record.rename(path / record.name)
     removed = collect_garbage(repository, NOW + GRACE_PERIOD).removed
-    assert any(path.startswith(f"targets/alpha/{ONE}/") for path in removed)
-    assert not any(path.startswith("targets/lts2027/") for path in removed)
+    assert any(name.startswith(f"targets/alpha/{ONE}/") for name in removed)
+    assert path.is_file()

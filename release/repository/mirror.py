@@ -5,8 +5,7 @@
 3. The timestamp is replaced, which makes the new state visible to machines.
 4. The files that the source no longer has are removed.
 
-A file is *live* if clients can reach it from the current timestamp. A *statement* is a signed test
-result, or a rebuilder's signed report. No TUF metadata lists statements.
+A file is *live* if clients can reach it from the current timestamp.
 
 The copy is refused if the destination has something that the source lacks: another repository, a
 newer state of this one, newer keys, or a statement.

@@ -31,7 +31,6 @@ from release.repository.bucket_transaction import CREATING, timestamp_version
 from release.repository.errors import ConflictError, DamagedError, RefusedError, RepositoryError
 from release.repository.garbage import is_ahead, live_files
 from release.repository.last_seen import require_current
-from release.repository.old_collectors import stop_old_collectors
 from release.repository.repository import Repository
 from release.repository.state import State, is_root
 from release.repository.store import MOVED_HERE, MOVED_TO, Store
@@ -89,7 +88,6 @@ def move(
             with target.transaction():
                 _claim(source, target, target.read(TIMESTAMP), timestamp)
                 _download(source, target, files, progress)
-                stop_old_collectors(target, state)
                 _require_unchanged(source, timestamp)
                 target.replace(destination / _TIMESTAMP, timestamp)
     if target.moved_to():  # It has moved back.

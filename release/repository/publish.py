@@ -3,9 +3,7 @@
 Each is one atomic transaction. `release.rules.decide` must approve the change, except in
 `add_supplements`, which does not change what a channel offers.
 
-A *supplement* is a TUF role for files that change without a release, such as a channel's
-advisories. `@retried` repeats an operation if another publisher has changed the repository
-meanwhile.
+`@retried` repeats an operation if another publisher has changed the repository meanwhile.
 """
 
 from __future__ import annotations
@@ -21,12 +19,11 @@ from release.repository.releases import Examine
 from release.repository.repository import Repository, retried
 from release.repository.state import State
 from release.repository.supplements import Change, File
+from release.rules.checks import NO_WAIVER, Waiver
 from release.rules.decide import ApprovedChange
 from release.rules.model import ChannelState
 from release.rules.requests import (
-    NO_OVERRIDES,
     ChangeRequest,
-    Overrides,
     ReleaseFacts,
     RenewChannels,
     SetRollout,
@@ -88,12 +85,12 @@ def roll_out(
     barrier: Version | None = None,
     *,
     examine: Examine = lambda _: ReleaseFacts(),
-    overrides: Overrides = NO_OVERRIDES,
+    waiver: Waiver = NO_WAIVER,
 ) -> ApprovedChange:
     """Change the rollout percentage or the barrier of a release. Its files do not change.
 
     `rollout` and `barrier` are None if the user gave none. `examine` supplies the release's test
-    results, and `overrides` has the user's waivers.
+    results, and `waiver` has the user's waivers.
 
     Raises:
         RepositoryError: the channel does not contain the version, or its rules refuse.
@@ -107,7 +104,7 @@ def roll_out(
         # Lowering a rollout, or pausing it at 0 %, needs no test results. They are not even read
         # then, so that a problem with them cannot prevent the change.
         facts = ReleaseFacts() if rollout == 0 or is_lower else examine(state)
-        return SetRollout(channel, version, Policy(barrier, rollout), facts, overrides)
+        return SetRollout(channel, version, Policy(barrier, rollout), facts, waiver)
 
     return submit(repository, request, now)
 

@@ -40,7 +40,6 @@ from release.repository.mirror import (
     copy_repository,
     require_successor,
 )
-from release.repository.old_collectors import stop_old_collectors
 from release.repository.repository import Repository
 from release.repository.salvage import SalvagedStore
 from release.repository.shell_directory import ShellDirectory
@@ -218,8 +217,6 @@ def resume_from_served(repository: Repository, now: datetime.datetime) -> None:
 
 def _resume(repository: Repository) -> None:
     """Allow publishing, by removing the files that mark a copy and an unfinished restore."""
-    if state := repository.state():
-        stop_old_collectors(repository.store, state)
     for name in (COPY, RESTORING):
         (repository.store.directory / name).unlink(missing_ok=True)
 

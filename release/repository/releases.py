@@ -1,9 +1,6 @@
 """Put a release into a channel: from a directory, or from another channel.
 
 Each operation is one atomic transaction, in which `release.rules.decide` approves the change.
-
-An `Offer` is a channel's signed entry for a release, and the *release role* is the TUF role that
-lists its files. A channel's *gate* is the checks that it requires of a release.
 """
 
 from __future__ import annotations
@@ -41,14 +38,10 @@ from release.repository.state import State
 from release.repository.supplements import carry_over
 from release.repository.transaction import Copy
 from release.rules.admission import require_unpublished
+from release.rules.checks import NO_WAIVER, Waiver
 from release.rules.decide import ApprovedChange
 from release.rules.record import QUALIFICATION, Record
-from release.rules.requests import (
-    NO_OVERRIDES,
-    AddRelease,
-    Overrides,
-    ReleaseFacts,
-)
+from release.rules.requests import AddRelease, ReleaseFacts
 from services.lib.release.flavors import DEFAULT
 from services.lib.release.version import Version
 from services.lib.trust.file_names import MANIFEST
@@ -88,7 +81,7 @@ def add(
     *,
     examine: Examine | None = None,
     describe: Describe | None = None,
-    overrides: Overrides = NO_OVERRIDES,
+    waiver: Waiver = NO_WAIVER,
 ) -> ApprovedChange:
     """Publish a release in a channel. If this fails, nothing is published.
 
@@ -122,7 +115,7 @@ def add(
     with repository.store.transaction() as transaction:
         edit = repository.edit(transaction, now)
         edit.refuse_test_keys(channel)
-        request = AddRelease(channel, offer_of(manifest, now), policy, overrides=overrides)
+        request = AddRelease(channel, offer_of(manifest, now), policy, waiver=waiver)
         approved, notes = _admit(repository, edit, request, now, examine, describe)
         offer = approved.state.channel(channel).require(manifest.version)
         blobs = [Blob(name, sha256, size) for name, (_, sha256, size) in sources.items()]
@@ -200,7 +193,7 @@ def promote(
     delta_generator: DeltaGenerator | None = None,
     examine: Examine | None = None,
     describe: Describe | None = None,
-    overrides: Overrides = NO_OVERRIDES,
+    waiver: Waiver = NO_WAIVER,
 ) -> ApprovedChange:
     """Publish a release from one channel in another channel, after verifying all its files.
 
@@ -220,7 +213,7 @@ def promote(
         edit = repository.edit(transaction, now)
         offer = _promotable(edit, version, source, destination)
         policy = Policy(barrier, rollout)
-        request = AddRelease(destination, offer, policy, source, overrides=overrides)
+        request = AddRelease(destination, offer, policy, source, waiver=waiver)
         approved, notes = _admit(repository, edit, request, now, examine, describe)
         promoted = approved.state.channel(destination).require(version)
         listed = edit.state.roles[release_role(source, version)].signed.targets

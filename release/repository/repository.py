@@ -3,12 +3,11 @@
 An operation opens a transaction, starts an `edit`, asks the rules to `change` it, and calls
 `publish`.
 
-The rules are those of `release.rules`. They include each channel's *gate*: the checks, days and
-rebuilders that it requires of a release. The repository has the published gates, and the git
-checkout in which the command runs has its own copy. The checkout's gates go to the rules as a
-`Proposal`, and are published if they are stricter. For example, if the checkout requires two days
-for beta and the repository only one, the next change that can sign beta also publishes the two
-days. A pause or a withdrawal proposes nothing, so that it works in an emergency.
+The rules are those of `release.rules`. The repository has the published gates, and the git checkout
+in which the command runs has its own copy. The checkout's gates go to the rules as a `Proposal`,
+and are published if they are stricter. For example, if the checkout requires two days for beta and
+the repository only one, the next change that can sign beta also publishes the two days. A pause or
+a withdrawal proposes nothing, so that it works in an emergency.
 """
 
 from __future__ import annotations
@@ -32,7 +31,6 @@ from release.repository.errors import (
     ConflictError,
 )
 from release.repository.last_seen import require_current
-from release.repository.old_collectors import stop_old_collectors
 from release.repository.publisher import PublishingCheckout
 from release.repository.state import State, load_state
 from release.repository.store import Store
@@ -216,7 +214,6 @@ class Repository:
         """Sign and publish an edit. Raises ThresholdError."""
         for pruning in prunings:
             retention.apply(edit, pruning)
-        stop_old_collectors(self.store, edit.state)
         signed = edit.publish()
         self._on_publish(edit.state)
         if self.store.is_bucket:

@@ -2,8 +2,7 @@
 
 Targets delegates to each channel's role. That role lists the newest releases, and delegates to a
 role for each of them, such as `alpha-401.0.0`. Older releases are listed in the same way by the
-channel's *archive* role. A *supplement* is a further role of a channel, for files that change
-without a release, such as advisories.
+channel's *archive* role.
 """
 
 from __future__ import annotations

@@ -4,11 +4,16 @@ Every change of a channel is one call of `decide.decide`. docs/reference/channel
 docs/reference/channel-routes.md say what always holds, and `testkit_history` checks it on random
 histories.
 
+A *blocker* is a failed check, a damaged test result, a rebuilder who got other digests, or a
+withdrawal from another channel. Machines are *stranded* if they cannot reach the release that is
+meant for them. An *exemption* is the published record of an override, with its reason.
+
 From top to bottom:
 
     decide       the published state and a request give the new state, or a refusal
     violations   the rules that a published state already breaks
     fields       the encoding of a channel's state in its TUF roles
+    upgrade      converts a channel that earlier tools have stored
     blockers     stops a published release from spreading, as when a check fails later
     losses       what a release may take away from machines, and the published reasons
     admission    whether a release is qualified, and how many machines get it

@@ -1,12 +1,10 @@
 """Whether a release may enter a channel, and how many machines then get it.
 
 - A version is published with only one content, and never again after a withdrawal.
-- The release must meet the channel's *gate*: its checks, its days in the previous channel, and its
-  rebuilders. Each requirement gives a `Finding`, and a waiver with a reason lets an unmet one pass.
-- A *loss* is something that the channel's machines have and the release lacks. It needs a waiver
-  too. This module finds two kinds. One is a dropped flavor or architecture. The other concerns a
-  long-term *line*, which is a brand's own channel: a line at 400.2.1 is meant to get only 400.x.y,
-  so a release with another first number (its BUILD) is a loss.
+- The release must meet the channel's gate. Each requirement gives a `Finding`, and a waiver with a
+  reason lets an unmet one pass.
+- A loss needs a waiver too. This module finds two kinds. One is a dropped flavor or architecture.
+  The other is the move of a line to another BUILD.
 - Unless the user gives a percentage, a promoted release keeps the percentage that it has in the
   source channel. A hotfix gets at most the percentage of the release that it fixes, and goes to the
   same machines, its *cohort*.

@@ -20,14 +20,6 @@ def barrier_for(channel: ChannelState, version: Version) -> Version | None:
     return max((barrier.version for barrier in applying), default=None)
 
 
-def with_offered_barriers(channel: ChannelState) -> ChannelState:
-    """Add the barriers that older tools have written only into an offer."""
-    for offer in reversed(channel.offers):
-        if offer.barrier:
-            channel = _recorded(channel, Barrier(offer.barrier, offer.version))
-    return channel
-
-
 def with_barrier(channel: ChannelState, version: Version, wanted: Version | None) -> ChannelState:
     """Give a release and all later ones their barriers. `wanted` adds one. Raises RefusedError."""
     if wanted == version and channel.versions[0] < version:
@@ -44,7 +36,7 @@ def with_barrier(channel: ChannelState, version: Version, wanted: Version | None
                 command=removal_command(channel, known),
             )
         channel.require_images(wanted, "a barrier")
-        channel = _recorded(channel, Barrier(wanted, version))
+        channel = with_recorded(channel, Barrier(wanted, version))
     later = (offer for offer in channel.offers if offer.version >= version)
     return channel.with_offers(
         replace(offer, barrier=barrier_for(channel, offer.version)) for offer in later
@@ -86,12 +78,14 @@ def _with_inherited_barrier(
     known = barrier_for(channel, version)
     if known and known >= highest:
         return channel
-    whole = (offer.version for offer in channel.offers if offer.version not in channel.pruned)
-    later = (other for other in whole if highest <= other < version)
+    with_images = (offer.version for offer in channel.offers if offer.version not in channel.pruned)
+    later = (other for other in with_images if highest <= other < version)
     nearest = min(
         (other for other in later if _contains(other, highest, upstream)), default=highest
     )
-    return channel if nearest in channel.lifted else _recorded(channel, Barrier(nearest, version))
+    return (
+        channel if nearest in channel.lifted else with_recorded(channel, Barrier(nearest, version))
+    )
 
 
 def _contains(later: Version, barrier: Version, upstream: Sequence[ChannelState]) -> bool:
@@ -141,7 +135,8 @@ def removal_command(channel: ChannelState, barrier: Version) -> str:
     return f"./strake rules {channel.name} --remove-barrier {barrier} --why REASON"
 
 
-def _recorded(channel: ChannelState, barrier: Barrier) -> ChannelState:
+def with_recorded(channel: ChannelState, barrier: Barrier) -> ChannelState:
+    """Add a barrier to the channel's rules, unless one at least as high applies already."""
     known = barrier_for(channel, barrier.needed_from)
     if known and known >= barrier.version:
         return channel

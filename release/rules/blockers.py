@@ -1,7 +1,6 @@
 """Keep a release from more machines if something has gone wrong since it entered a channel.
 
-A *blocker* is a failed check, a damaged test result, a rebuilder who got other digests, or a
-withdrawal from another channel. Until someone waives it, the release reaches no more machines:
+Until someone waives a blocker, the release reaches no more machines:
 
 - A wider rollout is refused (`requalified`).
 - A change that sends machines through it as a barrier is refused (`refuse_blocked_barriers`).
@@ -10,17 +9,8 @@ withdrawal from another channel. Until someone waives it, the release reaches no
 For example, stable offers 401.0.0 and 402.0.0, and a check of 401.0.0 fails later. Withdrawing
 402.0.0 would send its machines to 401.0.0, so the withdrawal also pauses that release.
 
-Terms:
-
-- `subject` is the release that the request names, such as 402.0.0 above. The functions that take it
-  look only at the other releases, because `admission` or `requalified` judges the subject.
-- A *barrier* is a release that machines must install before a later one.
-- A `Finding` is the status of one requirement. A release's `Record` has its findings from when it
-  entered the channel.
-- A release's history has `waived`, the keys of the findings that were waived after it entered, and
-  `bypassed`, the rules that it did not meet when older tools published it.
-- A channel's *installed offers* are the releases that some machines install, either as their newest
-  release or as a barrier on the way there.
+`subject` is the release that the request names, such as 402.0.0 above. The functions that take it
+look only at the other releases, because `admission` or `requalified` judges the subject.
 """
 
 from __future__ import annotations
@@ -78,8 +68,7 @@ def requalified(
     """Judge a release again before its rollout changes. Return the channel with any new waivers.
 
     The release must have no blocker, and must meet those of today's requirements that `_is_due`
-    selects. If it passes, `bypassed` is cleared in its history: a release that older tools
-    published in breach of a rule is examined in full once, and is then treated like any other.
+    selects.
 
     Raises:
         RefusedError: a finding blocks, and the request does not waive it.
@@ -97,7 +86,7 @@ def requalified(
         findings[finding.name] = finding
     judged = Record(tuple(findings.values()))
     record = admission.require_qualified(
-        judged, channel.name, version, request.facts, request.overrides.for_checks
+        judged, channel.name, version, request.facts, request.waiver.for_checks
     )
     history = channel.history_of(version)
     waived = list(history.waived)
@@ -106,7 +95,7 @@ def requalified(
             waived += _waiver_keys(finding)
             what = f"waived {finding.name} for {version}"
             channel = channel.with_exemption(what, finding.waiver, now)
-    return channel.with_history(version, replace(history, bypassed=(), waived=tuple(waived)))
+    return channel.with_history(version, replace(history, waived=tuple(waived)))
 
 
 def refuse_blocked_barriers(
@@ -196,7 +185,6 @@ def _is_due(channel: ChannelState, request: SetRollout, finding: Finding) -> boo
 
     `finding` is today's status of the requirement. The first rule that fits decides:
 
-    - If older tools published the release in breach of a rule, it must meet every requirement.
     - A requirement that was waived stays waived. Damaged results are left to `open_blockers`.
     - If no machine has been offered the release yet, it must meet every other requirement.
     - Otherwise, a requirement applies only if the percentage grows, and only if it was judged when
@@ -208,8 +196,6 @@ def _is_due(channel: ChannelState, request: SetRollout, finding: Finding) -> boo
     require in that week, and that has never run on it.
     """
     history = channel.history_of(request.version)
-    if history.bypassed:
-        return True
     at_entry = {f.name: f for f in channel.records.get(request.version, Record(())).findings}
     if finding.name == DAMAGED or (finding.name in at_entry and at_entry[finding.name].waiver):
         return False

@@ -56,14 +56,30 @@ class Requirement:
 
 @dataclass(frozen=True, slots=True)
 class Waiver:
-    """The requirements to let through, and the reason, which is published."""
+    """The requirements and losses to let through, and the reason, which is published.
+
+    Only the name of a loss has a colon, as in `package:podman`.
+    """
 
     names: tuple[str, ...] = ()
     reason: str = ""
 
+    @property
+    def for_checks(self) -> Waiver:
+        """The part that is about the channel's requirements."""
+        return Waiver(tuple(name for name in self.names if ":" not in name), self.reason)
+
+    @property
+    def for_losses(self) -> Waiver:
+        """The part that is about losses."""
+        return Waiver(tuple(name for name in self.names if ":" in name), self.reason)
+
     def covers(self, name: str) -> bool:
         """Return whether the waiver names a requirement."""
         return name in self.names or ALL in self.names
+
+
+NO_WAIVER = Waiver()
 
 
 def upgraded_from(destination: Channel | None, version: Version) -> Offer | None:
@@ -102,14 +118,10 @@ def _why_stale(
 def _ran_other_check(requirement: Requirement, result: Result) -> bool:
     """Return whether a result comes from another command or other inputs than are required.
 
-    Older tools recorded no inputs. Their result is believed, unless it was made in a checkout with
-    uncommitted changes. Otherwise, a digest that is empty on either side matches anything.
+    A digest that is empty on either side matches anything.
     """
-    if requirement.command and result.command not in ("", requirement.command):
-        return True
-    if requirement.inputs and not result.inputs:
-        return result.environment.get("checks", "").endswith("-dirty")
-    return requirement.inputs not in ("", result.inputs)
+    pairs = ((requirement.command, result.command), (requirement.inputs, result.inputs))
+    return any(required and ran and required != ran for required, ran in pairs)
 
 
 def judge_check(

@@ -4,20 +4,15 @@ It takes the published state and a request, and returns the new state:
 
 1. If the checkout has stricter requirements (its `Proposal`), the channels take them over.
 2. The request is applied: a release is added, a percentage is set, and so on.
-3. The change may send machines to another release, as a withdrawal sends them to the one before.
-   If that release has a *blocker*, such as a check that failed later, it is paused.
-4. The change is refused if an *update barrier*, a release that machines cannot skip, would reach
-   more machines than its own percentage allows.
-5. It is refused if it *strands* machines, which leaves them without a path to the current release.
-   A pause, and a withdrawal with `--allow-stranding`, only get a warning.
+3. The change may send machines to another release, as a withdrawal sends them to the one before. If
+   that release has a blocker, it is paused.
+4. The change is refused if an update barrier would reach more machines than its own percentage
+   allows.
+5. It is refused if it strands machines. A pause, and a withdrawal with `--allow-stranding`, only
+   get a warning.
 
 For example, stable has 402.0.0 with the barrier 401.0.0. Withdrawing 401.0.0 would strand the
 machines on 400.0.0, so it is refused. Pausing 401.0.0 is allowed, and pauses 402.0.0 too.
-
-A channel's *gate* is what it requires of a release. An *exemption* is the published record of an
-override, with its reason. A *loss* is something that machines have and the new release lacks.
-*Upstream* are the channels that a release passes first, and a hotfix's *base* is the release that
-it fixes. A channel's `listing` is the part that machines read: its offers and withdrawals.
 """
 
 from __future__ import annotations
@@ -29,8 +24,8 @@ from dataclasses import dataclass, field, replace
 from release.errors import RefusedError, RepositoryError
 from release.manifest import Policy
 from release.rules import admission, barriers, blockers, losses
-from release.rules.checks import upgraded_from
-from release.rules.exposure import advanced, live_offers
+from release.rules.checks import Waiver, upgraded_from
+from release.rules.exposure import advanced, live_offers, reconciled
 from release.rules.gates import GateRules, loosenings, stricter
 from release.rules.model import ChannelState, OfferHistory, PublishedState
 from release.rules.pruning import kept_releases
@@ -41,7 +36,6 @@ from release.rules.requests import (
     ChangeRules,
     FactsLookup,
     Loss,
-    Overrides,
     PauseChannels,
     Proposal,
     PruneReleases,
@@ -52,7 +46,7 @@ from release.rules.requests import (
     WithdrawRelease,
 )
 from release.rules.routes import named_versions, stranded_versions
-from release.rules.violations import caught_up, describe_stranding
+from release.rules.violations import describe_stranding
 from services.lib.release.version import Version
 from services.lib.text.controls import replace_unprintable
 from services.lib.trust.layout import Withdrawal
@@ -94,8 +88,8 @@ def decide(
     Raises:
         ReleaseError: the request is invalid, or would break a rule.
     """
-    # First record what older tools have changed, since they do not keep the channels' history.
-    before = caught_up(published, now)
+    current = {name: reconciled(channel, now) for name, channel in published.channels.items()}
+    before = replace(published, channels=current)
     draft = _Draft(before, proposal, now.replace(microsecond=0))
     draft.tighten()
     match request:
@@ -196,15 +190,15 @@ class _Draft:
         channel.require_images(request.policy.barrier, "a barrier")
         lost = (
             *admission.line_losses(channel, request),
-            *admission.variant_losses(channel, request.offer, request.overrides.for_losses.names),
+            *admission.variant_losses(channel, request.offer, request.waiver.for_losses.names),
             *request.facts.losses,
         )
-        channel = self._with_losses_accepted(channel, version, lost, request.overrides)
+        channel = self._with_losses_accepted(channel, version, lost, request.waiver)
         judged = admission.qualification(
             self.state, self.proposal, name, version, request.facts, self.now
         )
         record = admission.require_qualified(
-            judged, name, version, request.facts, request.overrides.for_checks
+            judged, name, version, request.facts, request.waiver.for_checks
         )
         if record.findings:
             self.record = record
@@ -233,7 +227,7 @@ class _Draft:
         if not is_decrease:
             channel.require_images(version, "offered")
             lost = request.facts.losses
-            self.put(self._with_losses_accepted(channel, version, lost, request.overrides))
+            self.put(self._with_losses_accepted(channel, version, lost, request.waiver))
             channel = blockers.requalified(self.state, self.proposal, request, self.now)
         channel = channel.with_offers([replace(offer, rollout=percent)])
         if not is_decrease:
@@ -460,10 +454,10 @@ class _Draft:
         return percent
 
     def _with_losses_accepted(
-        self, channel: ChannelState, version: Version, lost: Sequence[Loss], overrides: Overrides
+        self, channel: ChannelState, version: Version, lost: Sequence[Loss], waiver: Waiver
     ) -> ChannelState:
         channel, notes = losses.with_losses_accepted(
-            self.state, channel, version, lost, overrides.for_losses, self.now
+            self.state, channel, version, lost, waiver.for_losses, self.now
         )
         self.notes += notes
         return channel

@@ -54,20 +54,13 @@ def installed_offers(channel: ChannelState) -> list[Offer]:
 
 
 def reconciled(channel: ChannelState, now: datetime.datetime) -> ChannelState:
-    """Bring the history up to date with an expiry, and with what older tools have changed."""
-    history = dict(channel.history or {})
-    end = int(min(now, channel.listing.expires).timestamp())
-    has_ended = channel.listing.expires < now
+    """Bring the history up to date with the clock, and with an expiry of the metadata."""
+    history = dict(channel.history)
     for offer in channel.offers:
-        entered = int(offer.since.timestamp())
-        past = history.get(offer.version) or OfferHistory(offer.rollout, offered_since=entered)
-        past = _without_future(past, int(now.timestamp()))
-        if past.offered_since and not offer.rollout:  # Nobody knows when it was paused.
-            past = replace(past, offered_since=0)
-        history[offer.version] = _closed(past, end) if has_ended else past
-        if offer.rollout == 100:
-            end = min(end, entered)
-            has_ended = True
+        past = _without_future(channel.history_of(offer.version), int(now.timestamp()))
+        if channel.listing.expires < now:
+            past = closed(past, int(channel.listing.expires.timestamp()))
+        history[offer.version] = past
     return advanced(replace(channel, history=history), now)
 
 
@@ -86,7 +79,7 @@ def advanced(channel: ChannelState, now: datetime.datetime) -> ChannelState:
         if offer.version in live:
             history[offer.version] = replace(past, offered_since=past.offered_since or moment)
         else:
-            history[offer.version] = _closed(past, moment)
+            history[offer.version] = closed(past, moment)
     return replace(channel, history=history)
 
 
@@ -96,7 +89,7 @@ def time_offered(
     """Return for how long machines could get a release, up to some time."""
     limit = int(until.timestamp())
     seconds = 0
-    for start, stop in _closed(history, limit).spans:
+    for start, stop in closed(history, limit).spans:
         end = min(stop, limit)
         lost = sum(max(0, min(end, last) - max(start, first)) for first, last in outages)
         seconds += max(0, end - start - lost)
@@ -111,7 +104,8 @@ def _without_future(history: OfferHistory, moment: int) -> OfferHistory:
     return replace(history, spans=spans, offered_since=min(history.offered_since, moment))
 
 
-def _closed(history: OfferHistory, end: int) -> OfferHistory:
+def closed(history: OfferHistory, end: int) -> OfferHistory:
+    """End the current period, if there is one."""
     if not history.offered_since:
         return history
     span = ((history.offered_since, end),) if end > history.offered_since else ()

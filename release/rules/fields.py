@@ -1,13 +1,10 @@
 """The encoding of a channel's state in its TUF roles.
 
-Machines ignore these fields, and older tools keep them. docs/reference/channel-rules.md has the
-format.
+Machines ignore these fields. docs/reference/channel-rules.md has the format.
 
-A channel's *gate* is the checks, days and rebuilders that it requires of a release. A *span* is a
-period in Unix seconds, such as one in which a release was offered. The field `HISTORY` has:
+The field `HISTORY` has:
 
     releases     for each release, its percentage, its spans, and the rules that were waived for it
-                 or that older tools have bypassed
     lifted       the update barriers that were removed on purpose
     abandoned    the versions whose machines a withdrawal has knowingly left without an update
     exemptions   when and why a rule was loosened or overridden
@@ -29,6 +26,7 @@ from release.rules.decisions import PublishedDecisions
 from release.rules.gates import GateRules
 from release.rules.model import Barrier, ChannelState, Exemption, OfferHistory, Span
 from release.rules.record import recorded
+from release.rules.upgrade import upgrade
 from services.lib.release.version import VersionError, parse_version
 from services.lib.trust.errors import MetadataError
 from services.lib.trust.layout import Channel, archive_role, release_role
@@ -53,8 +51,7 @@ _MAX_OUTAGES = 20
 def read_channel(listing: Channel, role: Callable[[str], Targets | None]) -> ChannelState:
     """Return a channel's state, given its verified roles by name. Raises MetadataError.
 
-    `listing` has the channel's releases, as machines read them. A channel that only older tools
-    have changed has no field `RULES`, and so gets no gate and no history.
+    `listing` has the channel's releases, as machines read them.
     """
     # `HISTORY` may be in the archive role. If both roles have a field, the channel's role wins.
     found: dict[str, Any] = {}
@@ -71,7 +68,9 @@ def read_channel(listing: Channel, role: Callable[[str], Targets | None]) -> Cha
             records[offer.version] = record
     channel = ChannelState(listing, pruned=frozenset(pruned), records=records)
     try:
-        return with_fields(channel, found) if RULES in found else channel
+        if RULES in found:
+            channel = with_fields(channel, found)
+        return upgrade(channel, found.get(HISTORY, {}).get("releases", {}))
     except (LookupError, TypeError, ValueError, AttributeError, VersionError) as error:
         message = f"the rules of {listing.name} cannot be read: {error!r}"
         raise MetadataError(message, "newer tools may have written them; pull") from error
@@ -111,7 +110,7 @@ def channel_fields(channel: ChannelState) -> dict[str, Any]:
         ],
     }
     stored = {
-        "releases": {str(v): _history_fields(past) for v, past in (channel.history or {}).items()},
+        "releases": {str(v): _history_fields(past) for v, past in channel.history.items()},
         "lifted": sorted(map(str, channel.lifted)),
         "abandoned": sorted(map(str, channel.abandoned)),
         "exemptions": [asdict(exemption) for exemption in channel.exemptions],
@@ -135,7 +134,7 @@ def with_fields(channel: ChannelState, found: Mapping[str, Any]) -> ChannelState
             Barrier(parse_version(barrier["version"]), parse_version(barrier["needed_from"]))
             for barrier in rules["barriers"]
         ),
-        history=history if HISTORY in found else None,
+        history=history,
         lifted=frozenset(map(parse_version, stored.get("lifted", ()))),
         abandoned=frozenset(map(parse_version, stored.get("abandoned", ()))),
         exemptions=tuple(Exemption(**entry) for entry in stored.get("exemptions", ())),
@@ -161,7 +160,6 @@ def _history_fields(history: OfferHistory) -> dict[str, object]:
     optional = {
         "spans": [list(span) for span in history.spans],
         "offered_since": history.offered_since,
-        "bypassed": list(history.bypassed),
         "waived": list(history.waived),
     }
     return {"rollout": history.rollout, **_without_empty(optional)}
@@ -172,7 +170,6 @@ def _history(found: Mapping[str, Any]) -> OfferHistory:
         int(found["rollout"]),
         tuple((int(start), int(end)) for start, end in found.get("spans", ())),
         int(found.get("offered_since", 0)),
-        tuple(found.get("bypassed", ())),
         tuple(found.get("waived", ())),
     )
 

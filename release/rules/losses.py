@@ -1,8 +1,6 @@
 """What a release may take away from a channel's machines.
 
-A *loss* is something that the machines have and the new release lacks, such as a newer package, a
-commit or a flavor. A *hold* is a brand's committed decision to keep a package at a version. A
-*line* is a brand's own long-term channel. These rules always apply:
+These rules always apply:
 
 - A loss blocks unless a waiver names it, a hold explains it, or it was accepted before.
 - A channel publishes each loss that it accepts, with the reason, in a record called an exemption.
@@ -35,7 +33,7 @@ from services.lib.release.version import Version, parse_version
 from services.lib.text.controls import printable
 
 NO_REASON = "no reason was given"
-"""The published reason if a script passes one of the older flags without `--why`."""
+"""The published reason for an option such as `--allow-regressions` without `--why`."""
 
 # Reads `AcceptedLoss.what`, such as `402.0.0 takes away package:podman (2 -> 1)`.
 _EXEMPTION = re.compile(r"(\d+\.\d\.\d+) takes away (\w+:\S+)(?: \((\S+) -> (\S+)\))?")

@@ -11,7 +11,7 @@ from release.manifest import Policy
 from release.rules.checks import Waiver
 from release.rules.decide import decide
 from release.rules.model import ChannelState, PublishedState
-from release.rules.requests import AddRelease, Loss, Overrides, Proposal, ReleaseFacts, SetRollout
+from release.rules.requests import AddRelease, Loss, Proposal, ReleaseFacts, SetRollout
 from release.rules.routes import update_routes
 from services.lib.release.version import Version
 from services.lib.trust.layout import Blob, Channel, Offer
@@ -51,7 +51,7 @@ class Team:
             Policy(rollout=rollout),
             source,
             ReleaseFacts(losses=losses),
-            Overrides(waiver),
+            waiver,
         )
         change = self.ask(request)
         self.packages[version] = packages

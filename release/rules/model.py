@@ -34,14 +34,12 @@ class OfferHistory:
         rollout: its last percentage.
         spans: the finished periods in which machines were offered it.
         offered_since: the start of the current period in Unix seconds, or 0.
-        bypassed: the rules that older tools got round when they published it.
         waived: what was waived after it had entered the channel, such as the digests of failures.
     """
 
     rollout: int = 100
     spans: tuple[Span, ...] = ()
     offered_since: int = 0
-    bypassed: tuple[str, ...] = ()
     waived: tuple[str, ...] = ()
 
 
@@ -62,7 +60,6 @@ class ChannelState:
         listing: the offers and withdrawals, as machines read them.
         gate: None until a checkout has published requirements.
         lifted: the barriers that were removed on purpose, and that no promotion brings back.
-        history: None until tools that know the rules have changed the channel.
         abandoned: the versions whose machines a withdrawal has stranded on purpose.
         records: what the releases had passed when they entered the channel.
     """
@@ -71,7 +68,7 @@ class ChannelState:
     gate: GateRules | None = None
     barriers: tuple[Barrier, ...] = ()
     lifted: frozenset[Version] = frozenset()
-    history: Mapping[Version, OfferHistory] | None = None
+    history: Mapping[Version, OfferHistory] = field(default_factory=dict)
     abandoned: frozenset[Version] = frozenset()
     exemptions: tuple[Exemption, ...] = ()
     decisions: PublishedDecisions = field(default_factory=PublishedDecisions)
@@ -111,11 +108,11 @@ class ChannelState:
 
     def history_of(self, version: Version) -> OfferHistory:
         """Return what the channel remembers about a release."""
-        return (self.history or {}).get(version) or OfferHistory()
+        return self.history.get(version) or OfferHistory()
 
     def with_history(self, version: Version, history: OfferHistory) -> ChannelState:
         """Return the state with one release's history replaced."""
-        return replace(self, history={**(self.history or {}), version: history})
+        return replace(self, history={**self.history, version: history})
 
     def with_offers(self, changed: Iterable[Offer]) -> ChannelState:
         """Return the state with offers added or replaced."""

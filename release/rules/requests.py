@@ -1,12 +1,10 @@
 """The inputs of the rules: the requests to change a channel, and the facts that go with them.
 
 The rules do no I/O. So a command first collects `ReleaseFacts`, such as test results, and passes
-them in its request, along with the `Overrides` that the user has given. For example, `promote
-402.0.0 beta stable --waive days` becomes an `AddRelease` for stable, with the source beta and a
-waiver of `days`. A request's `Policy` is the percentage and the update barrier that were asked for.
+them in its request, along with the user's `Waiver`. A request's `Policy` is the percentage and the
+update barrier that were asked for.
 
-A *loss* is something that a channel's machines have, and would lose by an update to a new release.
-The rules refuse such a release, unless the user waives each loss by its name, KIND:WHAT. For
+The rules refuse a release with losses, unless the user waives each loss by its name, KIND:WHAT. For
 example, `package:podman` is a downgrade of podman, and `architecture:arm64` is a release that has
 no build for arm64.
 """
@@ -17,7 +15,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 from release.manifest import Policy
-from release.rules.checks import Results, Waiver
+from release.rules.checks import NO_WAIVER, Results, Waiver
 from release.rules.gates import GateRules
 from services.lib.release import variants
 from services.lib.release.version import Version
@@ -27,10 +25,7 @@ PACKAGE, VULNERABILITY, COMMIT, UNKNOWN = "package", "vulnerability", "commit", 
 REGRESSIONS = (PACKAGE, VULNERABILITY, COMMIT, UNKNOWN)
 FLAVOR, ARCHITECTURE, LINE = "flavor", "architecture", "line"
 LOSS_KINDS = (*REGRESSIONS, FLAVOR, ARCHITECTURE, LINE)
-"""The values of KIND. `LINE` is the loss that `Overrides.move_line` describes.
-
-No check has a colon in its name, so the colon tells a waived loss from a waived check.
-"""
+"""The values of KIND. `LINE` is the move of a long-term channel to another BUILD."""
 ANY = "*"
 """The WHAT that stands for every loss of a kind, as in `package:*`."""
 
@@ -105,48 +100,11 @@ FactsLookup = Callable[[str, Offer], ReleaseFacts]
 """Returns what is known about a release that a channel has. It does not fail."""
 
 
-@dataclass(frozen=True, slots=True)
-class Overrides:
-    """What the user has explicitly accepted.
-
-    Attributes:
-        waiver: the names given to `--waive`, and the reason. A name with a colon is a loss.
-        regressions: `--allow-regressions`, which waives every loss of a kind in `REGRESSIONS`.
-        dropped: the architectures and flavors that the release may lack.
-        move_line: whether a brand's long-term channel may get a release with another first number,
-            as from 400.2.1 to 450.0.0.
-
-    The last three are other ways to waive losses. Unlike `waiver`, they need no reason.
-    """
-
-    waiver: Waiver = field(default_factory=Waiver)
-    regressions: bool = False
-    dropped: tuple[str, ...] = ()
-    move_line: bool = False
-
-    @property
-    def for_checks(self) -> Waiver:
-        """The part of the waiver that is about the channel's requirements."""
-        return Waiver(tuple(n for n in self.waiver.names if ":" not in n), self.waiver.reason)
-
-    @property
-    def for_losses(self) -> Waiver:
-        """The waiver of losses, with the three other fields translated into KIND:WHAT names."""
-        names = [name for name in self.waiver.names if ":" in name]
-        names += map(variant_loss, self.dropped)
-        if self.regressions:
-            names += (f"{kind}:{ANY}" for kind in REGRESSIONS)
-        if self.move_line:
-            names.append(f"{LINE}:{ANY}")
-        return Waiver(tuple(names), self.waiver.reason)
-
-
 def variant_loss(name: str) -> str:
     """Return the name of the loss of a variant: `flavor:metal`, or `architecture:arm64`."""
     return f"{FLAVOR if variants.named(name).is_x86 else ARCHITECTURE}:{name}"
 
 
-NO_OVERRIDES = Overrides()
 MISSING_FROM_BACKUP = "Its files were lost when the repository was restored"
 """The reason with which a restore withdraws a release that the backup lacks.
 
@@ -166,7 +124,7 @@ class AddRelease:
     policy: Policy = field(default_factory=Policy)
     source: str = ""
     facts: ReleaseFacts = field(default_factory=ReleaseFacts)
-    overrides: Overrides = NO_OVERRIDES
+    waiver: Waiver = NO_WAIVER
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,7 +135,7 @@ class SetRollout:
     version: Version
     policy: Policy
     facts: ReleaseFacts = field(default_factory=ReleaseFacts)
-    overrides: Overrides = NO_OVERRIDES
+    waiver: Waiver = NO_WAIVER
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,9 +6,6 @@ A *route* is the releases that some of the machines on a version install, in ord
     400.0.0 → 401.0.0 → 402.0.0, for 10 %
     400.0.0 → 401.0.0, for 90 %
 
-Machines are *stranded* if they cannot reach the release that is meant for them, as when its barrier
-was withdrawn.
-
 A rollout selects machines in a fixed order, which is its *cohort*. A hotfix that takes over an
 unfinished rollout keeps that cohort, so it first reaches the machines that have the faulty release.
 """

@@ -6,17 +6,7 @@ asked for and of what machines can get, and checks the rules against that after 
 Each key of `_WEIGHTS` is a method of `_Team`, with its relative frequency. `_RULES` names the
 situations that a search counts, to show that it has reached each.
 
-These terms are used:
-
-- A *gate* is what a channel requires of a new release: passed checks, days in the previous channel,
-  and rebuilders. A *waiver* lets a release in without that.
-- An *offer* is a release in a channel, with the percentage of machines that get it. A release is
-  *paused* at 0 %. A channel's `offers` are newest first. Its `versions` include withdrawn releases.
-- A *barrier* is a release that older machines must install before a later one. A machine is
-  *stranded* if it can no longer get to the newest release, as after the withdrawal of a barrier.
-- A *hotfix* has the first number (`build`) of the release that it fixes, as 400.2.0 for 400.0.0.
-  The channel lts is a *line*: all its releases have the same first number.
-- A machine's `place` is its position in every rollout, from 0 (first) to 1 (last).
+A machine's `place` is its position in every rollout, from 0 (first) to 1 (last).
 """
 
 from __future__ import annotations
@@ -36,7 +26,7 @@ from release.rules.decide import decide
 from release.rules.fields import channel_fields, with_fields
 from release.rules.gates import GateRules
 from release.rules.model import ChannelState, PublishedState
-from release.rules.requests import Loss, Overrides, Proposal, ReleaseFacts
+from release.rules.requests import Loss, Proposal, ReleaseFacts
 from release.rules.result import Outcome, Result
 from release.rules.routes import update_routes
 from release.rules.violations import find_violations
@@ -347,7 +337,7 @@ class _Team:
         )
         waiver = Waiver(("all",), "urgent") if name != "alpha" and self._chance(0.3) else Waiver()
         offer = Offer(version, blob, blob, blob, self.now)
-        request = requests.AddRelease(name, offer, policy, source, facts, Overrides(waiver))
+        request = requests.AddRelease(name, offer, policy, source, facts, waiver)
         own = self._ask(request, version, on_hotfix_branch=version.branch > 0 and not source)
         self._note_barrier(name, barrier, version)
         added = self._channel(name).require(version)
@@ -465,7 +455,7 @@ class _Team:
                 self.counts["rules loosen"] += 1
             if old.listing != new.listing:
                 self._check_machines(old, new, request, subject)
-        for violation in find_violations(self.account.state, {}, self.now):
+        for violation in find_violations(self.account.state, {}):
             assert violation.channel in self.account.damaged, violation
         return own
 

@@ -7,8 +7,8 @@
    image. A promotion to beta boots it, unless that check has a signed result or is waived.
 4. Write the destination's release notes, and publish, in one transaction.
 
-A *line* is a brand's own long-term channel. A machine that is installed from a release which was
-cut for a line takes its updates from that line. So such a release cannot go to any other channel.
+A machine that is installed from a release which was cut for a line takes its updates from that
+line. So such a release cannot go to any other channel.
 """
 
 from __future__ import annotations
@@ -26,9 +26,10 @@ from release.repository.channel_notes import ChannelNotes
 from release.repository.release_files import published_file
 from release.repository.releases import Examine, check_promotion
 from release.repository.resign import require_trusted_signature
+from release.rules.checks import NO_WAIVER, Waiver
 from release.rules.decide import ApprovedChange
 from release.rules.record import Record
-from release.rules.requests import NO_OVERRIDES, AddRelease, Overrides, ReleaseFacts
+from release.rules.requests import AddRelease, ReleaseFacts
 from release.workflows.comparison.changes import channel_notes
 from release.workflows.comparison.guard import Guard
 from release.workflows.cut.checks import (
@@ -53,7 +54,7 @@ class Promotion:
     Attributes:
         guard: compares the release with the destination's releases, to find the fixes that their
             machines would lose. It works in a checkout of `brand`.
-        overrides: the user's exceptions to the rules, such as waivers.
+        waiver: the user's exceptions to the rules.
         policy: the rollout percentage and the update barrier that the user asks for.
     """
 
@@ -62,7 +63,7 @@ class Promotion:
     destination: str
     brand: Brand
     guard: Guard
-    overrides: Overrides = NO_OVERRIDES
+    waiver: Waiver = NO_WAIVER
     policy: Policy = field(default_factory=Policy)
 
 
@@ -121,7 +122,7 @@ def promote(repository: Repository, promotion: Promotion, effects: PromotionEffe
     require_trusted_signature(repository, state, source, version)
     examine = examiner(repository, version, source, destination, guard)
     facts = examine(state)
-    request = AddRelease(destination, offer, promotion.policy, source, facts, promotion.overrides)
+    request = AddRelease(destination, offer, promotion.policy, source, facts, promotion.waiver)
     change = repository.preview(state, request, effects.clock())
     for reason in facts.ignored:
         effects.log(f"not counted: {reason}")
@@ -147,7 +148,7 @@ def promote(repository: Repository, promotion: Promotion, effects: PromotionEffe
         delta_generator=effects.delta_generator,
         examine=examine,
         describe=describe,
-        overrides=promotion.overrides,
+        waiver=promotion.waiver,
     )
     return Promoted(manifest, size, change)
 
@@ -157,7 +158,7 @@ def skipped_checks(state: State, promotion: Promotion) -> tuple[Check[ReleaseFil
 
     A check is returned if the release has ever been in a channel that is exempt from it. For
     example, a release goes from alpha to beta to stable. `boot` is returned for the move to stable
-    too, because older tools may have promoted the release to beta without any check.
+    too, because the release may have entered beta without any check.
     """
     # The channel for which the release was cut, and each channel that has or has had it.
     origins = {promotion.version.channel}

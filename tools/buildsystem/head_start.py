@@ -14,7 +14,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 from tools.debian import commands, lock, toolstree
-from tools.workspace import code_root, repo_root, store_dir
+from tools.workspace import repo_root, store_dir
 
 
 @contextmanager
@@ -25,7 +25,7 @@ def unpacking(sets: Sequence[str]) -> Iterator[None]:
         yield
         return
     # The snapshot archive is left to the steps, which announce it and keep to its rate limit.
-    env = {**os.environ, "PYTHONPATH": str(code_root()), "STRAKE_DEBIAN_SNAPSHOT": "off"}
+    env = {**os.environ, "PYTHONPATH": str(repo_root()), "STRAKE_DEBIAN_SNAPSHOT": "off"}
     argv = [sys.executable, "-s", "-B", "-m", __name__, *missing]
     quiet = subprocess.DEVNULL
     with subprocess.Popen(argv, env=env, stdin=quiet, stdout=quiet, stderr=quiet) as process:

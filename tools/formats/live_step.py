@@ -14,7 +14,8 @@ from __future__ import annotations
 import json
 
 from services.lib.disk import pe
-from tools.brand import load_for_image, loader_release
+from tools.brand import load_for_image
+from tools.brand.image_files import loader_release
 from tools.formats import diskless, initrd_step
 from tools.image import flavor, uki_step
 from tools.image.boot import loaders

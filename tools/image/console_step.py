@@ -20,7 +20,8 @@ from pathlib import Path
 from services.lib.errors import StrakeError
 from services.lib.text import textfile
 from services.lib.web import colours, style_sheet
-from tools.brand import Brand, load_brand, rebrand
+from tools.brand import Brand, load_brand
+from tools.brand.image_files import rebrand
 from tools.image import sysext_step
 from tools.image.rootfs import apply, bytecode
 from tools.image.tree.nodes import Blob, Node, content, file, from_directory

@@ -28,7 +28,7 @@ from services.lib.disk import verity
 from services.lib.proc import run
 from services.lib.release import flavors
 from services.lib.text.sizes import megabytes
-from tools.brand import SLOT_SIZES
+from tools.brand.image_files import SLOT_SIZES
 from tools.image import flavor
 from tools.image.disk import derive, layout
 from tools.image.errors import ImageError

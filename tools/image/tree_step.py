@@ -48,16 +48,8 @@ from pathlib import Path
 from services.lib.release.notices import COMMON, Notice
 from services.lib.text import textfile
 from tools import install_lock
-from tools.brand import (
-    DEFAULT_BRAND,
-    DEFAULT_CONFIG,
-    Brand,
-    load_brand,
-    load_for_image,
-    rebrand,
-    removed_packages,
-    render_files,
-)
+from tools.brand import DEFAULT_BRAND, Brand, load_brand, load_for_image, removed_packages
+from tools.brand.image_files import DEFAULT_CONFIG, rebrand, render_files
 from tools.debian.lock import for_architecture
 from tools.elf.policy import Policy, parse_policy
 from tools.image import flavor, module_bundle, payload_step

@@ -37,7 +37,8 @@ from services.lib.disk import pcr_policy, pe
 from services.lib.proc import run
 from services.lib.secureboot import boot_files
 from services.lib.text import textfile
-from tools.brand import DEFAULT_SLOT_MIB, load_for_image, loader_release
+from tools.brand import DEFAULT_SLOT_MIB, load_for_image
+from tools.brand.image_files import loader_release
 from tools.image import flavor
 from tools.image.boot import authenticode, bios, cmdline, loaders, signatures
 from tools.image.errors import ImageError

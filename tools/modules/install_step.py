@@ -25,7 +25,8 @@ from cryptography import x509
 from services.lib.certificates.der import certificate_fields
 from services.lib.release.notices import Notice
 from services.lib.text import textfile
-from tools.brand import Brand, load_brand, rebrand
+from tools.brand import Brand, load_brand
+from tools.brand.image_files import rebrand
 from tools.image import module_bundle
 from tools.image.boot import authenticode, signatures
 from tools.image.metal_base_step import index_files, kernel_release

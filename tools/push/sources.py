@@ -16,7 +16,8 @@ from pathlib import Path
 
 from services.lib.release import flavors
 from services.lib.release.variants import Variant
-from tools.brand import Brand, load_brand, rebrand
+from tools.brand import Brand, load_brand
+from tools.brand.image_files import rebrand
 
 BRANDS = "os/brands"
 EXECUTABLE, LINK = "+x", "+link"

@@ -16,7 +16,7 @@ REQUEST = re.compile(r"\.(TH|SH|PP|TP|B|nf|fi)\b")
 
 
 def test_every_command_has_a_page(tmp_path: Path) -> None:
-    done = call("manual", "--directory", str(tmp_path))
+    done = call("man-pages", "--directory", str(tmp_path))
     names = {path.name for path in (tmp_path / "man1").iterdir()}
     assert f"wrote {len(names)} pages to" in done.output
     assert {"strake.1", "strake-try-cluster.1", *(f"strake-{name}.1" for name in COMMANDS)} <= names

@@ -3,7 +3,8 @@
 The parts, from top to bottom:
 
     cut, hotfix        publish a release of the current commit; branch off a published one
-    channels           `channels`, `promote`, `rollout`, `withdraw` and `refresh`
+    promote, refresh   `promote`, `rollout` and `withdraw`; renew the metadata
+    channels           shows the channels
     rules              shows or changes the published rules
     qualify, gate      run a channel's checks; the gate of a channel, as `cut` and `promote` use it
     keys, add_channel  the key ceremony; `keys add-channel`

@@ -1,9 +1,4 @@
-"""`./strake publish-advisories`: publish the VEX documents and advisories of channels.
-
-A *decision* is the vendor's verdict on a vulnerability, in the brand's audit.toml. A published
-decision that a later run leaves out is *retracted*. The audit's *feeds* are its inputs, such as
-Debian's security tracker. A *gap* is a limit of one release's audit, and is printed as a warning.
-"""
+"""`./strake publish-advisories`: publish the VEX documents and advisories of channels."""
 
 from __future__ import annotations
 

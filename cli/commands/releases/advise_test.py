@@ -8,7 +8,7 @@ from click.testing import CliRunner
 
 from cli.commands.releases.advise import publish_advisories
 from cli.commands.releases.audit import audit
-from cli.commands.releases.channels import refresh
+from cli.commands.releases.refresh import refresh
 from cli.options.release_options import now
 from release.assurance.audit import settings
 from release.assurance.audit import testkit as kit

@@ -1,9 +1,5 @@
 """`./strake audit`: list the known vulnerabilities of channels, releases or the work tree.
 
-A *decision* is the vendor's verdict on a vulnerability, in audit.toml. The *feeds* are the lists of
-vulnerabilities, such as Debian's security tracker. A *variant* is one flavor for one architecture:
-`default`, `metal` or `arm64`. A *hold* keeps a package at its version.
-
 The *baseline* is what the repository has already published: advisories and decisions. Without
 `--force`, the audit refuses two kinds of input that could make it pass wrongly:
 

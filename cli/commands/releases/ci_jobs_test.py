@@ -257,7 +257,7 @@ def test_a_release_and_an_emergency_on_hosted_runners(project, monkeypatch, tmp_
     assert [len(channel["withdrawn"]) for channel in channels.values()] == [1, 1, 1]
 
     later = datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=70)
-    monkeypatch.setattr("cli.commands.releases.channels.now", lambda: later)
+    monkeypatch.setattr("cli.commands.releases.refresh.now", lambda: later)
     assert run("refresh", scheduled=True) == {"online-1"}
     assert run("renew", scheduled=True) == {"alpha-1", "beta-1"} | stable
 

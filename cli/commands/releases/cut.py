@@ -2,13 +2,6 @@
 
 `release.workflows.cut` does the work. This module gives it the real builds, boots and signers, and
 then tags the commit and prints the result.
-
-A hotfix branch starts at the commit of a published release, which may be so old that the current
-code cannot build it. Such a branch is an *older tree*, and `cut_older_tree` builds it with the
-branch's own commands.
-
-`checkout.own` is the git repository that the user works in, and `checkout.built` is the tree that
-is built. They differ in a product, which is a brand in a repository of its own.
 """
 
 from __future__ import annotations
@@ -33,7 +26,8 @@ from cli.commands.releases.effects import (
     verbose_option,
 )
 from cli.commands.releases.gate import (
-    parse_overrides,
+    flagged_losses,
+    parse_waiver,
     print_admission,
     staged_qualifier,
     waiver_options,
@@ -75,10 +69,8 @@ from release.workflows import cut as cuts
 from release.workflows.comparison.guard import Guard
 from release.workflows.cut.boot import boot_problems
 from release.workflows.cut.cut import hold_check, plan_cut
-from release.workflows.cut.older_tree import cut_older_tree, with_gate_waived
 from release.workflows.cut.push import push_commit, require_pushable
 from release.workflows.hotfix import contents
-from release.workflows.hotfix.carry import Tools
 from release.workflows.hotfix.checkout import Checkout
 from release.workflows.qualify import runs
 from release.workflows.sources import archive
@@ -181,15 +173,14 @@ def cut(
     selected = load_brand(brand_dir(brand))
     repo = open_or_create_repository(repository, keys, brand)
     require_channel(channel, selected, repo.keys.keyring)
-    overrides = parse_overrides(
-        waive,
-        why,
+    losses = flagged_losses(
         regressions=allow_regressions,
         dropped=dropped + dropped_flavors,
         # A long-term channel normally stays on one first number, such as 400.x. An explicit
         # --version allows it to change to another, such as 500.x.
         move_line=bool(requested),
     )
+    waiver = parse_waiver(waive, why, losses)
     say, detail = log_without_repeats(), detail_log(verbose)
     checkout = open_checkout(root, brand)
     if not (new_repository or repo.store.exists()):
@@ -206,15 +197,8 @@ def cut(
         version=parse_version(requested) if requested else None,
         policy=Policy(parse_version(barrier) if barrier else None, rollout),
         guard=Guard(repo.store, checkout, say),
-        overrides=overrides,
+        waiver=waiver,
     )
-    # An older tree is recognised by its release commands, which `Tools` describes. They are from
-    # before the support for long-term channels, which the code calls lines.
-    is_older_tree = not Tools.at(checkout.built, "HEAD").has_lines
-    if is_older_tree:
-        # Such old commands may be unable to run the checks that the channel requires (its gate).
-        # If the user has started the hotfix with --without-gate, the cut waives all these checks.
-        request = with_gate_waived(request, checkout.own.root)
     _confirm_branch(checkout, channel, may_ask=not dry_run)
     if dry_run:
         version, change = plan_cut(request)
@@ -241,7 +225,7 @@ def cut(
             generate_delta=partial(_generate_delta, say, bar),
             archive=lambda: _archive(root, selected, repo, detail),
             restore=lambda: _restore(checkout, selected, repo),
-            qualify=staged_qualifier(repo, checks, request.overrides.waiver, verbose=verbose),
+            qualify=staged_qualifier(repo, checks, waiver, verbose=verbose),
         )
         if push:
             # A hold keeps a Debian package at its version. A colleague may push a new hold to
@@ -251,11 +235,7 @@ def cut(
             effects = replace(
                 effects, push=lambda commit: push_commit(checkout.own, checkout.find(commit), check)
             )
-        if is_older_tree:
-            options = ["--trust-config", str(trust_config)] if trust_config else []
-            result = cut_older_tree(request, effects, options)
-        else:
-            result = cuts.cut(request, effects)
+        result = cuts.cut(request, effects)
     tag = _tag(checkout, selected, result, repo)
     if tag:
         detail(f"tagged the commit as {tag}")

@@ -52,7 +52,7 @@ def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Repository:
     monkeypatch.setenv("STRAKE_CALLER_DIR", str(tmp_path))
     monkeypatch.setenv("STRAKE_REPOSITORY", "repository")
     monkeypatch.setenv("STRAKE_KEYS", "keys")
-    monkeypatch.setattr("cli.commands.releases.channels.boot_problems", lambda _: ())
+    monkeypatch.setattr("cli.commands.releases.promote.boot_problems", lambda _: ())
     made = Repository(tmp_path / "repository", make_keys(tmp_path / "keys", now()))
     refresh(made, now())
     for version in (ONE, TWO, THREE):

@@ -1,10 +1,7 @@
-"""The command line's side of a channel's *gate*: what it requires before a release may enter.
+"""The command line's side of a channel's gate.
 
 This module has the options that waive a requirement, and prints what admitted a release. It also
 runs the gate's checks for a cut that goes directly into a gated channel, such as stable.
-
-A *loss* is something that the channel's machines have and the release would take away, such as a
-package's newer version or a flavor. It is waived as KIND:NAME, as in `--waive package:podman`.
 """
 
 from __future__ import annotations
@@ -29,7 +26,7 @@ from release.rules.checks import Waiver
 from release.rules.gates import stricter
 from release.rules.policy import EXEMPT, QualificationPolicy
 from release.rules.record import Record
-from release.rules.requests import LOSS_KINDS, Overrides
+from release.rules.requests import ANY, LINE, LOSS_KINDS, REGRESSIONS, variant_loss
 from release.workflows.qualify import runs
 from release.workflows.qualify.definitions import jobs_for
 from release.workflows.qualify.signer import qualifier
@@ -52,32 +49,18 @@ def waiver_options(function: _Command) -> _Command:
     )(why(function))
 
 
-def parse_overrides(
-    waive: Sequence[str],
-    why: str,
-    *,
-    regressions: bool = False,
-    dropped: tuple[str, ...] = (),
-    move_line: bool = False,
-) -> Overrides:
-    """Return what the user has accepted with `--waive` and the options that stand for it.
+def parse_waiver(waive: Sequence[str], why: str, losses: Sequence[str] = ()) -> Waiver:
+    """Return the waiver for the values of `--waive` and `--why`.
 
-    Args:
-        waive: the values of `--waive`, each of which may be a list with commas.
-        why: the value of `--why`.
-        regressions: `--allow-regressions`, which accepts every loss except those that `dropped` and
-            `move_line` are for.
-        dropped: the architectures and flavors that the channel has, and that the release may lack
-            (`--drop-architecture`, `--drop-flavor`).
-        move_line: whether a long-term channel may move to another BUILD, as from 400.x to 500.x.
+    `losses` are waived too, and need no reason. See `flagged_losses`.
 
     Raises:
         click.UsageError, RefusedError: a loss is misspelled, or the reason is missing or needless.
     """
-    if why and not (waive or regressions or dropped or move_line):
+    if why and not (waive or losses):
         raise click.UsageError("--why is the reason for --waive")
     names = tuple(name.strip() for listed in waive for name in listed.split(","))
-    waiver = Waiver(names, " ".join(replace_unprintable(why).split()))
+    waiver = Waiver((*names, *losses), " ".join(replace_unprintable(why).split()))
     for name in names:
         kind, colon, what = name.partition(":")
         if not colon:
@@ -87,7 +70,19 @@ def parse_overrides(
             raise click.UsageError(f"{name!r} is not KIND:NAME of a loss; the kinds are {kinds}")
         if not waiver.reason:
             raise RefusedError("a waiver needs a reason", "give one with --why")
-    return Overrides(waiver, regressions=regressions, dropped=dropped, move_line=move_line)
+    return waiver
+
+
+def flagged_losses(
+    *, regressions: bool, dropped: Sequence[str] = (), move_line: bool = False
+) -> list[str]:
+    """Translate `--allow-regressions`, the `--drop-` options and `--move-line` into losses."""
+    losses = [variant_loss(name) for name in dropped]
+    if regressions:
+        losses += (f"{kind}:{ANY}" for kind in REGRESSIONS)
+    if move_line:
+        losses.append(f"{LINE}:{ANY}")
+    return losses
 
 
 def staged_qualifier(

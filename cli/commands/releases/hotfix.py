@@ -39,15 +39,8 @@ def _complete(context: click.Context, parameter: click.Parameter, prefix: str) -
 @click.argument("release", metavar="CHANNEL|VERSION", shell_complete=_complete)
 @click.option(
     "--channel",
-    "--for",
-    "channel",
     type=CHANNEL,
     help="The channel to cut the hotfix for.  [default: the release's own]",
-)
-@click.option(
-    "--without-gate",
-    is_flag=True,
-    help="Allow a hotfix without the channel's checks, if the release is too old to run them.",
 )
 @repository_option
 @keys_option
@@ -55,7 +48,6 @@ def _complete(context: click.Context, parameter: click.Parameter, prefix: str) -
 def hotfix(
     release: str,
     channel: str | None,
-    without_gate: bool,
     repository: Path | None,
     keys: Path | None,
     brand: str,
@@ -81,9 +73,7 @@ def hotfix(
         if isinstance(name, str):
             require_channel(name, own, repo.keys.keyring)
     checkout = open_checkout(repo_root(), brand)
-    request = Request(
-        checkout, own, repo, wanted, store_dir(), channel=channel or "", without_gate=without_gate
-    )
+    request = Request(checkout, own, repo, wanted, store_dir(), channel=channel or "")
     started = start(request, log)
     warn_if_unsupported(own, started.channel, now())
     if as_json:
@@ -99,17 +89,13 @@ def hotfix(
 
 
 def _print_next_steps(started: Started, keyring: Keyring, *, is_product: bool) -> None:
-    """Suggest how to add the fix, to publish it, and to leave the branch.
-
-    `started.tools` says what the commands of the release's own, older commit can do.
-    """
+    """Suggest how to add the fix, to publish it, and to leave the branch."""
     suggest("add the fix", command="git cherry-pick -x COMMIT", err=True)
-    if started.tools.has_bump:
-        suggest("or update a package", command="./strake bump --only NAME", err=True)
+    suggest("or update a package", command="./strake bump --only NAME", err=True)
     if is_product:
         suggest("or take a fixed base", command="./strake base update VERSION", err=True)
     suggest("then publish it", command=f"./strake cut {started.channel}", err=True)
-    if keyring.qualification and started.tools.has_gate:
+    if keyring.qualification:
         # A release that is cut directly into the channel has not waited in an earlier one, and no
         # rebuilder has seen it. If the channel requires either, the cut needs a waiver.
         rules = keyring.qualification.rules(started.channel)

@@ -1,10 +1,4 @@
-"""`./strake keys`: create, sign and rotate TUF root and targets metadata (the key ceremony).
-
-The root and targets keys are kept offline. Any change to the keys is written as a *draft*: the next
-version of the root or targets metadata. A draft is complete when enough holders of those keys have
-signed it. The *online* keys, such as those of the channels, sign each release. A keyring's *policy*
-names the checks that a release must pass before it enters beta or stable.
-"""
+"""`./strake keys`: create, sign and rotate TUF root and targets metadata (the key ceremony)."""
 
 from __future__ import annotations
 

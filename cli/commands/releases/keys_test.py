@@ -62,7 +62,7 @@ def test_a_new_brand_releases_without_any_key_file(tree, service):
     certificate = load_certificate(tree.brand.keys.secure_boot_certificate)
     certificate.verify_directly_issued_by(certificate)
     version = json.loads(ok("cut", "alpha", "--json").stdout)["version"]
-    ok("qualify", version, "--for", "beta")
+    ok("qualify", version, "--channel", "beta")
     ok("promote", version, "alpha", "beta")
     ok("verify")
     assert len(set(service.signed)) == len(service.keys) == 7
@@ -72,7 +72,7 @@ def test_an_existing_repository_moves_and_its_releases_still_verify(tree, keyrin
     keyring.write_bytes(b"# Ours.\r\n" + keyring.read_bytes().replace(b"\n", b"\r\n"))
     sign_and_commit(tree)
     version = json.loads(ok("cut", "alpha", "--json").stdout)["version"]
-    ok("qualify", version, "--for", "beta")
+    ok("qualify", version, "--channel", "beta")
     assert "alpha-2 replaces alpha-1" in ok("keys", "replace", "--service", service.PREFIX).output
     assert "already" in ok("keys", "replace", "--service", service.PREFIX).output
     assert keyring.read_bytes().startswith(b"# Ours.\r\n")

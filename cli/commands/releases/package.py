@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import tempfile
 from pathlib import Path
 
@@ -16,13 +15,12 @@ from release.contents.wheel import contents
 from release.contents.wheel.names import installed_name
 from release.contents.wheel.tree import source_archive
 from services.etcd.compiled_modules import MODULES
-from services.lib import proc
 from services.lib.cli.table import table_row
 from services.lib.files import sha256, write
 from tools.buildsystem.cache import content_key, create_once
 from tools.native import compiler
 from tools.native.interpreters import Interpreter, installed_interpreter
-from tools.workspace import cache_dir, code_root, repo_root, store_dir
+from tools.workspace import cache_dir, repo_root, store_dir
 
 
 @click.command()
@@ -62,9 +60,6 @@ def make_packages(
         StrakeError: the sources cannot be packaged or compiled.
     """
     root, cache = repo_root(), cache_dir()
-    if root != code_root():  # Only an old release's own tools know the layout of its sources.
-        proc.run([root / "strake", "package"], base=os.environ, output=proc.Output.INTERACTIVE)
-        return sorted((root / "dist" / PACKAGES).iterdir())
     strake = contents.strake(root, prepare(root, cache), source_archive(root))
     wheels = [
         strake.pure(),

@@ -15,7 +15,7 @@ from services.lib.release.version import Version
 @pytest.fixture
 def tree(tmp_path, monkeypatch):
     made = small_tree(tmp_path, monkeypatch)
-    for module in ("cut", "channels"):
+    for module in ("cut", "promote"):
         monkeypatch.setattr(f"cli.commands.releases.{module}.now", lambda: NOW)
     monkeypatch.setenv("STRAKE_KEYS", str(tmp_path / "keys"))
     monkeypatch.setenv("STRAKE_REPOSITORY", str(tmp_path / "repository"))
@@ -49,7 +49,7 @@ def test_the_published_disk_must_boot(tree, monkeypatch):
         booted.append((directory / "disk.raw.zst").read_bytes())
         return ()
 
-    monkeypatch.setattr("cli.commands.releases.channels.boot_problems", boot)
+    monkeypatch.setattr("cli.commands.releases.promote.boot_problems", boot)
     assert call("promote", "324.0.0", "alpha", "beta").exit_code == 0
     assert booted == [b"disk 324.0.0"] * 2  # the default flavor, and metal
     assert _held("beta") == ["324.0.0"]

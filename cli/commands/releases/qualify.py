@@ -1,9 +1,7 @@
 """`./strake qualify`: run a channel's checks on a published release, or on the work tree.
 
-A channel's *gate* is the checks that it requires: those that the repository has published, and
-those of this checkout's *policy* in keyring.toml. A `Job` is one check. A `Run` executes jobs and
-gives the `finding`, or state, of each. Its `result_log` signs the results and adds them to the
-repository.
+A `Job` is one check. A `Run` executes jobs and gives the `finding`, or state, of each. Its
+`result_log` signs the results and adds them to the repository.
 """
 
 from __future__ import annotations
@@ -142,8 +140,6 @@ def _parse_shard(
 @click.argument("destination", required=False, type=ChannelName(GATED), metavar="[CHANNEL]")
 @click.option(
     "--channel",
-    "--for",
-    "channel",
     type=ChannelName(GATED),
     help="Alternative to CHANNEL.  [default: the release's next one, or beta]",
 )

@@ -40,7 +40,17 @@ class Checks:
 @pytest.fixture
 def ungated(tmp_path, monkeypatch):
     made = small_tree(tmp_path, monkeypatch)
-    for module in ("cut", "channels", "export_oci", "keys", "qualify", "rules", "verify"):
+    for module in (
+        "cut",
+        "channels",
+        "promote",
+        "refresh",
+        "export_oci",
+        "keys",
+        "qualify",
+        "rules",
+        "verify",
+    ):
         monkeypatch.setattr(f"cli.commands.releases.{module}.now", lambda: NOW)
     monkeypatch.setenv("STRAKE_KEYS", str(tmp_path / "keys"))
     monkeypatch.setenv("STRAKE_REPOSITORY", str(tmp_path / "repository"))
@@ -427,7 +437,7 @@ def test_a_change_can_pass_without_the_released_samples(tree, checks, monkeypatc
 
 def test_a_timer_qualifies_the_newest_release(tree, tmp_path):
     _ok("cut", "alpha")
-    script = _ok("qualify", "--for", "beta", "--shard", "1/2", "--daily", "systemd").stdout
+    script = _ok("qualify", "--channel", "beta", "--shard", "1/2", "--daily", "systemd").stdout
     assert f"{tree.root}/strake qualify --newest --channel beta --brand strake --repos" in script
     assert "--shard 1/2\n" in script
     assert "enable --now qualify-strake-beta.timer" in script
@@ -445,7 +455,7 @@ def test_bad_input_is_named(tree, checks):
         ("9.0.0",): "no channel contains 9.0.0",
         (FIRST, "--only", "bot"): "did you mean boot",
         (FIRST, "--shard", "3/2"): "such as 1/3",
-        (FIRST, "--for", "alpha"): "is not one of",
+        (FIRST, "--channel", "alpha"): "is not one of",
         (FIRST, "--changed-since", "HEAD"): "only for the work tree",
         ("--changed-since", "nowhere"): "nowhere is not a commit",
     }.items():

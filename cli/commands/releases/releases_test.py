@@ -31,7 +31,7 @@ def published(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Repository:
     monkeypatch.setenv("STRAKE_REPOSITORY", "repository")
     monkeypatch.setenv("STRAKE_KEYS", "keys")
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
-    monkeypatch.setattr("cli.commands.releases.channels.boot_problems", lambda _: ())
+    monkeypatch.setattr("cli.commands.releases.promote.boot_problems", lambda _: ())
     repository = Repository(tmp_path / "repository", make_keys(tmp_path / "keys", now()))
     refresh(repository, now())
     for version in (ONE, TWO):
@@ -353,7 +353,7 @@ def test_jobs_with_one_key_each_recover_expired_channels(published, tmp_path, mo
         return said
 
     assert "stable cannot be renewed" in job("alpha", "--channel", "stable", fails=StrakeError)
-    monkeypatch.setattr("cli.commands.releases.channels.now", lambda: later)
+    monkeypatch.setattr("cli.commands.releases.refresh.now", lambda: later)
     assert "alpha cannot be renewed" in job("", fails=StrakeError)
     assert published.state().timestamp.signed.expires > later
     for name in ("stable", "beta", "alpha"):

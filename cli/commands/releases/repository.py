@@ -1,8 +1,4 @@
-"""`./strake repository`: configure a repository, check it from outside, or move it.
-
-A *served copy* is a mirror of the repository that machines read, and that every change updates.
-To *prune* an old release is to take its images out of the metadata, as `--keep-releases` asks.
-"""
+"""`./strake repository`: configure a repository, check it from outside, or move it."""
 
 from __future__ import annotations
 
@@ -274,9 +270,6 @@ def probe(
     files = _check(opened, opened.store, url, err=as_json)
     if as_json:
         click.echo(json.dumps({"public_url": url, "files": files, "restored": restored}, indent=2))
-
-
-repository.add_command(probe, "check")  # Its former name still works.
 
 
 @repository.command()

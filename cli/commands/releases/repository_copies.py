@@ -1,6 +1,5 @@
 """`./strake repository copy`, `restore` and `resign`: mirrors, backups and recovery.
 
-A *served copy* is a mirror of the repository that machines read, and that every change updates.
 The *package archive* has the Debian packages of past releases. Only a backup includes it.
 """
 

@@ -26,7 +26,16 @@ ONE, TWO = "324.0.0", "324.0.1"
 @pytest.fixture
 def tree(tmp_path, monkeypatch):
     made = small_tree(tmp_path, monkeypatch)
-    modules = ("cut", "channels", "repository", "reproduce_release", "verify", "export_oci")
+    modules = (
+        "cut",
+        "channels",
+        "promote",
+        "refresh",
+        "repository",
+        "reproduce_release",
+        "verify",
+        "export_oci",
+    )
     for module in (*(f"commands.releases.{name}" for name in modules), "options.repository_reader"):
         monkeypatch.setattr(f"cli.{module}.now", lambda: NOW)
     monkeypatch.setenv("STRAKE_KEYS", str(tmp_path / "keys"))
@@ -78,7 +87,7 @@ def test_a_repository_moves_and_every_command_follows(tree, bucket, tmp_path, mo
     assert "retention has removed" in ok("verify").stdout
     assert "were removed" in (top / f"releases/alpha/{ONE}.html").read_text()
     assert "damaged" not in (top / "index.html").read_text()
-    assert "honours conditional writes" in ok("repository", "check").stdout
+    assert "honours conditional writes" in ok("repository", "probe").stdout
     assert json.loads(ok("repository", "probe", "--json").stdout)["files"] > 0
     assert "timestamp" in json.loads(ok("refresh", "--json").stdout)["signed"]
 
@@ -122,21 +131,21 @@ def test_a_check_finds_lost_files_and_ignored_ranges(tree, bucket, tmp_path, mon
     monkeypatch.setenv("STRAKE_REPOSITORY", url)
     top = path_at(url)
     with public_url(top.bucket.read, ranges=False) as other:
-        error = call("repository", "check", "--public-url", f"{other}/os").exception
+        error = call("repository", "probe", "--public-url", f"{other}/os").exception
     assert "ignores range requests" in error.message
     with public_url(top.bucket.read, open_ranges=False) as other:
-        error = call("repository", "check", "--public-url", f"{other}/os").exception
+        error = call("repository", "probe", "--public-url", f"{other}/os").exception
     assert "DefaultServiceVersion" in error.hint
 
     lost = next(top.glob("targets/alpha/*/*.efi"))
     lost.unlink()
-    assert f"itself has lost {lost}" in call("repository", "check").exception.message
+    assert f"itself has lost {lost}" in call("repository", "probe").exception.message
     copy = old / lost.relative_to(top)
     data = copy.read_bytes()
     copy.write_bytes(b"x" * len(data))
-    assert "damaged" in call("repository", "check", "--restore-from", str(old)).exception.message
+    assert "damaged" in call("repository", "probe", "--restore-from", str(old)).exception.message
     copy.write_bytes(data)
-    assert "restored 1 file" in ok("repository", "check", "--restore-from", old).stdout
+    assert "restored 1 file" in ok("repository", "probe", "--restore-from", old).stdout
     assert lost.read_bytes() == data
 
 
@@ -156,7 +165,7 @@ def test_a_signature_from_the_future_can_be_replaced(tree, monkeypatch):
     before = json.loads(ok("channels", "--json").stdout)["expires"]
     with monkeypatch.context() as patch:
         patch.setattr(
-            "cli.commands.releases.channels.now", lambda: NOW + datetime.timedelta(days=80)
+            "cli.commands.releases.refresh.now", lambda: NOW + datetime.timedelta(days=80)
         )
         ok("refresh")
     error = call("refresh").exception

@@ -1,9 +1,5 @@
 """`./strake reproduce VERSION`: rebuild a published release and sign a statement about it.
 
-A *rebuilder* is someone who repeats a release's build. Their signed *statement* says which
-artifacts came out bit-identical. A `Tally` counts, for each artifact, the trusted keys that have
-stated this.
-
 Without `--key`, the statement is signed with the publisher's own key, the *artifacts key*. That
 statement is stored, but not counted, because the publisher's rebuild is not an independent one.
 """

@@ -1,12 +1,4 @@
-"""`./strake rules`: show or change the rules that a repository has published.
-
-A channel's *gate* is what a release needs to enter it: passed checks, days of waiting, and
-rebuilders. `channel.gate` is the published gate, or None if there is none yet. `gates` has the
-gates in this checkout's keyring, by channel.
-
-A *barrier* is a version that older machines must install before they get a later release. An
-*exemption* is the published record of an exception to the rules, with the reason that was given.
-"""
+"""`./strake rules`: show or change the rules that a repository has published."""
 
 from __future__ import annotations
 
@@ -30,7 +22,6 @@ from release.rules.fields import RULES, channel_fields
 from release.rules.gates import GateRules, loosenings, stricter
 from release.rules.model import ChannelState
 from release.rules.requests import ChangeRules
-from release.rules.violations import caught_up
 from services.lib.release.version import parse_version
 
 
@@ -81,9 +72,7 @@ def rules(
     if barriers and (publish or not channels):
         raise click.UsageError("--remove-barrier needs a CHANNEL, and excludes --publish")
     repo = open_repository(repository, keys, brand)
-    # Older versions of these tools keep no record of the rules. `caught_up` fills in what they have
-    # done to the channels, such as the barriers that they have set.
-    published, gates = caught_up(repo.published(repo.state(), now()), now()), repo.gates()
+    published, gates = repo.published(repo.state(), now()), repo.gates()
     chosen = [published.channel(name) for name in dict.fromkeys(channels or published.channels)]
     if publish or loosen or barriers:
         # --remove-barrier changes every chosen channel. The other flags change only the channels

@@ -5,6 +5,7 @@ import json
 import re
 import shutil
 import subprocess
+import sys
 from dataclasses import replace
 from pathlib import Path
 
@@ -14,10 +15,7 @@ from release.repository import Store, settings
 from release.repository.documents import with_offer
 from release.repository.edit import Edit
 from release.rules.result import Outcome
-from release.source_tree.git import WorkTree
 from release.testkit import channel_of
-from release.workflows.hotfix.carry import Tools, carry
-from release.workflows.hotfix.checkout import Checkout
 from release.workflows.hotfix.testkit import Vendor
 from release.workflows.qualify.verdict import Verdict
 from services.lib.trust import RollbackError
@@ -114,7 +112,7 @@ def test_a_colleague_who_has_not_pulled(vendor, failing, tmp_path):
     vendor.tree.write(SCRIPT, "exit 1\n")
     add_rules(vendor, TILL)
     failing.add("till")
-    vendor.refused("qualify 324.0.0 --for beta")
+    vendor.refused("qualify 324.0.0 --channel beta")
     git("switch", "-q", "stale")
     assert "till: failed" in vendor.refused("promote 324.0.0 alpha beta")
     assert "although its check till has failed" in vendor.refused("verify")
@@ -123,18 +121,20 @@ def test_a_colleague_who_has_not_pulled(vendor, failing, tmp_path):
     git("switch", "-q", "main")
     assert "beta takes stricter rules" in vendor.run("refresh")
     git("switch", "-q", "stale")
-    assert "published definition of till" in vendor.refused("qualify 324.0.0 --for beta --retry")
+    assert "published definition of till" in vendor.refused(
+        "qualify 324.0.0 --channel beta --retry"
+    )
     assert "is behind main" in vendor.refused("rules --loosen --why mine")
 
     git("switch", "-q", "main")
     failing.clear()
     vendor.tree.write(SCRIPT, "exit 0\n")
-    assert "uncommitted" in vendor.refused("qualify 324.0.0 --for beta --retry")
+    assert "uncommitted" in vendor.refused("qualify 324.0.0 --channel beta --retry")
     git("commit", "-qam", "Repair the check")
     assert "another definition of the check till" in vendor.refused("rules --publish")
     vendor.run("rules --loosen --why repaired")
     assert "(repaired)" in vendor.run("rules beta")
-    vendor.run("qualify 324.0.0 --for beta --retry")
+    vendor.run("qualify 324.0.0 --channel beta --retry")
     assert "passed after a retry: till" in vendor.run("promote 324.0.0 alpha beta")
     failing.add("boot")
     assert "failed: boot" in vendor.refused("qualify 324.0.0 --only boot --again")
@@ -155,19 +155,19 @@ def test_a_clone_behind_its_origin_publishes_no_rules(vendor, tmp_path):
 
 def test_time_without_a_valid_timestamp_and_old_passes_do_not_count(vendor):
     add_rules(vendor, f"{TILL}max_age_days = 1\n[qualification.beta]\ndays = 3\n")
-    vendor.run("qualify 324.0.0 --for beta")
+    vendor.run("qualify 324.0.0 --channel beta")
     vendor.now += datetime.timedelta(days=10)
     vendor.run("refresh")
     refusal = vendor.refused("promote 324.0.0 alpha beta")
     assert "timestamp had expired" in refusal and "counts for 1 day" in refusal
     vendor.next_day()
-    vendor.run("qualify 324.0.0 --for beta")
+    vendor.run("qualify 324.0.0 --channel beta")
     vendor.run("promote 324.0.0 alpha beta")
 
 
 def test_a_barrier_and_a_staged_rollout_outlast_a_hotfix(vendor, failing, tmp_path):
     release(vendor)
-    release(vendor, "--rollout 10 --floor 325.0.0")
+    release(vendor, "--rollout 10 --barrier 325.0.0")
     assert "machines on 324.0.0 have no path" in vendor.refused("withdraw 325.0.0 --why bad")
     vendor.run("hotfix stable")
     before = (tmp_path / "repository/metadata/timestamp.json").read_bytes()
@@ -187,7 +187,7 @@ def test_a_barrier_and_a_staged_rollout_outlast_a_hotfix(vendor, failing, tmp_pa
         assert in_rollout(machine, fix) == in_rollout(machine, replace(base, rollout=10))
 
     repository = vendor.tree.request().repository
-    with repository.store.transaction() as transaction:  # as older tools do
+    with repository.store.transaction() as transaction:
         edit = Edit(repository.store, repository.keys, transaction, vendor.now)
         forgetful = replace(edit.state.channel("stable").current, barrier=None)
         edit.set_releases("stable", with_offer(edit.releases("stable"), "stable", forgetful))
@@ -279,20 +279,19 @@ def test_merging_a_newer_strake(vendor, tmp_path):
     assert vendor.held("alpha")[0] == "325.0.1"
 
 
-def test_an_old_release_hands_its_commands_to_the_current_tools(vendor):
-    tree = vendor.tree
-    tree.write("strake", "#!/bin/sh\necho old $1\n")
-    (tree.root / "strake").chmod(0o755)
-    for name in ("cut", "hotfix", "qualification", "bump", "keys/service"):
-        vendor.commit("Have the old commands", f"release/{name}/__init__.py")
+def test_a_release_whose_machines_cannot_choose_a_channel_is_marked(vendor, monkeypatch):
+    monkeypatch.setattr(sys.modules["release.workflows.cut.cut"], "CHOOSES_CHANNEL", "unknown")
     vendor.run("cut alpha")
     assert "its images follow alpha" in vendor.run(f"promote 324.0.1 alpha stable {URGENT}")
-    assert "follows alpha" in tree.root.with_name("repository").joinpath("index.html").read_text()
-    vendor.commit("Upgrade", "strake", "#!/bin/sh\necho new $1 $STRAKE_HOTFIX_TREE\n")
-    vendor.run("hotfix stable")
-    said = subprocess.check_output("./strake cut; ./strake bump", shell=True, cwd=tree.root)
-    assert said.decode() == f"new cut {tree.root}\nold bump\n"
-    assert tree.git("status", "-s") == ""
+    page = vendor.tree.root.with_name("repository") / "index.html"
+    assert "follows alpha" in page.read_text()
+
+
+def test_a_release_whose_commands_know_no_rules_gets_no_hotfix(vendor):
+    vendor.commit("Have the old commands", "release/cut/__init__.py")
+    release(vendor)
+    assert "cannot get a hotfix" in vendor.refused("hotfix stable")
+    assert vendor.tree.git("branch", "--show-current").strip() == "main"
 
 
 COPY = f"repository copy {SERVER}"
@@ -305,7 +304,7 @@ def wait(vendor, days):
 @pytest.fixture
 def colleague(vendor, tmp_path):
     """The option for a second repository, which is what the web server has."""
-    vendor.run("qualify 324.0.0 --for beta")
+    vendor.run("qualify 324.0.0 --channel beta")
     vendor.run(COPY)
     option = f"--repository {tmp_path}/colleague"
     vendor.run(f"repository restore --served {SERVER} {option}")
@@ -374,7 +373,7 @@ def test_a_failed_release_reaches_no_machine_by_a_detour(vendor, failing):
     release(vendor)
     release(vendor)
     failing.add("boot")
-    vendor.refused("qualify 325.0.0 --for stable")
+    vendor.refused("qualify 325.0.0 --channel stable")
     barrier = "rollout 326.0.0 stable 100 --barrier 325.0.0"
     assert "boot has failed" in vendor.refused(barrier)
     for words in ("withdraw 326.0.0 --why bad", "rollout 326.0.0 stable 0"):
@@ -401,24 +400,24 @@ def test_a_late_barrier_reaches_later_channels(vendor):
 
 def test_a_failure_outlives_its_key(vendor, failing):
     failing.add("boot")
-    vendor.refused("qualify 324.0.0 --for beta")
+    vendor.refused("qualify 324.0.0 --channel beta")
     failing.clear()
     vendor.run("keys rotate --replace qualifiers-1 --revoke qualifiers-1")
     vendor.run("keys sign --all")
     vendor.commit("Revoke a key", "note")
     assert "boot: failed" in vendor.refused("rollout 324.0.0 stable 100")
-    vendor.run("qualify 324.0.0 --for beta --retry")
+    vendor.run("qualify 324.0.0 --channel beta --retry")
     assert "passed after a retry: boot" in vendor.run("promote 324.0.0 alpha beta")
 
 
 def test_a_parked_release_needs_fresh_results(vendor):
     vendor.tree.write(SCRIPT, "exit 0\n")
     add_rules(vendor, f"{TILL}max_age_days = 1\n")
-    vendor.run("qualify 324.0.0 --for beta")
+    vendor.run("qualify 324.0.0 --channel beta")
     vendor.run("promote 324.0.0 alpha beta --rollout 0")
     wait(vendor, 2)
     assert "till: missing" in vendor.refused("rollout 324.0.0 beta 10")
-    vendor.run("qualify 324.0.0 --for beta")
+    vendor.run("qualify 324.0.0 --channel beta")
     vendor.run("rollout 324.0.0 beta 10")
     wait(vendor, 2)
     assert "counts for 1 day" in vendor.refused("rollout 324.0.0 beta 100")
@@ -429,7 +428,7 @@ def test_a_parked_release_needs_fresh_results(vendor):
 @pytest.mark.parametrize("ahead", [80, 120])
 def test_days_count_again_after_a_wrong_clock(vendor, ahead):
     add_rules(vendor, "\n[qualification.beta]\ndays = 3\n")
-    vendor.run("qualify 324.0.0 --for beta")
+    vendor.run("qualify 324.0.0 --channel beta")
     wait(vendor, ahead)
     vendor.run("refresh")
     wait(vendor, -ahead)
@@ -529,7 +528,7 @@ def test_a_restore_remembers_lost_releases(vendor, tmp_path, is_same_host):
 
 
 def test_a_damaged_result_stops_a_wider_rollout(vendor, tmp_path):
-    vendor.run("qualify 324.0.0 --for beta")
+    vendor.run("qualify 324.0.0 --channel beta")
     vendor.run("promote 324.0.0 alpha beta --rollout 10")
     truncate(tmp_path / "repository", "qualifications/*/*.sigstore.json")
     assert "may have been a failure" in vendor.refused("rollout 324.0.0 beta 100")
@@ -574,33 +573,13 @@ def test_a_withdrawal_takes_no_fix_away(vendor):
     vendor.run("rollout 325.0.0 stable 50 --allow-regressions")
 
 
-def test_the_earliest_tools_publish_only_in_a_temporary_repository(vendor, tmp_path):
-    tree = vendor.tree
-    tree.write("strake", f'#!/bin/sh\ncp -a {tmp_path}/made "$8"\n')
-    (tree.root / "strake").chmod(0o755)
-    vendor.commit("Add a launcher", "note")
-    release(vendor, "--rollout 10 --barrier 324.0.0")
-    vendor.run("hotfix stable")
-    vendor.run(f"cut stable --new-repository --repository {tmp_path}/made {URGENT}")
-    vendor.commit("Have the earliest commands", "release/cut/__init__.py")
-    checkout = Checkout(WorkTree(tree.root), "strake")
-    tools = Tools.at(checkout.own, "HEAD")
-    carry(checkout, "main", {}, tools, print)
-    assert "is not qualified" in vendor.refused("cut stable --dry-run")
-    carry(checkout, "main", {}, tools, print, without_gate=True)
-    done = vendor.json("cut stable")
-    assert (done["version"], done["rollout"], done["barrier"]) == ("325.2.0", 10, "324.0.0")
-    assert "before the gate" in done["qualification"]["checks"][0]["waiver"]
-    vendor.run("verify")
-
-
 def test_a_pause_that_is_a_side_effect_exposes_no_failed_release(vendor, failing):
     release(vendor)
     release(vendor)
     release(vendor, "--barrier 325.0.0 --rollout 90")
     assert "its own barrier" in vendor.refused("rollout 327.0.0 stable 90 --barrier 327.0.0")
     failing.add("boot")
-    vendor.refused("qualify 326.0.0 --for stable")
+    vendor.refused("qualify 326.0.0 --channel stable")
     done = vendor.json("rollout 325.0.0 stable 0 --dry-run")
     assert not any(route["steps"] for route in done["effect"]["stable"])
     vendor.run("hotfix stable")
@@ -613,9 +592,9 @@ def test_a_failure_stands_again_when_its_retry_is_void(vendor, failing, cause):
     vendor.tree.write(SCRIPT, "exit 0\n")
     add_rules(vendor, TILL)
     failing.add("till")
-    vendor.refused("qualify 324.0.0 --for beta")
+    vendor.refused("qualify 324.0.0 --channel beta")
     failing.clear()
-    vendor.run("qualify 324.0.0 --for beta --retry")
+    vendor.run("qualify 324.0.0 --channel beta --retry")
     vendor.run("promote 324.0.0 alpha beta --rollout 10")
     vendor.run("rollout 324.0.0 beta 20")
     if cause == "revoked key":

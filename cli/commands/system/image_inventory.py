@@ -1,7 +1,5 @@
 """What `./strake config check` knows about a brand's image, without building it.
 
-An *inventory* lists the paths, units and users that an image has before it is provisioned.
-
 The inventory of the default image is generated from a build, and committed. The others are built on
 it, and each stores only what it adds:
 

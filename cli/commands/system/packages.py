@@ -1,9 +1,4 @@
-"""`./strake lock` and `./strake mirror`: lock package versions and mirror the packages.
-
-A package *list* is a TOML file with the names of Debian packages, and its *lock* has their exact
-versions. The *base's* list, os/packages/packages.toml, is the one that all brands share. A *hold*
-in a brand's holds.toml keeps a package at its version. NATIVE is the architecture x86-64.
-"""
+"""`./strake lock` and `./strake mirror`: lock package versions and mirror the packages."""
 
 from __future__ import annotations
 

@@ -35,11 +35,11 @@ from release.branding.product import (
 from release.branding.product.settings import FILE
 from release.contents.artifacts import BRANDS
 from release.source_tree.git import WorkTree
-from release.workflows.hotfix import launcher
+from release.workflows.hotfix.start import require_supported_base
 from services.lib.release.version import parse_version
 from services.lib.text.controls import printable
 from tools.brand import load_brand
-from tools.workspace import HOTFIX_TREE_ENV, cache_dir, code_root, repo_root
+from tools.workspace import cache_dir, repo_root
 
 _RUN_DIRECTLY = ("", "product", "base", "completion", "doctor", "clean")
 """Commands that run directly, because they do not need the product's pinned base.
@@ -316,14 +316,10 @@ def run_in_assembled_tree(root: Path, args: Sequence[str]) -> int:
     """
     layout = MergedTree.of(root, cache_dir())
     layout.sync(repo_root())
+    if layout.product.branch().startswith("hotfix/"):
+        require_supported_base(layout.merged, "HEAD")
     environment = {**os.environ, "STRAKE_BRAND": layout.settings.name, ASSEMBLED_FOR_ENV: str(root)}
     program = [str(layout.merged.root / "strake"), *args]
-    if launcher.forwards(root, args):
-        # This is a release command, such as `cut`, on a hotfix branch. The branch pins an old base,
-        # whose tools may not know the current keys and rules. So the current tools run, on the old
-        # tree.
-        environment[HOTFIX_TREE_ENV] = str(layout.merged.root)
-        program[0] = str(code_root() / "strake")
     where = os.environ.get("STRAKE_CALLER_DIR", ".")
     try:
         with subprocess.Popen(program, env=environment, cwd=where) as child:

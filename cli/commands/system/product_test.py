@@ -32,7 +32,7 @@ def base(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeTree:
 @pytest.fixture
 def acme(tmp_path: Path, base: FakeTree, monkeypatch: pytest.MonkeyPatch) -> Path:
     root = tmp_path / "acme"
-    done = call("new", str(root), "--title", "Acme OS")
+    done = call("product", "new", str(root), "--title", "Acme OS")
     assert done.exit_code == 0, (done.output, done.exception)
     assert "./strake cut alpha" in done.stdout
     monkeypatch.setenv("STRAKE_CALLER_DIR", str(root / "overlay"))
@@ -42,7 +42,7 @@ def acme(tmp_path: Path, base: FakeTree, monkeypatch: pytest.MonkeyPatch) -> Pat
 def test_new_refuses_a_non_empty_directory(tmp_path: Path, base: FakeTree) -> None:
     (tmp_path / "acme").mkdir()
     (tmp_path / "acme/notes").write_text("mine")
-    done = call("new", str(tmp_path / "acme"))
+    done = call("product", "new", str(tmp_path / "acme"))
     assert "already exists" in str(done.exception)
     assert [path.name for path in (tmp_path / "acme").iterdir()] == ["notes"]
 
@@ -70,7 +70,7 @@ def test_a_symlink_stops_a_build_before_pants(base: FakeTree, chosen: tuple[str,
 
 def test_new_from_a_brand_name(tmp_path: Path, base: FakeTree) -> None:
     assert call("brand", "new", "acme", "--title", "Old Acme").exit_code == 0
-    done = call("new", str(tmp_path / "moved"), "--from", "acme")
+    done = call("product", "new", str(tmp_path / "moved"), "--from", "acme")
     assert "created Old Acme in" in done.stdout, done.exception
     assert 'name = "acme"' in (tmp_path / "moved/strake.toml").read_text()
 
@@ -110,17 +110,17 @@ def test_base_update_finds_checks_and_commits_a_newer_base(
 
 def test_new_from_a_brand_directory(tmp_path: Path, base: FakeTree) -> None:
     assert call("brand", "new", "acme").exit_code == 0
-    done = call("new", "--from", "os/brands/acme/")
+    done = call("product", "new", "--from", "os/brands/acme/")
     assert "git rm -r os/brands/acme" in done.stdout, done.exception
     assert (tmp_path / "acme/strake.toml").is_file()
-    assert "no brand in" in str(call("new", "--from", "os/brands/none").exception)
+    assert "no brand in" in str(call("product", "new", "--from", "os/brands/none").exception)
 
 
 def test_a_product_follows_the_installed_package(
     tmp_path: Path, base: FakeTree, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     shutil.rmtree(base.root / ".git")
-    assert "git push --tags" in call("new", "../acme").stdout
+    assert "git push --tags" in call("product", "new", "../acme").stdout
     monkeypatch.setenv("STRAKE_CALLER_DIR", str(tmp_path / "acme"))
     assert "install a newer strake" in call("base", "update").stdout
     base.write(VERSION, (base.root / VERSION).read_text().replace("patch = 0", "patch = 1"))

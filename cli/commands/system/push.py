@@ -1,15 +1,8 @@
 """`./strake push`: bring the work tree to a running machine, and keep the machine's data.
 
-`Facts` is what the machine says about itself. `Sources` are the work tree's files for the machine's
-brand, flavor and architecture.
-
 A *baseline* is this host's record of the sources from which an image was built. If the machine's
 image has a baseline, the work tree is compared with it, and sending the changed files may be
 enough. Otherwise a whole image is built and sent.
-
-A *product* is a brand in a repository of its own. There, the command runs in a tree that is merged
-from the product and Strake, and `assembled_product` returns the product's directory, which has the
-files that the user edits. In a clone of Strake, it returns None.
 """
 
 from __future__ import annotations

@@ -33,8 +33,6 @@ from tests.clusters.secure import scenario as secure_cluster
 )
 @click.option(
     "--faults",
-    "--attacks",
-    "faults",
     is_flag=True,
     help="Run fleet units while injecting machine, network and etcd failures.",
 )
@@ -54,7 +52,7 @@ def cluster(
     machines if it does not or if you pass --vm.
 
     With --faults, machines are partitioned and killed, etcd is stopped, and daemons are killed. The
-    exit status is 1 if a unit was disrupted when it should not have been. --attacks is an alias.
+    exit status is 1 if a unit was disrupted when it should not have been.
     """
     if faults and (config or command or count < MIN_MACHINES):
         raise click.UsageError(
@@ -104,7 +102,6 @@ def single_writer(vm: bool) -> None:
 @click.option("--vm", is_flag=True, help="Boot the full image in virtual machines.")
 @click.option(
     "--securing",
-    "--closing",
     "is_open",
     is_flag=True,
     help="Instead, secure an open cluster while it is in use.",
@@ -119,7 +116,7 @@ def secure(backend: str, vm: bool, is_open: bool) -> None:
 
     With --securing, a cluster of four starts open: without TLS or access control. `fleetctl secure`
     is run on it, interrupted, and run again. No unit may restart, no write may fail, and the
-    cluster must stay secure after reboots. --closing is an alias.
+    cluster must stay secure after reboots.
     """
     with scenario() as context:
         if is_open:

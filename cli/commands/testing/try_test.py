@@ -15,16 +15,11 @@ def test_help_lists_the_update_faults() -> None:
     assert "[health|power|network]" in shown.output
 
 
-@pytest.mark.parametrize("flag", ["--faults", "--attacks"])
-@pytest.mark.parametrize("words", ["2 {}", "3 {} -- date"])
-def test_faults_need_three_machines_and_no_command(words: str, flag: str) -> None:
-    shown = CliRunner().invoke(try_, ["cluster", *words.format(flag).split()])
+@pytest.mark.parametrize("words", ["2 --faults", "3 --faults -- date"])
+def test_faults_need_three_machines_and_no_command(words: str) -> None:
+    shown = CliRunner().invoke(try_, ["cluster", *words.split()])
     assert shown.exit_code == 2
     assert "--faults needs at least 3 machines" in shown.output
-
-
-def test_help_shows_faults_and_its_alias() -> None:
-    assert "--faults, --attacks" in CliRunner().invoke(try_, ["cluster", "--help"]).output
 
 
 @pytest.mark.parametrize(

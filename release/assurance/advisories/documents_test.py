@@ -8,7 +8,7 @@ from release.assurance.advisories import atom, csaf, names, openvex
 from release.assurance.advisories.statements import drafts
 from release.assurance.advisories.testkit import HOSTILE, brand, finding, report
 from release.assurance.audit.model import AuditError, Basis, Severity, Status
-from release.repository.synthetic import offer
+from release.repository.testkit_large_channel import offer
 from release.testkit import DAY, NOW, ONE, TWO
 from services.lib.trust import vulnerabilities
 

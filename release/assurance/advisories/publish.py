@@ -12,9 +12,6 @@ channel, so a promotion copies them. These rules hold after every publication:
 - Releases that were not audited keep their files. Each list has `as_of`, the date of its feeds, so
   a reader can see how old it is.
 
-Documents and lists are *supplements*: signed files of a channel, in TUF roles of their own. A
-`Change` collects the edits to one such role.
-
 Each channel also publishes an Atom feed and a CSAF feed of its advisories. `update_feeds` and
 `_feeds` are about those two, and not about the audit's inputs.
 """

@@ -23,8 +23,6 @@ from release.publishing.export.oci.to_directory import DirectoryDestination
 from release.publishing.site import publish as site
 from release.publishing.site.testkit import parse
 from release.repository import RefusedError, Repository, collect_garbage, promote, refresh, withdraw
-from release.repository.documents import split_archive
-from release.repository.edit import Edit
 from release.signing.keys import KeyDirectory
 from release.signing.keys.source import generate
 from release.testkit import (
@@ -83,21 +81,12 @@ def rotated(repository, channel, number, now):
     return Repository(repository.store.directory, new)
 
 
-def as_an_older_tool(repository, now):
-    """Publish alpha without the delegations to its supplements."""
-    with repository.store.transaction() as transaction:
-        edit = Edit(repository.store, repository.keys, transaction, now)
-        role, _ = split_archive(edit.releases("alpha"), "alpha", edit.channel_keys("alpha"))
-        edit.set("alpha", role)
-        edit.publish()
-
-
 @pytest.mark.parametrize("seed", range(2))
 def test_clients_read_what_was_last_published_whatever_else_happens(repository, tmp_path, seed):
     rng, now = random.Random(seed), NOW
     offered = {"alpha": {ONE, TWO}, "beta": set()}
     expected, revisions = {"alpha": {}, "beta": {}}, {}
-    steps = ["advise"] * 4 + ["promote", "withdraw", "rotate", "age", "age", "older tool"]
+    steps = ["advise"] * 4 + ["promote", "withdraw", "rotate", "age", "age"]
     for number, step in enumerate(["advise", *rng.sample(steps, len(steps))]):
         now += HOUR
         if step == "advise":
@@ -117,8 +106,6 @@ def test_clients_read_what_was_last_published_whatever_else_happens(repository, 
             repository = rotated(repository, "alpha", number, now)
         elif step == "age":
             now += 70 * DAY
-        else:
-            as_an_older_tool(repository, now)
         refresh(repository, now)
         collect_garbage(repository, now)
         with client(repository, now) as session:
@@ -187,15 +174,6 @@ def test_damage_is_found_by_verify_spares_a_promotion_and_is_repaired(repository
     assert problems() == [f"alpha/advisories/{CSAF}"]
     advise(repository, {ONE: [finding(A)]}, NOW, ["alpha", "beta"])
     assert problems() == []
-
-
-def test_a_detached_role_that_we_did_not_sign_is_not_adopted(repository):
-    advise(repository, {ONE: [finding(A)]}, NOW)
-    as_an_older_tool(repository, NOW)
-    path = repository.store.metadata / "1.alpha-vulnerabilities.json"
-    path.write_text(path.read_text().replace("2026-11-21T12", "2026-11-22T12"))
-    refresh(repository, NOW)
-    assert repository.state().supplements("alpha") == (ADVISORIES,)
 
 
 def test_the_lists_are_limited_and_offered_releases_keep_their_documents(repository, monkeypatch):

@@ -9,6 +9,9 @@ duration and the exact outcome.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from typing import Any
+
 from release.canonical import Json, encode
 from release.rules.result import Outcome, Result
 from release.signing.sigstore import BundleError, Statement
@@ -86,7 +89,7 @@ def parse_result(found: Statement, where: str) -> Result:
             retries=tuple(map(str, notes["retries"])),
             environment={str(key): str(value) for key, value in notes["environment"].items()},
             command=str(notes.get("command", "")),
-            inputs=str(notes.get("inputs", "")),
+            inputs=_inputs(notes),
         )
     except (KeyError, TypeError, ValueError, AttributeError, OverflowError, StrakeError) as error:
         raise BundleError(f"{where}: malformed test result: {error!r}") from error
@@ -99,3 +102,12 @@ def parse_result(found: Statement, where: str) -> Result:
 def _verdict(check: str, outcome: Outcome) -> dict[str, Json]:
     word, listed = _ENCODING[outcome]
     return {"result": word, **{name: [check] if name == listed else [] for name in _LISTS}}
+
+
+def _inputs(notes: Mapping[str, Any]) -> str:
+    """Return the digest of a result's inputs, which the tools up to base 2027-01-02 left out.
+
+    Such a result is believed, unless it was made in a checkout with uncommitted changes.
+    """
+    is_dirty = str(notes["environment"].get("checks", "")).endswith("-dirty")
+    return str(notes.get("inputs", "")) or ("uncommitted" if is_dirty else "")

@@ -1,7 +1,4 @@
-"""Test helpers: a repository with a gate, and signed results for its releases.
-
-A *gate* is what a channel requires of a release before it admits it, such as passed checks.
-"""
+"""Test helpers: a repository with a gate, and signed results for its releases."""
 
 from __future__ import annotations
 
@@ -19,7 +16,6 @@ from release.repository.publisher import PublishingCheckout
 from release.rules.checks import Requirement, Waiver
 from release.rules.gates import GateRules
 from release.rules.policy import QualificationPolicy
-from release.rules.requests import Overrides
 from release.rules.result import Outcome, Result
 from release.signing.keys import generate_keyring
 from release.signing.keys.keyring import QUALIFIERS, KeyEntry
@@ -65,14 +61,13 @@ class GatedRepository:
         gate = GateRules(policy.checks, self.requirements, rules.days, rules.rebuilders)
         self.repository.publisher = PublishingCheckout(lambda: {route[1]: gate})
         facts = gather_facts(self.repository, manifest)
-        overrides = Overrides(waiver or Waiver())
         promote(
             self.repository,
             manifest.version,
             *route,
             now,
             examine=lambda _: facts,
-            overrides=overrides,
+            waiver=waiver or Waiver(),
         )
 
 

@@ -1,9 +1,7 @@
 """Verify the manifest, signatures, statements and file contents of published releases.
 
 A release that is in two channels is verified and reported twice. What is wrong with its files is
-collected as `Problem`s, so that one run reports all of them. *Supplements* are signed files beside
-the releases, such as advisories. An *export* is a copy of a repository that may leave releases or
-files out. A *bundle* is a Sigstore file that signs either an artifact or an in-toto statement.
+collected as `Problem`s, so that one run reports all of them.
 """
 
 from __future__ import annotations
@@ -419,12 +417,10 @@ def _compare(release: _Release, offer: Offer) -> None:
         for variant_files in offer.all_files
         for kind, blob in ((Kind.SLOT, variant_files.slot), (Kind.UKI, variant_files.uki))
     ]
-    # An older tool does not know further architectures, and drops them when it edits a channel.
     for name in sorted(set(manifest.architectures) - set(offer.architecture_names)):
         release.fail(
             MANIFEST,
-            f"has {name}, which the channel does not offer: an older tool changed this release;"
-            " withdraw it, or cut a new one",
+            f"has {name}, which the channel does not offer;" " withdraw it, or cut a new one",
         )
     for kind, blob in offered:
         in_manifest = [

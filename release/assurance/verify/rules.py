@@ -41,7 +41,7 @@ def violations_in_session(
         return weigh_results(offer.version, offer.manifest.sha256, bundles.items(), absent, signers)
 
     facts = {offer.version: results(offer) for offer in _installed(state)}
-    found = list(find_violations(state, facts, now))
+    found = list(find_violations(state, facts))
     for name in names:
         lists = session.supplement(name, VULNERABILITIES).values()
         found += _foreign_advisories(state.channels[name], (file.custom for file in lists))
@@ -57,7 +57,7 @@ def violations_in_directory(
         offer.version: stored_results(repository, offer.version, offer.manifest.sha256)
         for offer in _installed(published)
     }
-    found = list(find_violations(published, facts, now))
+    found = list(find_violations(published, facts))
     for name, channel in published.channels.items():
         lists = supplements.listed(state, name, VULNERABILITIES).values()
         found += _foreign_advisories(channel, (file.custom for file in lists))

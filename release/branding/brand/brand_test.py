@@ -26,7 +26,13 @@ from release.branding.brand import (
     replace_test_key,
 )
 from release.branding.brand.consistency import exposed_files, find_inconsistencies
-from release.branding.brand.packages import lock_is_stale, lock_packages
+from release.branding.brand.packages import (
+    lock_is_stale,
+    lock_packages,
+    require_current_format,
+    update_build_file,
+)
+from release.branding.brand.resolution import digests
 from release.branding.brand.secureboot import PRIVATE
 from release.errors import ReleaseError
 from release.signing.keys import open_rsa
@@ -34,9 +40,9 @@ from release.testkit import NOW, fail_on_prompt
 from services.lib.release.version import Version
 from services.update.extensions.host import assignments
 from services.update.extensions.matching import os_release_of
-from tools.brand import PINNED_ROOT, ScanRules, load_brand, rebrand, render_files
+from tools.brand import BrandError, ScanRules, load_brand
+from tools.brand.image_files import PINNED_ROOT, rebrand, render_files
 from tools.debian.lock import Lock, LockedPackage, dump
-from tools.debian.package_list import load as load_package_list
 
 CLEAN = ScanRules(("strake",), ("usr/lib/strake", "strake-"))
 
@@ -473,17 +479,8 @@ PACKAGES_TOML = """\
 [[suite]]
 name = "trixie"
 archive = "debian"
-[groups.scripts.omit]
-dpkg = ""
 [sets.image.packages]
 bash = ""
-"""
-SET_OF_AN_EARLIER_BASE = """
-[sets.brand]
-on = "image"
-groups = ["scripts"]
-[sets.brand.packages]
-vim-tiny = ""
 """
 
 
@@ -494,10 +491,23 @@ def test_lock_is_stale_when_the_package_list_changes(tmp_path: Path) -> None:
     packages_toml.write_text(PACKAGES_TOML)
     brand = replace(create(tmp_path, "acme"), packages=("vim-tiny",))
     assert lock_is_stale(tmp_path, brand)
-    (tmp_path / "wanted.toml").write_text(PACKAGES_TOML + SET_OF_AN_EARLIER_BASE)
-    (own,) = (s for s in load_package_list(tmp_path / "wanted.toml").sets if s.name == "brand")
-    lock = Lock(5, (), (VIM,), {"brand": own.digest})
+    lock = Lock(5, (), (VIM,), digests(tmp_path, brand))
     (brand.directory / "packages.lock").write_text(dump(lock))
     assert not lock_is_stale(tmp_path, brand)
     assert lock_is_stale(tmp_path, replace(brand, packages=("vim-tiny", "strace")))
     assert lock_is_stale(tmp_path, replace(brand, packages=()))
+
+
+@pytest.mark.parametrize("own", ["", 'debs=["x:y"], '])
+def test_a_brand_of_an_earlier_base_is_refused_until_it_is_locked(tmp_path: Path, own: str) -> None:
+    (tmp_path / "os/brands").mkdir(parents=True)
+    brand = replace(create(tmp_path, "acme"), packages=("vim-tiny",))
+    (brand.directory / "BUILD").write_text(f"brand_image({own}dpkg=True, packages=True)\n")
+    with pytest.raises(BrandError, match="earlier version"):
+        require_current_format(brand)
+    update_build_file(brand)
+    assert (brand.directory / "BUILD").read_text() == f"brand_image({own}packages=True)\n"
+    require_current_format(brand)
+    (brand.directory / "packages.lock").write_text(dump(Lock(5, (), (VIM,), {"brand": "0" * 16})))
+    with pytest.raises(BrandError, match="earlier version"):
+        require_current_format(brand)

@@ -17,7 +17,12 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from release.branding.brand.packages import CONTAINERFILE, FILE, lock_is_stale, uses_dpkg
+from release.branding.brand.packages import (
+    CONTAINERFILE,
+    FILE,
+    lock_is_stale,
+    require_current_format,
+)
 from release.contents.drivers import targets as modules
 from services.config import addresses
 from services.config.desired import Context, Level, Remote
@@ -36,7 +41,9 @@ def find_inconsistencies(root: Path, brand: Brand) -> list[str]:
 
     Raises:
         LockError: the brand's lock file or the package list under `root` cannot be read.
+        BrandError: the brand was locked by an earlier base.
     """
+    require_current_format(brand)
     try:
         call = _macro_arguments((brand.directory / "BUILD").read_text("utf-8-sig", "replace"))
     except FileNotFoundError:
@@ -46,7 +53,6 @@ def find_inconsistencies(root: Path, brand: Brand) -> list[str]:
     arguments = call or {}
     return [
         *_check_packages(root, brand, built=bool(arguments.get("packages"))),
-        *_check_dpkg(brand, built=bool(arguments.get("dpkg"))),
         *_check_removed(brand, call),
         *_check_kernel(brand, built=bool(arguments.get("kernel"))),
         *_check_extensions(brand, arguments),
@@ -99,13 +105,6 @@ def _check_packages(root: Path, brand: Brand, *, built: bool) -> list[str]:
     if built and lock_is_stale(root, brand):
         return [f"{FILE} does not match brand.toml: ./strake brand lock {brand.directory.name}"]
     return []
-
-
-def _check_dpkg(brand: Brand, *, built: bool) -> list[str]:
-    """Report if BUILD and the lock disagree on whether dpkg installs the brand's packages."""
-    if uses_dpkg(brand) == built:
-        return []
-    return [f"BUILD does not match {FILE}: set dpkg={not built} in brand_image()"]
 
 
 def _check_removed(brand: Brand, call: Mapping[str, Any] | None) -> list[str]:

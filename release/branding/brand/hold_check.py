@@ -1,7 +1,6 @@
 """Check the package locks against a brand's holds.
 
-A *hold* is an entry of holds.toml (see `holds`). It keeps one Debian package at one version until a
-date. Every command that writes or releases a lock checks it here, by these rules:
+Every command that writes or releases a lock checks it here, by these rules:
 
 1. A hold that has expired has no effect.
 2. A held package must be locked at exactly the hold's version.
@@ -11,9 +10,8 @@ date. Every command that writes or releases a lock checks it here, by these rule
    from the branch's locks. If the main branch has the package, that gives a warning and no error.
 5. A hotfix branch must have every hold of the main branch, unless a commit of its own removed it.
    Otherwise a hotfix could ship the very version that the main branch avoids.
-6. A product (a vendor's own repository) pins a commit of Strake, its *base*. It must not move to a
-   base that changes or removes a held package. The one exception is a move from a base that breaks
-   the hold to a base that has the held version.
+6. A product must not move to a base that changes or removes a held package. The one exception is a
+   move from a base that breaks the hold to a base that has the held version.
 
 For example, the main branch holds podman at 5.4.2-2, and the mirror now has 5.4.3-1:
 

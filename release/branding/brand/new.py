@@ -18,7 +18,8 @@ from release.errors import ReleaseError
 from release.rules.policy import QualificationPolicy
 from release.signing.keys import KeyDirectory, KeysError, make_test_keyring, write_keyring
 from services.lib.text import toml
-from tools.brand import LINE, Brand, load_brand
+from tools.brand import Brand, load_brand
+from tools.brand.parser import LINE
 
 _NAME = re.compile(r"[a-z][a-z0-9]{1,23}")
 _LABEL = r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?"
@@ -150,7 +151,7 @@ def _brand_toml(values: TemplateValues) -> str:
         formats = f"formats = {json.dumps(images.formats)}"
     return f"""\
 # The vendor's name, URLs, keys and additions to the image. No file outside this directory needs
-# to change. tools/brand.py documents and validates every key.
+# to change. docs/reference/brand-toml.md describes every key.
 
 id = "{values.id}"
 name = {toml.quote(values.name)}

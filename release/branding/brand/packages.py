@@ -4,9 +4,7 @@ packages.lock has the packages for x86-64, and each further architecture has a p
 subdirectory. install.lock has the UIDs and GIDs of the packages' accounts, for all architectures.
 
 The build installs a brand's packages with dpkg, which runs their maintainer scripts. The tools for
-that are the lock's set `brand-tools`. Earlier versions of Strake only unpacked the packages, and
-wrote locks without that set. With such a lock the build still only unpacks, until the brand is
-locked again.
+that are the lock's set `brand-tools`.
 """
 
 from __future__ import annotations
@@ -24,8 +22,8 @@ from release.source_tree import settings
 from services.lib import files
 from services.lib.release import architectures
 from services.lib.text import textfile
-from tools import install_lock, package_settings
-from tools.brand import Brand
+from tools import install_lock
+from tools.brand import Brand, BrandError
 from tools.debian import commands, fetch
 from tools.debian import lock as locks
 from tools.debian.errors import LockError
@@ -38,11 +36,13 @@ CONTAINERFILE = "Containerfile"
 _EMPTY_LOCK = Lock(0, (), (), {})
 _PLAIN_CALL = re.compile(
     r"^brand_image\((?:\s*(?:"
-    r"(?:packages|dpkg|kernel|containerfile|modules|module_packages|metal_only)=\w+"
+    r"(?:packages|kernel|containerfile|modules|module_packages|metal_only)=\w+"
     r"|(?:extensions|flavors|architectures|without)=\[[^\]]*\]|images=\[[^\]:]*\]),?)*\s*\)",
     re.MULTILINE,
 )
 """A call that has only the arguments which `update_build_file` writes."""
+_DPKG_ARGUMENT = re.compile(r"\bdpkg\s*=\s*(True|False)\b,?[ \t]*")
+"""An argument that `brand_image` had up to base 2027-01-05. `update_build_file` removes it."""
 
 
 def lock_packages(
@@ -126,15 +126,10 @@ def load_brand_lock(brand: Brand, architecture: str = NATIVE) -> Lock:
         return _EMPTY_LOCK
 
 
-def uses_dpkg(brand: Brand) -> bool:
-    """Return whether the brand's lock is one with which dpkg installs its packages."""
-    return bool(brand.packages) and TOOLS in load_brand_lock(brand).sets
-
-
 def update_build_file(brand: Brand) -> None:
     """Make the `brand_image()` call in BUILD match brand.toml, unless the vendor customised it."""
     path = brand.directory / "BUILD"
-    flags = {"packages": brand.packages, "dpkg": uses_dpkg(brand), "kernel": brand.kernel_fragments}
+    flags = {"packages": brand.packages, "kernel": brand.kernel_fragments}
     image_names = [image.name for image in brand.images]
     has_containerfile = (brand.directory / CONTAINERFILE).exists()
     arguments = [f"{name}=True" for name in flags if flags[name]]
@@ -149,7 +144,7 @@ def update_build_file(brand: Brand) -> None:
     modules.update_extensions(brand)
     call = f"brand_image({', '.join(arguments)})"
     before = textfile.read(path)
-    if (after := _PLAIN_CALL.sub(call, before)) != before:
+    if (after := _PLAIN_CALL.sub(call, _DPKG_ARGUMENT.sub("", before))) != before:
         settings.rewrite(path, after)
 
 
@@ -166,13 +161,21 @@ def lock_is_stale(root: Path, brand: Brand) -> bool:
         return True
     # A lock's `wanted` has digests of the settings that it was made for.
     wanted = resolution.digests(root, brand)
-    accepted = [wanted]
-    has_own_packages = brand.archives or any(map(package_settings.is_file, brand.packages))
-    if not has_own_packages and not brand.removed.packages:
-        # Earlier versions of Strake stored only the digest of the package names. Such a lock is
-        # still current if the brand only adds packages from Debian by name.
-        accepted.append({BRAND: wanted[BRAND]})
-    return any(locks.load(path).wanted not in accepted for path in paths)
+    return any(locks.load(path).wanted != wanted for path in paths)
+
+
+def require_current_format(brand: Brand) -> None:
+    """Raise BrandError if the brand was locked by an earlier base, and so cannot be built."""
+    build_file = brand.directory / "BUILD"
+    has_old_call = build_file.exists() and _DPKG_ARGUMENT.search(textfile.read(build_file))
+    lock = load_brand_lock(brand)
+    has_old_lock = brand.packages and lock.wanted and TOOLS not in lock.wanted
+    if has_old_call or has_old_lock:
+        raise BrandError(
+            f"{brand.name} was locked by an earlier version of Strake",
+            "lock the brand again",
+            command=f"./strake brand lock {brand.directory.name} --keep-versions",
+        )
 
 
 def unlocked(root: Path, brand: Brand) -> list[str]:

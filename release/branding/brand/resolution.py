@@ -18,7 +18,6 @@ import datetime
 import hashlib
 import json
 import tempfile
-import tomllib
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -26,7 +25,6 @@ from urllib.parse import quote
 
 from release.errors import ReleaseError
 from services.lib import files
-from services.lib.text import textfile
 from tools import optional_parts, package_settings
 from tools.brand import Brand
 from tools.debian import commands, hold, local_files, package_list, resolve, third_party
@@ -97,7 +95,7 @@ def digests(root: Path, brand: Brand) -> dict[str, str]:
     (image,) = (package_set for package_set in listed.sets if package_set.name == IMAGE)
     names = tuple(sorted(name for name in brand.packages if not package_settings.is_file(name)))
     # `image.omit` has the dependencies that the base leaves out. A brand may list one of them.
-    omitted = (set(image.omit) - set(names)) | set(_script_omissions(root))
+    omitted = set(image.omit) - set(names)
     paths = [name for name in brand.packages if package_settings.is_file(name)]
     paths += [archive.key for archive in brand.archives]
     other_settings = [
@@ -111,16 +109,6 @@ def digests(root: Path, brand: Brand) -> dict[str, str]:
         BRAND: PackageSet(BRAND, names, tuple(sorted(omitted)), IMAGE).digest,
         TOOLS: hashlib.sha256(json.dumps(other_settings).encode()).hexdigest()[:16],
     }
-
-
-def _script_omissions(root: Path) -> Iterable[str]:
-    """Return the packages that the base omits because only maintainer scripts need them.
-
-    They no longer affect how a brand is resolved. But earlier versions of Strake included them in
-    the digest `brand`, and without them every lock from that time would look stale.
-    """
-    text = textfile.read(commands.package_list_path(root))
-    return dict(tomllib.loads(text).get("groups", {}).get("scripts", {}).get("omit", {}))
 
 
 def _digest(path: Path) -> str:

@@ -1,7 +1,6 @@
 """A shell script that gives each identity a role in Vault and in AWS, with only its own keys.
 
-An *identity*, such as `acme-cut-alpha`, is the deployment environment of some CI jobs, with the
-signing keys that they need. A job assumes the role of that name with its OpenID Connect token.
+A job assumes the role that is named after its identity with its OpenID Connect token.
 """
 
 from __future__ import annotations

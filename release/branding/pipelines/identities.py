@@ -1,8 +1,7 @@
 """Which keys an identity needs, and how a job gets to each of them.
 
 An *identity*, such as `acme-cut-alpha`, is the deployment environment of some CI jobs, and their
-role in Vault or AWS. The *keyring* lists a brand's signing keys, each with its TUF roles and a URI.
-*Keyless* means that the job signs artifacts through Sigstore, and needs no key for that.
+role in Vault or AWS.
 """
 
 from __future__ import annotations

@@ -2,14 +2,6 @@
 
 GitLab has one form for all pipelines, with at most 20 inputs. Pipelines therefore share inputs, and
 the description of an input such as `version` must fit every pipeline that uses it.
-
-Each pipeline runs a command of `./strake`, such as `bump`, `qualify` or `hotfix`. Three terms in
-the descriptions come from those commands:
-
-- A *barrier* is a release that older machines must install before any newer one.
-- A *long-term line* is a channel that stays with one BUILD, the first number of a version, and gets
-  only its hotfixes.
-- The *keyring* is keyring.toml. It also has the rules that a release must meet to enter a channel.
 """
 
 from __future__ import annotations

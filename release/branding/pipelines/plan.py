@@ -1,9 +1,7 @@
 """The pipelines of a brand, in terms that both platforms have. This module does no I/O.
 
 The platforms are GitHub Actions and GitLab CI/CD. A pipeline such as `cut` has one job for each
-channel, because each channel has its own key. A job's *identity*, such as `acme-cut-alpha`, is its
-deployment environment, with the keys of the TUF roles that it signs for. A channel is *gated* if a
-release must pass checks to enter it.
+channel, because each channel has its own key.
 """
 
 from __future__ import annotations
@@ -253,7 +251,7 @@ class _Jobs:
         git.
         """
         identity = self.keys.identity("bump", (), writes=False)
-        start = f'./strake hotfix --for {channel} -- "${{INPUT_VERSION:-{channel}}}"'
+        start = f'./strake hotfix --channel {channel} -- "${{INPUT_VERSION:-{channel}}}"'
         lines = (start, scripts.FINISH_HOTFIX)
         return self._job(f"hotfix-{channel}", identity, lines, channel, pushes=True, minutes=60)
 
@@ -279,7 +277,7 @@ class _Jobs:
             *scripts.options(_QUALIFY),
             'if [ -n "$INPUT_VERSION" ]; then set -- "$@" -- "$INPUT_VERSION"; '
             'else set -- "$@" --newest; fi',
-            f'./strake qualify --for {channel} "$@"',
+            f'./strake qualify --channel {channel} "$@"',
         )
         identity = self.keys.identity("qualify", [QUALIFIERS])
         return self._job(

@@ -1,8 +1,5 @@
 """Fetch a base from a git repository, or import it from a Python package.
 
-A *product* is a vendor's brand in its own git repository. Its *base* is the commit of the Strake
-sources on which it builds.
-
 A package has no history, so its source tree is imported as a root commit whose ID depends only on
 the files. No remote has that commit, so the product's repository stores it under a tag.
 """

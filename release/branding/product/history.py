@@ -1,8 +1,5 @@
 """Translate commits between a product's repository and the merged tree.
 
-A *product* is a vendor's brand in its own git repository, and its *base* is the commit of Strake
-that its strake.toml pins. Builds run in the *merged tree*, which combines the two.
-
 A merged commit has the base's files, plus the product's files in `os/brands/NAME`. It has the
 author, dates and message of the product commit, so its ID depends only on that commit. A release
 therefore refers to the same commit wherever it is cut, and its release notes can list the changes

@@ -1,8 +1,7 @@
 """Sync a product into its merged tree before a command runs there, and sync changes back after.
 
-A *product* is a vendor's brand in its own git repository, and its *base* is the commit of Strake
-that it pins. The *merged tree* is a checkout of the base in the cache, with the product's files in
-os/brands/NAME. Each product commit has a corresponding *merged commit* there.
+The merged tree is a checkout of the base in the cache, with the product's files in os/brands/NAME.
+Each product commit has a corresponding *merged commit* there.
 
 The state of the last sync is stored in a JSON file next to the merged tree, because commands may
 run concurrently or be killed.

@@ -1,8 +1,4 @@
-"""Create the git repository of a new product.
-
-A *product* is a vendor's brand in its own git repository. Its *base* is the commit of the Strake
-sources on which it builds.
-"""
+"""Create the git repository of a new product."""
 
 from __future__ import annotations
 

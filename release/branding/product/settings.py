@@ -1,7 +1,6 @@
 """Read and write `strake.toml`, which holds a product's name and pins its base.
 
-A *product* is a vendor's brand in a git repository of its own. Its *base* is the revision of the
-Strake sources on which it builds. The file has these keys:
+The file has these keys:
 
 name = "acme"                                 the brand's directory, as in os/brands/acme
 sources = "https://example.org/strake.git"    the git URL of the base; optional

@@ -1,6 +1,6 @@
 """Collect the upgrade notes that a product must read when it moves to a newer base.
 
-A *base* is the commit of Strake on which a product builds. The notes are pages of its manual.
+The notes are pages of the base's manual.
 """
 
 from __future__ import annotations

@@ -7,8 +7,6 @@ Rendering hundreds of old releases after each change would be slow. An *archived
 that is older than those that the front page shows. The file `.pages` keeps a digest of all that
 goes into the page of each archived release. If the digest is unchanged and the page exists, the
 page is *settled*: it is not rendered again.
-
-A *supplement* is a signed file beside the releases, such as an advisory.
 """
 
 from __future__ import annotations

@@ -4,10 +4,9 @@ The *base* is Strake's own list of packages, which each brand extends with a loc
 have a lock for each architecture.
 
 - If packages are named, only those move, with whatever their new versions require.
-- A *hold* in a brand's holds.toml keeps a package at its version. A full update leaves it out, and
-  an update that names or requires it is refused.
+- A full update leaves a held package out, and an update that names or requires it is refused.
 - No package goes back to an older version.
-- A *product*, which is a brand in a repository of its own, cannot change the base's lock.
+- A product cannot change the base's lock.
 
 A lock puts each package into *sets* by its use, such as `image` for the root file system or
 `kbuild` for compiling the kernel. A `Catalogue` reads the mirror's indices. The *archive* is the

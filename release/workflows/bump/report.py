@@ -1,9 +1,6 @@
 """The report of `./strake bump`: what an update of the locked Debian packages changes.
 
 The report is used for the terminal, the commit message and the JSON output.
-
-A lock puts each package into *sets* by its use, such as `image` or `kbuild`. A *hold* is a brand's
-decision to keep a package at its version.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@ then are the changed files copied into the user's tree and committed.
 
 `reviews.FILE` is os/rootfs/maintainer-scripts.toml, which records the review of each package's
 maintainer scripts. It is the one file that may have uncommitted edits, and they become part of the
-update. A *hold* keeps a package at its version. A *product* is a brand in a repository of its own.
+update.
 """
 
 from __future__ import annotations

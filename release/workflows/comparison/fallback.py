@@ -2,7 +2,7 @@
 
 For example, once 402.0.0 is withdrawn, the channel's machines update to 401.0.0 instead. The
 channel's rules must decide whether to pause 401.0.0 too. For that, they need the test results of
-401.0.0, and its *losses*: the fixes that the channel's machines have and 401.0.0 lacks.
+401.0.0, and its losses.
 """
 
 from __future__ import annotations

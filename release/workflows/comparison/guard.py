@@ -17,7 +17,7 @@ promoting it to stable gives the loss `package:openssl`.
 
 `Guard.lacking` makes the same comparison between the channels' current releases, for `./strake
 channels`. A version is BUILD.BRANCH.PATCH. BRANCH is 0 for a release that was cut into alpha, and
-any other BRANCH marks a hotfix. A *line* is a brand's own channel, with the releases of one BUILD.
+any other BRANCH marks a hotfix.
 
 An `Offer` is a release in a channel. Its `since` is when it entered the channel, and its `rollout`
 is the percentage of machines that get it. `checkout.own` is the git repository in which the user

@@ -8,7 +8,6 @@ results stay cached, so a retry is fast. A lock makes a second, concurrent cut f
 
 The parts, from top to bottom:
 
-    older_tree       cuts a hotfix of an early release with that release's own commands
     cut              runs the steps in order
     signatures       verifies the cut's own signatures
     slot_size        refuses a release that may not fit the root slots of the oldest machines

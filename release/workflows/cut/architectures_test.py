@@ -7,7 +7,7 @@ import pytest
 from release.assurance.verify import Selection, verify
 from release.manifest import Kind, belongs_to
 from release.repository import DeltaGenerator, RefusedError, promote, roll_out
-from release.rules.requests import Overrides
+from release.rules.checks import Waiver
 from release.source_tree.git import WorkTree
 from release.testkit import channel_of, pinned_root
 from release.workflows import promotion
@@ -117,7 +117,7 @@ def test_an_architecture_is_dropped_only_on_request(tree):
     tree.take_own_key()
     tree.set_architectures("arm64")
     with pytest.raises(RefusedError, match="has arm64, and a channel gets all"):
-        cut_one(tree, overrides=Overrides(dropped=("arm64",)))
+        cut_one(tree, waiver=Waiver(("architecture:arm64",)))
     cut_one(tree)
     repository = tree.request().repository
     promote(repository, FIRST, "alpha", "beta", NOW)
@@ -127,7 +127,7 @@ def test_an_architecture_is_dropped_only_on_request(tree):
         cut_one(tree)
     assert "--waive architecture:arm64 --why" in error.value.hint
     assert not tree.built
-    cut_one(tree, overrides=Overrides(dropped=("arm64",)))
+    cut_one(tree, waiver=Waiver(("architecture:arm64",)))
     new = cut_one(tree).version  # alpha has ended it, so nobody is asked again
     change = promote(repository, new, "alpha", "beta", NOW)  # Nor is anyone for beta.
     (exemption,) = change.state.channel("beta").exemptions

@@ -38,7 +38,8 @@ from services.lib.files import link_or_copy
 from services.lib.release import variants
 from services.lib.release.variants import Variant
 from services.lib.release.version import Version
-from tools.brand import DEFAULT_BRAND, PINNED_ROOT, Brand, removed_packages
+from tools.brand import DEFAULT_BRAND, Brand, removed_packages
+from tools.brand.image_files import PINNED_ROOT
 
 BootTest = Callable[[Path], tuple[str, ...]]
 """Boots the disk image in a directory and returns the problems found."""

@@ -3,10 +3,6 @@
 `cut` checks the tree and the keys, chooses and commits the version, and signs for Secure Boot.
 `_build_and_publish` then builds, stages, checks, qualifies, signs and publishes.
 
-A channel's *gate* is the tests that it requires, and to *qualify* a release is to run them. A
-*loss* is something that the channel's machines have and the release lacks, and a *hold* keeps a
-package at a version.
-
 The channel's rules decide whether the release may enter. They are previewed before the build, after
 staging and after the gate's tests, so that a refusal comes as early as possible. Somebody else may
 publish meanwhile, so the binding decision is made inside the transaction that publishes.
@@ -35,9 +31,10 @@ from release.repository import DeltaGenerator, GenerateDelta, Repository, State,
 from release.repository.last_seen import LastSeen
 from release.repository.release_files import offer_of
 from release.repository.releases import Describe
+from release.rules.checks import NO_WAIVER, Waiver
 from release.rules.decide import ApprovedChange
 from release.rules.record import Record
-from release.rules.requests import NO_OVERRIDES, AddRelease, Loss, Overrides, ReleaseFacts
+from release.rules.requests import AddRelease, Loss, ReleaseFacts
 from release.signing.keys import RsaSigner, is_test_key
 from release.signing.sigstore import ArtifactSigner, sign_release
 from release.source_tree import versions
@@ -57,7 +54,7 @@ from release.workflows.cut.stage import (
     staging,
 )
 from release.workflows.hotfix import contents
-from release.workflows.hotfix.carry import Tools, require_current_keys
+from release.workflows.hotfix.carry import require_current_keys
 from services.lib.release.version import Version
 from services.lib.runtime import locks
 from services.lib.trust.layout import TEST_KEY_CHANNEL
@@ -96,7 +93,7 @@ class Request:
     version: Version | None = None
     policy: Policy = field(default_factory=Policy)
     guard: Guard | None = None
-    overrides: Overrides = NO_OVERRIDES
+    waiver: Waiver = NO_WAIVER
 
 
 @dataclass(frozen=True, slots=True)
@@ -249,7 +246,7 @@ def _preview(
     """Return what adding the release would change, without publishing. Raises if it is refused."""
     offer = offer_of(manifest, now)
     addition = AddRelease(
-        request.channel, offer, request.policy, facts=facts, overrides=request.overrides
+        request.channel, offer, request.policy, facts=facts, waiver=request.waiver
     )
     return request.repository.preview(state, addition, now)
 
@@ -319,7 +316,7 @@ def _build_and_publish(
             delta_generator,
             examine=examine,
             describe=describer(request, staged),
-            overrides=request.overrides,
+            waiver=request.waiver,
         )
     return Result(version, manifest, _with_boot(verdicts, record), commit, change)
 
@@ -509,13 +506,10 @@ def _fields(request: Request, tree: WorkTree) -> dict[str, Json]:
     # A *line* is a brand's own channel, such as lts2027. For alpha, beta and stable, this is "".
     line = versions.line_of(request.channel)
     own: dict[str, Json] = {LINE: line} if line else {}
-    # CHOOSES_CHANNEL says that a new machine follows the most stable channel that has this release.
-    # The update agent of an old tree, as on a hotfix branch, cannot do that. The trees whose agent
-    # can are the same ones that have the package of release rules, which `has_rules` detects.
-    if Tools.at(tree, "HEAD").has_rules:
-        own[CHOOSES_CHANNEL] = True
     return {
         **own,
+        # A new machine follows the most stable channel that has this release.
+        CHOOSES_CHANNEL: True,
         "architecture": "x86-64",
         **architectures.manifest_fields(request.brand),
         "brand": request.brand.id,

@@ -33,7 +33,8 @@ from services.lib.disk import verity
 from services.lib.proc import run
 from services.lib.release import variants
 from services.lib.release.version import Version
-from tools.brand import PINNED_ROOT, Brand, load_brand
+from tools.brand import Brand, load_brand
+from tools.brand.image_files import PINNED_ROOT
 from tools.debian.store import blob_path
 from tools.debian.testkit import deb
 from tools.image.boot import signatures

@@ -13,7 +13,6 @@ The parts, from top to bottom:
     start           creates or resumes the branch
     carry           takes the current keys and channels to an old commit
     own_entries     keeps the holds and audit decisions that a hotfix branch has added
-    launcher        hands an old commit's release commands to the current tools
     checkout        the user's git repository, its tags and its hotfix branches, also for a product
     contents        reads what a published or staged release is made of
     commits         finds the commits of one release that another lacks

@@ -11,9 +11,6 @@ that the user was on:
 
 The Secure Boot certificate is not carried. Machines that run the release accept the release's
 certificate, but may not have enrolled a newer one.
-
-The old commit's commands may be unable to read today's keyring, the file that lists the signing
-keys and their roles. The branch then gets a keyring without the parts that those commands refuse.
 """
 
 from __future__ import annotations
@@ -21,7 +18,6 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, replace
 from pathlib import Path
 
 from release.assurance.audit import settings as audit_settings
@@ -30,12 +26,12 @@ from release.branding.brand.secureboot_service import certified_key
 from release.contents.artifacts import BRANDS
 from release.contents.notes import CARRY_SUBJECT
 from release.repository import RepositoryError
-from release.signing.keys import KeyDirectory, Keyring, load_keyring
+from release.signing.keys import KeyDirectory, load_keyring
 from release.signing.keys import keyring as keyrings
-from release.signing.keys.service.uri import COMMAND, ServiceUri, is_service_uri
+from release.signing.keys.service.uri import COMMAND, ServiceUri
 from release.source_tree import settings
 from release.source_tree.git import WorkTree
-from release.workflows.hotfix import brand_settings, launcher, own_entries
+from release.workflows.hotfix import brand_settings, own_entries
 from release.workflows.hotfix.checkout import Checkout
 from release.workflows.hotfix.errors import HotfixError
 from services.lib.errors import StrakeError
@@ -45,47 +41,6 @@ from tools.brand import Line, Security, read_lines
 
 TRUST = "trust"
 _KEY, _CERTIFICATE = "secure_boot_key", "secure_boot_certificate"
-
-
-@dataclass(frozen=True, slots=True)
-class Tools:
-    """What the release commands of a commit can do.
-
-    Attributes:
-        has_lines: they know a brand's own long-term channels, which are called lines.
-        has_gate: they can run the checks that a channel requires.
-        has_bump: they have the command `bump`.
-        has_services: they can sign with a key service.
-        has_rules: they obey the rules that the repository has published.
-    """
-
-    has_lines: bool = True
-    has_gate: bool = True
-    has_bump: bool = True
-    has_services: bool = True
-    has_rules: bool = True
-
-    @classmethod
-    def at(cls, tree: WorkTree, commit: str) -> Tools:
-        """Return what the release commands of a commit can do.
-
-        The five features were added while the directory `release/cut` existed. A commit without
-        that directory is newer, and has them all. In an older commit, each feature is recognized by
-        its package.
-        """
-        if not tree.has_path(commit, Path("release/cut")):
-            return cls()
-
-        def has(package: str) -> bool:
-            return tree.has_path(commit, Path("release", package))
-
-        return cls(
-            has_lines=has("hotfix"),
-            has_gate=has("qualification"),
-            has_bump=has("bump"),
-            has_services=has("keys/service"),
-            has_rules=has("rules"),
-        )
 
 
 def require_current_keys(keys: KeyDirectory) -> None:
@@ -102,19 +57,13 @@ def carry(
     checkout: Checkout,
     source: str,
     lines: Mapping[str, Line],
-    tools: Tools,
     log: Callable[[str], None],
     checks: Iterable[str] = (),
-    *,
-    without_gate: bool = False,
 ) -> bool:
     """Commit the key directory of the commit `source`, and its signing and publishing settings.
 
-    `lines` are the brand's own long-term channels, and `tools` describes the branch's commands.
-    `checks` are the programs of the brand's own checks, relative to its directory.
-
-    The branch's commands may be too old to run the checks that a channel requires. `without_gate`
-    then allows a cut without those checks. It has no effect on a branch that can run them.
+    `lines` are the brand's own long-term channels. `checks` are the programs of the brand's own
+    checks, relative to its directory.
 
     Return whether anything had changed. Raises StrakeError.
     """
@@ -122,8 +71,8 @@ def carry(
     key_directory = checkout.brand_path / TRUST
     brand_file = checkout.brand_path / "brand.toml"
     audit_file = checkout.brand_path / audit_settings.FILE
-    programs = _update_brand_file(checkout, source, brand_file, lines, tools, log)
-    programs += _take_key_directory(tree, source, key_directory, tools)
+    programs = _update_brand_file(checkout, source, brand_file, lines, log)
+    programs += _take_key_directory(tree, source, key_directory)
     programs += [Path(os.path.normpath(checkout.brand_path / name)) for name in checks]
     brands = _brand_directories(checkout)
     hold_files = [brand / holds.FILE for brand in brands]
@@ -131,19 +80,11 @@ def carry(
     own_entries.take(tree, source, audit_file, "decision", log)
     for path in hold_files:
         own_entries.take(tree, source, path, "hold", log)
-    # Commands that ignore the published rules must not publish. So the branch's `./strake` hands
-    # the release commands to the tools of `source`.
-    if not tools.has_rules:
-        launcher.forward_to(tree, source, without_gate=without_gate and not tools.has_gate)
     programs = [path for path in programs if tree.has_path(source, path)]
     for path in programs:
         tree.take(source, path)
-    if not tools.has_rules:
-        for hold in holds.load(tree.root / brand for brand in brands):
-            if not hold.expired:
-                log(f"warning: this branch's bump knows no holds, so check its report: {hold}")
     # Commit only what was carried.
-    carried = (brand_file, audit_file, *hold_files, launcher.LAUNCHER, *programs)
+    carried = (brand_file, audit_file, *hold_files, *programs)
     changed = [
         path
         for path in map(Path, tree.uncommitted())
@@ -159,7 +100,6 @@ def _update_brand_file(
     source: str,
     brand_file: Path,
     lines: Mapping[str, Line],
-    tools: Tools,
     log: Callable[[str], None],
 ) -> list[Path]:
     """Write the Secure Boot key, channels and contacts of `source` into the branch's brand.toml.
@@ -171,35 +111,29 @@ def _update_brand_file(
     old_text = textfile.read(tree.root / brand_file, HotfixError)
     current_settings = brand_settings.parse(tree.read(source, brand_file))
     released_keys = brand_settings.parse(old_text)["keys"]
-    key = _secure_boot_key(checkout, source, released_keys, current_settings["keys"], tools, log)
+    key = _secure_boot_key(checkout, source, released_keys, current_settings["keys"], log)
     new_text = brand_settings.with_values(old_text, "keys", {_KEY: key})
     urls = {name: current_settings["channels"][name] for name in BRANCHES}
     new_text = brand_settings.with_values(new_text, "channels", urls)
-    if tools.has_lines:  # Older commands would refuse to read these tables.
-        security = {
-            field: current_settings.get("security", {}).get(field)
-            for field in Security.__dataclass_fields__
-        }
-        new_text = with_lines(brand_settings.with_values(new_text, "security", security), lines)
+    security = {
+        field: current_settings.get("security", {}).get(field)
+        for field in Security.__dataclass_fields__
+    }
+    new_text = with_lines(brand_settings.with_values(new_text, "security", security), lines)
     if new_text != old_text:
         settings.rewrite(tree.root / brand_file, new_text)
     uses_current_key = key == current_settings["keys"][_KEY]
     return _programs(checkout.brand_path, [key] if uses_current_key else [])
 
 
-def _take_key_directory(
-    tree: WorkTree, source: str, key_directory: Path, tools: Tools
-) -> list[Path]:
+def _take_key_directory(tree: WorkTree, source: str, key_directory: Path) -> list[Path]:
     """Copy the key directory from `source`. Return the signing programs that its keyring names."""
     if tree.has_path(source, key_directory):
         tree.take(source, key_directory)
     if not tree.has_path(source, key_directory / keyrings.FILE):
         return []
     keyring = load_keyring(tree.root / key_directory)
-    programs = _programs(key_directory, (entry.uri for entry in keyring.keys))
-    if not tools.has_lines and (readable := for_older_tools(keyring, tools)) != keyring:
-        settings.rewrite(tree.root / key_directory / keyrings.FILE, readable.render())
-    return programs
+    return _programs(key_directory, (entry.uri for entry in keyring.keys))
 
 
 def _brand_directories(checkout: Checkout) -> list[Path]:
@@ -219,17 +153,15 @@ def _secure_boot_key(
     source: str,
     released: Mapping[str, str],
     current: Mapping[str, str],
-    tools: Tools,
     log: Callable[[str], None],
 ) -> str:
     """Return the value of `secure_boot_key` for the hotfix branch.
 
     `released` and `current` are the `[keys]` tables of brand.toml on the branch and at `source`. If
     the same key has only moved, say from a file into a key service, the branch gets the new
-    location. The branch keeps its old value in three cases:
+    location. The branch keeps its old value in two cases:
 
     - The key was replaced, so the current key does not belong to the branch's certificate.
-    - The key is in a key service, which the branch's commands cannot use.
     - The current value is a committed file, which `carry` does not bring to the branch.
     """
     tree, old, new = checkout.own, released[_KEY], current[_KEY]
@@ -246,12 +178,6 @@ def _secure_boot_key(
             "the commit that replaced the key."
         )
         return old
-    if is_service_uri(new) and not tools.has_services:
-        log(
-            f"warning: this branch's commands cannot sign with {new}. The cut needs that Secure "
-            f"Boot key at {old}, or at a file:, env: or pkcs11: URI that you set in brand.toml."
-        )
-        return old
     return old if tree.has_path(source, checkout.brand_path / new) else new
 
 
@@ -259,35 +185,6 @@ def _programs(base: Path, uris: Iterable[str]) -> list[Path]:
     """Return the programs that `command:` URIs name by a path, as opposed to those in PATH."""
     names = (ServiceUri.parse(uri).path for uri in uris if uri.startswith(f"{COMMAND}:"))
     return [Path(os.path.normpath(base / name)) for name in names if "/" in name]
-
-
-def for_older_tools(keyring: Keyring, tools: Tools) -> Keyring:
-    """Return the keyring without the parts that older tools would refuse to read.
-
-    Those are the roles and settings of the brand's lines, and further keyless identities. Tools
-    without a gate also refuse the role that signs test results, and the qualification policy. A key
-    that has no role left is dropped.
-    """
-    unknown = {*keyring.lines, *(() if tools.has_gate else (keyrings.QUALIFIERS,))}
-    keys = (replace(k, roles=tuple(r for r in k.roles if r not in unknown)) for k in keyring.keys)
-    policy = keyring.qualification if tools.has_gate else None
-    if policy:
-        policy = replace(
-            policy,
-            channels={
-                name: rules for name, rules in policy.channels.items() if name not in unknown
-            },
-            own=tuple(check for check in policy.own if check.channel not in unknown),
-        )
-    return replace(
-        keyring,
-        keys=tuple(key for key in keys if key.roles),
-        thresholds={role: n for role, n in keyring.thresholds.items() if role not in unknown},
-        days={role: n for role, n in keyring.days.items() if role not in unknown},
-        qualification=policy,
-        keyless=replace(keyring.keyless, more_identities=()) if keyring.keyless else None,
-        lines=(),
-    )
 
 
 def with_lines(text: str, lines: Mapping[str, Line]) -> str:

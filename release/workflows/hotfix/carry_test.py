@@ -8,8 +8,7 @@ import pytest
 from release.branding.brand.secureboot import generate_key_pair
 from release.source_tree.git import WorkTree
 from release.workflows.cut.testkit import NOW
-from release.workflows.hotfix import brand_settings, carry, commits
-from release.workflows.hotfix.checkout import Checkout
+from release.workflows.hotfix import brand_settings, commits
 from release.workflows.hotfix.errors import HotfixError
 
 BRAND = "os/brands/strake"
@@ -89,18 +88,6 @@ def test_urls_and_the_security_table_come_along(vendor):
     branch = vendor.tree.brand
     assert (branch.channels, branch.security) == (main.channels, main.security)
     assert branch.hostname == "strake"
-
-
-def test_older_tools_get_only_what_they_can_read(vendor):
-    before, said = vendor.tree.brand, []
-    change(vendor, KEY, "vault:transit/same")
-    change(vendor, "2028-08-10", "2029-01-01")
-    vendor.tree.git("switch", "-q", "-c", "old", "v324.0.0")
-    checkout = Checkout(WorkTree(vendor.tree.root), "strake")
-    tools = carry.Tools(has_lines=False, has_services=False)
-    assert not carry.carry(checkout, "main", {}, tools, said.append)
-    assert vendor.tree.brand == before
-    assert "cannot sign with vault:transit/same" in said[0]
 
 
 def test_editing_a_table():

@@ -18,14 +18,15 @@ from release.signing.keys.keyring import parse_keyring
 from release.signing.keys.setup import make_test_keyring
 from release.source_tree.versions import FILE
 from release.testkit import channel_of, make_keys, make_release
-from release.workflows.hotfix.carry import Tools, for_older_tools, with_lines
+from release.workflows.hotfix.carry import with_lines
 from release.workflows.hotfix.errors import HotfixError
 from release.workflows.hotfix.testkit import LINE
 from release.workflows.qualify.verdict import Verdict
 from services.lib.release.version import Version
 from services.update_server.repository import reader
 from services.update_server.repository.location import Location
-from tools.brand import BrandError, Line, load_for_image, render_files
+from tools.brand import BrandError, Line, load_for_image
+from tools.brand.image_files import render_files
 
 BRAND = "os/brands/strake/brand.toml"
 
@@ -92,10 +93,11 @@ def test_a_long_term_line_beside_stable(vendor, tmp_path, monkeypatch):
     assert "for lts2027</dt><dd>Up to and including 30 June 2030" in page
     vendor.now = vendor.now.replace(year=2031)
     assert "lts2027 has had no support since 2030-07-01" in vendor.run("channels")
-    older = for_older_tools(tree.keys().keyring, Tools(False, False, False)).render()
-    assert "lts2027" not in older
-    assert "qualif" not in older
-    (trust / "keyring.toml").write_text(older)
+    ring = tree.keys().keyring
+    keys = tuple(key for key in ring.keys if "lts2027" not in key.roles)
+    (trust / "keyring.toml").write_text(
+        replace(ring, keys=keys, lines=(), days={}, thresholds={}, qualification=None).render()
+    )
     assert "cannot be removed" in vendor.refused("keys rotate")
 
 

@@ -1,9 +1,7 @@
 """Take the current holds or audit decisions to a hotfix branch, and keep those that it added.
 
-A *hold* in holds.toml keeps a package at a version, and a *decision* in audit.toml says how a
-vulnerability affects the product. A hotfix branch gets both files from the main branch. For
-example, if main holds podman and the hotfix branch has added a hold on openssl, the branch ends up
-with both.
+A hotfix branch gets holds.toml and audit.toml from the main branch. For example, if main holds
+podman and the hotfix branch has added a hold on openssl, the branch ends up with both.
 """
 
 from __future__ import annotations

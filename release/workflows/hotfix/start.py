@@ -3,15 +3,9 @@
 For example, stable offers 400.0.0, and the user runs `./strake hotfix stable`. `start` then:
 
 1. Finds the release's commit in its signed provenance, or else by its tag.
-2. Checks what that commit's own release commands can do (`Tools`). Old ones may not know a brand's
-   long-term channels (`has_lines`), or the checks that a channel requires (`has_gate`).
-3. Restores the release's Debian packages from the repository's archive.
-4. Creates or resumes the branch `hotfix/stable-400.0.0`.
-5. Commits the current keys and channels there (`carry`), since they may have changed.
-
-`checkout.own` is the user's git repository, and `checkout.built` the tree in which releases are
-built. They differ only for a product, which is a brand in a repository of its own, merged with
-Strake's sources for each build. A release names a commit of `built`.
+2. Restores the release's Debian packages from the repository's archive.
+3. Creates or resumes the branch `hotfix/stable-400.0.0`.
+4. Commits the current keys and channels there (`carry`), since they may have changed.
 """
 
 from __future__ import annotations
@@ -27,9 +21,8 @@ from release.branding.pipelines import github, gitlab
 from release.errors import FIRST_CUT
 from release.repository import DamagedError, Repository, State
 from release.source_tree import versions
-from release.source_tree.git import GitError
+from release.source_tree.git import GitError, WorkTree
 from release.workflows.hotfix import carry, contents
-from release.workflows.hotfix.carry import Tools
 from release.workflows.hotfix.checkout import Checkout
 from release.workflows.hotfix.errors import HotfixError
 from release.workflows.sources import archive
@@ -48,7 +41,6 @@ class Request:
         release: the version to fix, or the channel whose current release is meant.
         channel: the channel that the hotfix is for. If it is empty, that of the release is used.
         store: the cache of Debian packages.
-        without_gate: accept tools that are too old to run the channel's checks.
     """
 
     checkout: Checkout
@@ -57,7 +49,6 @@ class Request:
     release: Version | str
     store: Path
     channel: str = ""
-    without_gate: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +69,6 @@ class Started:
     previous: str
     resumed: bool
     restored: int
-    tools: Tools
 
 
 def start(request: Request, log: Callable[[str], None]) -> Started:
@@ -95,8 +85,6 @@ def start(request: Request, log: Callable[[str], None]) -> Started:
             f"the work tree has uncommitted changes: {_first_of(changed)}",
             "commit or remove them; a hotfix checks out another commit",
         )
-    # The repository may have moved, and left a marker in its old directory. The commands of an old
-    # release ignore that marker, and would publish in the old directory.
     request.repository.store.refuse_moved()
     state = request.repository.state()
     if state is None:
@@ -109,8 +97,7 @@ def start(request: Request, log: Callable[[str], None]) -> Started:
     version_file = _version_file(checkout, commit)
     channel = _target_channel(request, version_file, release_channels)
     versions.require_channel(version_file, channel)
-    tools = Tools.at(checkout.built, built_commit)
-    _check_tools(request, state, tools, version, channel, log)
+    require_supported_base(checkout.built, built_commit)
     _warn_about_newer(state, channel, version, log)
     release_channel = state.channel(release_channels[0])
     restored = _restore_packages(
@@ -118,13 +105,24 @@ def start(request: Request, log: Callable[[str], None]) -> Started:
     )
     previous = tree.branch() or tree.head()
     branch, existing_tip = _branch(checkout, state, channel, version, commit)
-    _switch(request, branch, existing_tip or commit, tools, log)
+    _switch(request, branch, existing_tip or commit, log)
     try:
         if checkout.tag(version, built_commit, request.brand.pretty_name(version)):
             log(f"added the missing tag {checkout.tag_name(version)}")
     except HotfixError as error:
         log(f"warning: {error.message}; {error.hint}")
-    return Started(version, channel, branch, commit, previous, bool(existing_tip), restored, tools)
+    return Started(version, channel, branch, commit, previous, bool(existing_tip), restored)
+
+
+def require_supported_base(tree: WorkTree, commit: str) -> None:
+    """Raise HotfixError if a commit's release commands would ignore the published rules."""
+    if tree.has_path(commit, Path("release/cut")) and not tree.has_path(
+        commit, Path("release/rules")
+    ):
+        raise HotfixError(
+            "a release on the base of 2027-01-02 or an earlier one cannot get a hotfix",
+            "update the base on your main branch, and cut the fix there",
+        )
 
 
 def _locate(state: State, release: Version | str) -> tuple[Version, list[str]]:
@@ -213,40 +211,6 @@ def _version_file(checkout: Checkout, commit: str) -> VersionFile:
     return parse_version_file(checkout.own.read(commit, path).lstrip("\ufeff"), str(path))
 
 
-def _check_tools(
-    request: Request,
-    state: State,
-    tools: Tools,
-    version: Version,
-    channel: str,
-    log: Callable[[str], None],
-) -> None:
-    """Refuse a hotfix that the release's own commands cannot cut, and warn of their limits."""
-    if not tools.has_rules:
-        log(f"note: the commands of {version} know no published rules, so the branch uses yours")
-    # The remaining limits apply only to commands that are too old to know long-term channels. Such
-    # commands can cut only for the built-in `CHANNELS`: alpha, beta and stable.
-    if tools.has_lines:
-        return
-    keyring, old = request.repository.keys.keyring, f"the release commands of {version}"
-    if channel not in CHANNELS:
-        raise HotfixError(
-            f"{old} cannot cut for {channel}",
-            f"promote {version} into {channel}, or start the line from a newer release",
-        )
-    published = request.repository.published(state, state.timestamp.signed.expires).channel(channel)
-    is_gated = keyring.gates(channel) or bool(published.gate and published.gate.policy)
-    if is_gated and not tools.has_gate and not request.without_gate:
-        raise HotfixError(
-            f"{old} cannot qualify a release, which {channel} requires",
-            "to let the hotfix enter it unqualified, pass --without-gate",
-        )
-    log(
-        f"warning: {old} build and sign the hotfix. They know no key services, and get a shorter "
-        "keyring. Run refresh, promote and keys only on your main branch."
-    )
-
-
 def _warn_about_newer(
     state: State, name: str, version: Version, log: Callable[[str], None]
 ) -> None:
@@ -329,9 +293,7 @@ def _names(first: str) -> Iterator[str]:
     yield from (f"{first}-{number}" for number in itertools.count(2))
 
 
-def _switch(
-    request: Request, branch: str, commit: str, tools: Tools, log: Callable[[str], None]
-) -> None:
+def _switch(request: Request, branch: str, commit: str, log: Callable[[str], None]) -> None:
     """Check out the branch, and commit there the keys and channels of the previous HEAD.
 
     A new branch starts at `commit`. On a failure, the previous branch is checked out again, and a
@@ -347,9 +309,7 @@ def _switch(
     tree.switch(branch, commit if is_new else "")
     try:
         lines = request.brand.lines
-        if before != branch and carry.carry(
-            request.checkout, head, lines, tools, log, checks, without_gate=request.without_gate
-        ):
+        if before != branch and carry.carry(request.checkout, head, lines, log, checks):
             log("committed the current keys and channels, which have changed since the release")
     except BaseException:
         with suppress(GitError):

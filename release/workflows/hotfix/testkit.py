@@ -48,6 +48,8 @@ class Vendor:
         for module in (
             "commands.releases.cut",
             "commands.releases.channels",
+            "commands.releases.promote",
+            "commands.releases.refresh",
             "commands.releases.hotfix",
             "commands.releases.keys",
             "commands.releases.add_channel",

@@ -1,5 +1,7 @@
 """Run a release's checks and sign their results, for `./strake qualify`, `cut` and `promote`.
 
+The *subject* is what is tested: a release or the work tree.
+
 The parts, from top to bottom:
 
     runs                    sets up a run for each kind of subject

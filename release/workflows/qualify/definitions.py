@@ -1,13 +1,11 @@
 """Compare the checks that a checkout defines with those that a release repository requires.
 
-A channel's *gate* is its published rules: the checks that a release must pass to enter it. The
-checkout in which `./strake qualify` or a cut runs may define those checks differently, for example
-if someone has edited a check's script since the rules were published. A result of the edited check
-must not count for the published one.
+The checkout in which `./strake qualify` or a cut runs may define a gate's checks differently, for
+example if someone has edited a check's script since the rules were published. A result of the
+edited check must not count for the published one.
 
 A `Job` is a check to run. It is *own* if the brand defines it, rather than tests/checks.toml. It is
-*foreign* if this checkout lacks the published definition, and then it cannot run here. A brand's
-`lines` are its long-term channels.
+*foreign* if this checkout lacks the published definition, and then it cannot run here.
 """
 
 from __future__ import annotations

@@ -30,7 +30,6 @@ from release.workflows.qualify.plan import Job
 from release.workflows.qualify.verdict import Verdict
 from services.lib.text.controls import drop_unprintable
 from tools.buildsystem.interpreter import same_python
-from tools.workspace import HOTFIX_TREE_ENV
 
 LOG = "output.log"
 EVIDENCE = "evidence"
@@ -203,13 +202,7 @@ def _environment(job: Job, setting: Setting, cwd: Path, directory: Path) -> dict
         env.pop("PYTHONPATH", None)
     else:  # A brand's own check may need its cloud, but ours must not reach the bucket.
         env = {name: value for name, value in env.items() if not name.startswith(_CLOUD_PREFIXES)}
-    in_release_checkout = _is_in_release_checkout(job, setting, cwd)
-    # On a product's hotfix branch, this variable makes ./strake work on the old release's tree. A
-    # check needs that only to read the brand's settings, and otherwise uses the tree it runs in.
-    reads_brand_settings = "{brand}" in job.row.command
-    if in_release_checkout or not reads_brand_settings:
-        env.pop(HOTFIX_TREE_ENV, None)
-    if in_release_checkout:
+    if _is_in_release_checkout(job, setting, cwd):
         env["PANTS_PANTSD"] = "false"  # A daemon would outlive the checkout.
     env |= {"STRAKE_EVIDENCE": str(directory / EVIDENCE), "PYTHONUNBUFFERED": "1"}
     if setting.subject and not job.tests_source:

@@ -7,9 +7,6 @@
     DIRECTORY/subject-DIGEST/       the files under test, until the run ends
     DIRECTORY/junit.xml, report.html
 
-The *subject* is what is tested: a release or the work tree. A job is *foreign* if this checkout
-lacks its published definition, so it cannot run here.
-
 A check that is interrupted leaves no result, so the next run starts it again.
 """
 

@@ -37,7 +37,7 @@ from services.lib.release.version import Version
 from services.lib.trust import Session
 from tools.brand import Brand
 from tools.vm.accel import Host, kvm_host_problem
-from tools.workspace import HOTFIX_TREE_ENV, cache_dir, code_root
+from tools.workspace import cache_dir
 
 OUTPUT = Path("dist/qualification")
 
@@ -78,10 +78,7 @@ class Request:
         """Return the setting of the checks."""
         uris = (entry.uri for entry in self.keys.keyring.keys)
         secrets = hidden_variables((*uris, self.key, self.brand.keys.key_uri))
-        # On a product's hotfix branch, `self.root` is the tree of an old release. The checks then
-        # come from the tree of the running code.
-        root = code_root() if HOTFIX_TREE_ENV in os.environ else self.root
-        return Setting(root, self.brand.directory, source, subject, fields, secrets)
+        return Setting(self.root, self.brand.directory, source, subject, fields, secrets)
 
 
 def of_published(

@@ -5,8 +5,7 @@ so STRAKE_MIRROR can name it. It needs no index and no signature, because the lo
 commit list the packages with their hashes. Nothing is ever removed from it.
 
 To work on an old release, list the packages of its commit with `locked_at`, and pass that list to
-`restore`. Builds then find the packages in the *store*, which is this host's cache of packages. A
-lock puts each package into *sets* by its use, such as `image`, or `vm` for tests.
+`restore`. Builds then find the packages in the *store*, which is this host's cache of packages.
 """
 
 from __future__ import annotations

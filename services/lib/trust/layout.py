@@ -156,11 +156,6 @@ class Offer:
     cohort: Version | None = None
 
     @property
-    def floor(self) -> Version | None:
-        """The earlier name of `barrier`, which users of `release.trust` know."""
-        return self.barrier
-
-    @property
     def all_flavors(self) -> tuple[FlavorFiles, ...]:
         """The files of every flavor for x86-64, the default one first if the release has it."""
         if any(files.slot == self.slot for files in self.flavors):

@@ -21,7 +21,7 @@ from release.testkit import (
 from services.lib import trust
 from services.lib.trust.errors import MetadataError
 from services.lib.trust.layout import parse_offer, parse_time, parse_withdrawals, target_path
-from tools import brand
+from tools.brand import image_files
 
 
 @pytest.fixture
@@ -185,4 +185,4 @@ def test_malformed_withdrawals_and_times() -> None:
 
 
 def test_image_and_client_agree_on_the_pinned_root_path() -> None:
-    assert Path("/") / brand.PINNED_ROOT == trust.PINNED_ROOT
+    assert Path("/") / image_files.PINNED_ROOT == trust.PINNED_ROOT

@@ -4,9 +4,6 @@ A group is a set of machines that follow one channel under one policy. When the 
 replaces that of 401.0.0, some machines cannot have 402.0.0 yet, for example because its first stage
 does not include them. The *earlier* rollout of 401.0.0 goes on for those machines. An earlier
 version is *proven* once its rollout has reached 100 %.
-
-A *variant* is a flavor on x86-64, such as metal, or another architecture, such as arm64. A stage's
-*soak* is the time for which its machines must run the version before the rollout widens.
 """
 
 from __future__ import annotations
@@ -63,13 +60,12 @@ class NewGroup(GroupChanges):
 
 
 # `barriers` are the tests of the releases that older machines had to install on the way to this
-# version. `pilots` remains only so that the field does not disappear from the API.
+# version.
 class Proof(BaseModel):
     """What an earlier rollout has shown about its version."""
 
     cleared: tuple[str, ...] = Field(description="The variants on which it has worked.")
     failed: tuple[str, ...] = Field(description="The variants with only failures.")
-    pilots: dict[str, str] = Field(default={}, description="It is always empty.")
     soak: float = Field(description="The longest soak of its stages.")
     barriers: tuple[model.BarrierTrial, ...]
 

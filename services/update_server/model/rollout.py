@@ -1,19 +1,4 @@
-"""A rollout: one version on its way to the machines of one group.
-
-A rollout goes through *stages*, each of which covers a larger *share* of the group, such as 10 %. A
-share of 20 machines gives the stage 20 *places*. A machine that has updated, and has been heard
-from after running the version for the stage's *soak* time, is a *proof*. With enough proofs, the
-next stage begins. If a machine of the share cannot update, a *substitute* from outside takes its
-place.
-
-Each *variant* goes through the stages on its own. A variant is a flavor of x86-64, such as metal,
-or another architecture. An *update barrier* is a release that a machine must install on its way to
-a later one.
-
-A *ramp* is a plan without stages, whose share grows steadily with time. A *grant* is the server's
-permission for one machine to update. With a *reset*, an operator lets a rollout count its failures
-from zero again.
-"""
+"""A rollout: one version on its way to the machines of one group."""
 
 from __future__ import annotations
 
@@ -46,7 +31,7 @@ class Evidence:
         updated: the machines that have updated, without those in `lost`.
         proofs: those of the `updated` that were heard from after their soak time.
         overdue: those of the `updated` that have missed a check.
-        needed: the proofs that the stage needs.
+        needed: the soaked machines that the stage needs.
         confirmed: 0 until the stage's own soak time is over, and then the same as `proofs`.
         queued: the members that wait for one of the group's limits.
         deferred: the members that have installed the update, and put off the reboot themselves.
@@ -174,7 +159,6 @@ class Rollout:
             share grew. Before any progress, it is when the rollout began to wait. It is None while
             no machine is left to update.
         stalled_at: when it was reported as stalled, or None if it is not.
-        soaked_at, pilots: values that a server before schema 0004 has left. No rule reads them.
         cohort: the version that is hashed with each machine's ID to put the machines in an order.
             For a hotfix, it is the release whose rollout the hotfix continues. Empty means
             `version`.
@@ -218,10 +202,8 @@ class Rollout:
     creator_subject: str = ""
     variants: dict[str, VariantTally] = field(default_factory=dict)
     evidence: dict[str, Evidence] = field(default_factory=dict)
-    soaked_at: float | None = None
     unmatched: tuple[str, ...] = ()
     vacancies: tuple[str, ...] = ()
-    pilots: dict[str, str] = field(default_factory=dict)
     cleared: tuple[str, ...] | None = None
     barriers: tuple[BarrierTrial, ...] = ()
     cohort: str = ""

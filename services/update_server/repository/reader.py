@@ -2,7 +2,7 @@
 
 `read` verifies the TUF metadata, and turns each release into a `Package` with one `Offer` for each
 channel. It also finds out which files can be downloaded, because a mirror may have the metadata
-before the files, and an export may have only some *variants* (flavors and architectures).
+before the files, and an export may have only some variants.
 
 In a directory, the files of all releases are looked for at every reading. At a URL, each look costs
 a request, so it depends on the release's position in its channel:
@@ -103,7 +103,7 @@ def read(
         known_served = previous.served if previous and unchanged and not location.directory else ()
         for channel in channels:
             offers = sorted(channel.offers, key=lambda offer: offer.version, reverse=True)
-            barriers = {offer.floor for offer in offers}  # The metadata calls a barrier `floor`.
+            barriers = {offer.barrier for offer in offers}
             for rank, offer in enumerate(offers):
                 version = str(offer.version)
                 key, package = (channel.name, version), packages[version]
@@ -276,7 +276,7 @@ def _packages(session: trust.Session, channels: list[trust.Channel]) -> dict[str
             version = str(withdrawal.version)
             offers.setdefault(version, {})[channel.name] = Offer(0, withdrawn=withdrawal.why)
         for offer in channel.offers:
-            version, floor = str(offer.version), str(offer.floor) if offer.floor else None
+            version, floor = str(offer.version), str(offer.barrier) if offer.barrier else None
             others = {
                 files.architecture.name: _slot_file(files.slot) for files in offer.architectures
             }

@@ -106,7 +106,7 @@ groups = sa.Table(
     *_optional(sa.Text, "followed"),
     *_default(sa.JSON, {}, "halts", "last_plan"),
     *_default(sa.JSON, [], "earlier"),
-    # Only replicas from before schema 0004 use `proven`, until they are restarted.
+    # Unused. Replicas of base 2027-01-05 still select this column.
     *_default(sa.JSON, {}, "proven"),
     _of_application(),
 )
@@ -120,9 +120,9 @@ rollouts = sa.Table(
     *_required(sa.JSON, "plan"),
     *_optional(sa.Text, "approved_by"),
     # `ticked_at` is when `elapsed` was last updated. A machine that failed before `retry_before`
-    # may try again. `moved_at` is the time of the last progress. No rule reads `soaked_at`.
+    # may try again. `moved_at` is the time of the last progress.
     *_required(sa.Double, "created_at", "stage_started_at", "ticked_at", "retry_before"),
-    *_optional(sa.Double, "halted_at", "ended_at", "soaked_at", "moved_at", "stalled_at"),
+    *_optional(sa.Double, "halted_at", "ended_at", "moved_at", "stalled_at"),
     # The stage of each variant (a flavor or an architecture). `percent`, `elapsed` and `stage` are
     # those of the variant that has come furthest.
     *_required(sa.JSON, "by_variant"),
@@ -139,10 +139,13 @@ rollouts = sa.Table(
     *_required(sa.JSON, "skipped", "failed_barriers"),
     # `variants` has each variant's outcomes, and `evidence` the last count of its stage.
     # `unmatched` lists the canaries that match no machine, `vacancies` the variants that have a
-    # place for a substitute, and `barriers` the tests of update barriers. No rule reads `pilots`.
-    *_required(sa.JSON, "variants", "evidence", "unmatched", "vacancies", "pilots", "barriers"),
+    # place for a substitute, and `barriers` the tests of update barriers.
+    *_required(sa.JSON, "variants", "evidence", "unmatched", "vacancies", "barriers"),
     # The variants that have left their first stage.
     *_optional(sa.JSON(none_as_null=True), "cleared"),
+    # Unused. Replicas of base 2027-01-05 still select these columns.
+    *_optional(sa.Double, "soaked_at"),
+    *_default(sa.JSON, {}, "pilots"),
     _of_group(),
     sa.Index(None, "app_id", "group_id", "id"),
     sqlite_autoincrement=True,

@@ -7,7 +7,7 @@ import statistics
 from pathlib import Path
 
 from release.repository import Repository
-from release.repository.synthetic import VERSIONS, publish_all
+from release.repository.testkit_large_channel import VERSIONS, publish_all
 from release.signing.keys import KeyDirectory
 from services.lib.proc import run
 from services.lib.release.version import Version

@@ -1,9 +1,9 @@
 python_sources()
 
-files(name="lists", sources=["*.txt"])
+file(name="list", source="6c12f56.txt")
 
 python_tests(
     name="tests",
-    dependencies=[":lists", "//:docs", "services:programs", *IMAGE_SERVICES],
+    dependencies=[":list", "//:docs", "services:programs", *IMAGE_SERVICES],
     overrides=costly_tests("offered_test.py"),
 )

@@ -13,7 +13,7 @@ from cli.reference.commands import program_help
 from cli.reference.markdown import GenerateError
 from services.programs import PROGRAMS
 
-LISTS = sorted(Path(__file__).parent.glob("*.txt"))
+LIST = Path(__file__).with_name("6c12f56.txt")
 REFERENCE = Path(__file__).resolve().parents[3] / "docs/reference/commands"
 
 
@@ -47,8 +47,6 @@ def help_in_reference(program, words):
     top, *sections = (REFERENCE / f"{program}.md").read_text("utf-8").split("\n## ")
     if not words:
         return top
-    if alias := re.search(rf"`{words[0]}` for `([a-z -]+)`", top):
-        words = [*alias[1].split(), *words[1:]]
     helps = dict(section.split("\n", 1) for section in sections)
     if own := helps.get(" ".join([program, *words])):
         return own
@@ -69,9 +67,8 @@ def lost(released):
             yield from (" ".join([*command, flag]) for flag in sorted(flags - named))
 
 
-@pytest.mark.parametrize("file", LISTS, ids=lambda file: file.stem)
-def test_the_released_commands_and_flags_are_offered(file):
-    released = parse(file.read_text())
+def test_the_released_commands_and_flags_are_offered():
+    released = parse(LIST.read_text())
     assert len(released) > 50
     assert list(lost(released)) == []
 

@@ -10,7 +10,6 @@ python_sources(
         },
         "brand.py": {"dependencies": [":brand"]},
         "old_agent.py": {"dependencies": [":old-agent"]},
-        "old_publisher.py": {"dependencies": [":old-publisher"]},
     },
 )
 
@@ -19,7 +18,5 @@ resource(name="architectures", source="architectures.py.in")
 resources(name="brand", sources=["brand*.py.in"])
 
 resource(name="old-agent", source="old_agent.py.in")
-
-resources(name="old-publisher", sources=["old_publisher_*.py.in"])
 
 python_tests(name="tests", batch_compatibility_tag="unit")

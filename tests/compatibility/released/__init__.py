@@ -2,7 +2,6 @@
 
 The samples are too large for the repository. The directory has this layout:
 
-    client_program.py           a program written against `services.etcd.client`
     etcd-data.tar.xz            the data directory `one/` of a member with authentication enabled
     etcd-data.expected.json     its keys, as `etcdctl get --prefix "" -w json` lists them
     repository/                 the metadata and manifest of a TUF repository
@@ -20,6 +19,7 @@ The samples are too large for the repository. The directory has this layout:
     COMMIT/cluster-backup.tar.xz a plain and an encrypted backup of a cluster
     COMMIT/brand.tar.xz         a brand with its keys, pipelines, repository and git tags
     COMMIT/brand-rules.tar.xz   the same, with published rules, a hotfix and a mirror
+    COMMIT/brand-notes.tar.xz   the same, with release notes, accepted losses and a served copy
 
 Each check returns a one-line summary, or raises an error.
 
@@ -30,8 +30,7 @@ The parts, from top to bottom:
     suite               finds the samples in a directory, and runs the check for each
     etcd_v2_data        checks of a released member's v2 keys, users and roles, and of a released
                         discovery service
-    cluster_data        checks of released etcd data, a released client program and a released fleet
-                        registry
+    cluster_data        checks of released etcd data and a released fleet registry
     lab_data            checks of what a released cluster member and a released gear stored, on a
                         system in a lab
     brand               runs this tree's release commands on a released brand
@@ -42,7 +41,6 @@ The parts, from top to bottom:
                         the recorded outputs of released update servers that now differ
     old_agent           runs a released update agent against a new export
     architectures       checks that released update agents never read a file for arm64
-    old_publisher       runs this tree's release commands on a released repository and keyring
     cluster_users       renews the certificates of a cluster's sample, which last only a year
     recorded            compares outputs with those that a sample has recorded
     machines            boots the disks of released versions, updates them to this tree's image, and

@@ -1,8 +1,8 @@
 """Check that this tree's release commands work on a brand that a released version has created.
 
 A *brand* is a vendor's own edition of the system. The *sample* is an archive with such a brand, its
-keys and its repository, and with the recorded output of some commands. The scripts `brand.py.in`
-and `brand_rules.py.in` compare those outputs, and then publish hotfixes and promote releases.
+keys and its repository, and with the recorded output of some commands. The scripts `brand*.py.in`
+compare those outputs, and then publish further releases.
 """
 
 from __future__ import annotations
@@ -30,6 +30,12 @@ def check_rules(archive: Path, work: Path) -> str:
     """Run this tree's commands on a sample that has published rules and a mirror."""
     _run_program("brand_rules.py.in", archive, work)
     return "its outputs are the same, its rules hold, and it takes a second hotfix"
+
+
+def check_notes(archive: Path, work: Path) -> str:
+    """Run this tree's commands on a sample that has release notes and a served copy."""
+    _run_program("brand_notes.py.in", archive, work)
+    return "its outputs are the same, its waiver and notes hold, and it takes a cut"
 
 
 def _run_program(name: str, archive: Path, work: Path) -> None:

@@ -1,9 +1,8 @@
-"""Checks of released etcd data, a released client program and a released fleet registry."""
+"""Checks of released etcd data and a released fleet registry."""
 
 from __future__ import annotations
 
 import json
-import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -15,46 +14,13 @@ from services.fleet.api.registry_backend import RegistryBackend
 from services.fleet.registry import Registry
 from services.fleet.registry.gateway import GatewayStore
 from services.fleet.registry.store import PREFIX
-from services.lib.runtime import locks
-from tests.compatibility.released.programs import TIMEOUT_S, output, program
+from tests.compatibility.released.programs import TIMEOUT_S, program
 from tests.compatibility.released.recorded import unpack
 from tests.faults.processes import LocalCluster, Member, from_work_tree
 from tests.harness.scenario import expect_equal
-from tools.workspace import cache_dir, repo_root
 
 _ETCD_USER = "root:rootpw"
 _FLEET_LISTS = ("list-machines", "list-units", "list-unit-files")
-
-
-def check_client_program(source: Path, work: Path) -> str:
-    """Run the program with `./pants run` from a temporary folder of the tree, as its author would.
-
-    Pants puts the locked packages on the import path, so this also detects a package that shadows
-    one of ours.
-    """
-    root = repo_root()
-    with _program_folder(root) as folder, etcd(work) as member:
-        copy = shutil.copyfile(source, folder / source.name)
-        copy.with_name("BUILD").write_text("python_sources()\n")
-        printed = output(root / "pants", "run", copy.relative_to(root), "--", member.endpoint)
-    expect_equal(printed, "unchanged\n", "the program's output")
-    return "it runs unchanged"
-
-
-@contextmanager
-def _program_folder(root: Path) -> Iterator[Path]:
-    """Yield a temporary folder in the tree.
-
-    Its name is fixed, because Pants installs the whole lock again for each module name that it
-    runs, and keeps every copy.
-    """
-    folder = root / "released_client_sample"
-    with locks.held(cache_dir() / "released-client.lock", create=0o644):
-        folder.mkdir(exist_ok=True)  # A killed run leaves it behind.
-        try:
-            yield folder
-        finally:
-            shutil.rmtree(folder)
 
 
 def check_etcd_data(archive: Path, expected_keys: Path, work: Path) -> str:

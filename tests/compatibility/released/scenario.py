@@ -33,7 +33,7 @@ def run(context: Context, samples: Path, *, machines: bool) -> None:
             else:
                 context.show(f"ok      {name}: {result}")
 
-    with_builds = suite.program_checks(samples) + suite.lab_checks(samples, context.lab)
+    with_builds = suite.lab_checks(samples, context.lab)
     report(suite.run_side_by_side(with_builds, suite.data_checks(samples)))
     if machines:
         report(suite.run_checks(suite.agent_checks(samples)))

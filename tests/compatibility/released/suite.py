@@ -24,7 +24,6 @@ from tests.compatibility.released import (
     lab_data,
     machines,
     old_agent,
-    old_publisher,
     release_data,
     update_server_data,
 )
@@ -37,16 +36,7 @@ Result = tuple[Path, str | StrakeError]
 """A sample, and its summary or its error."""
 
 _OLD_CODE_COMMIT = "3e2dd32"
-"""The released commit whose code `old_agent` and `old_publisher` run.
-
-Their programs (`*.py.in`) are written for this commit's modules, so they get no other sample.
-"""
-
-
-def program_checks(samples: Path) -> list[Check]:
-    """Return the checks that write into the tree, and so must not run during a build."""
-    found = _find(samples, "client_program.py")
-    return [(sample, partial(cluster_data.check_client_program, sample)) for sample in found]
+"""The released commit for whose modules `old_agent.py.in` is written."""
 
 
 def data_checks(samples: Path) -> list[Check]:
@@ -62,6 +52,7 @@ def data_checks(samples: Path) -> list[Check]:
         "**/repository": release_data.check_repository,
         "*/brand.tar.xz": brand.check,
         "*/brand-rules.tar.xz": brand.check_rules,
+        "*/brand-notes.tar.xz": brand.check_notes,
         "*/product": release_data.check_product,
         "*/oci-export.tar.xz": release_data.check_oci_export,
         "*/etcd-v2.tar.xz": etcd_v2_data.check,
@@ -99,7 +90,6 @@ def agent_checks(samples: Path) -> list[Check]:
     """Return the checks that run a released update agent on a simulated disk. They take minutes."""
     found = _find(samples, f"{_OLD_CODE_COMMIT}/oci-export.tar.xz")
     exports: list[Check] = [(sample, partial(old_agent.check, sample)) for sample in found]
-    exports += [(sample, partial(old_publisher.check, sample)) for sample in found]
     commits = architectures.COMMITS
     return exports + [(samples / old, partial(architectures.check, old)) for old in commits]
 

@@ -5,7 +5,6 @@ import pytest
 
 from tests.compatibility.released.suite import (
     data_checks,
-    program_checks,
     run_checks,
     run_side_by_side,
 )
@@ -13,8 +12,6 @@ from tests.harness.scenario import ScenarioError
 
 
 def test_a_missing_sample_is_an_error_and_not_a_pass(tmp_path):
-    with pytest.raises(ScenarioError, match="has no sample client_program.py"):
-        program_checks(tmp_path)
     with pytest.raises(ScenarioError, match="has no sample etcd-data.tar.xz"):
         data_checks(tmp_path)
 

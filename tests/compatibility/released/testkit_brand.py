@@ -1,8 +1,7 @@
 """Set up a released brand so that this tree's release commands can run on it, with fake builds.
 
 The *sample* has a brand as an earlier release left it: its files, its git history, its release
-repository, and the recorded output of some commands. The test programs brand.py.in and
-brand_rules.py.in use this module. The check `brand` runs each of them in a process of its own.
+repository, and the recorded output of some commands. The programs brand*.py.in use this module.
 """
 
 import datetime
@@ -17,6 +16,8 @@ from cli.testkit import ok
 from release.workflows.cut import architectures
 from release.workflows.hotfix.testkit import Vendor
 from tests.compatibility.released import brand, recorded
+
+_REMOVED_FIELDS = ("floor",)
 
 
 def open_brand(sample: Path, work: Path) -> Vendor:
@@ -51,6 +52,7 @@ def compare_outputs(vendor: Vendor, sample: Path, ignored: Collection[str] = ())
         if file.name.startswith("ci-"):
             brand.expect_pipelines(file, printed)
         else:
-            recorded.expect_output(file, printed, ignored)
-    vendor.tree.git("add", ".github", ".gitlab-ci.yml")
-    vendor.tree.git("commit", "--allow-empty", "-qm", "Generate the pipelines again")
+            recorded.expect_output(file, printed, [*ignored, *_REMOVED_FIELDS])
+    if (vendor.tree.root / ".github").exists():
+        vendor.tree.git("add", ".github", ".gitlab-ci.yml")
+        vendor.tree.git("commit", "--allow-empty", "-qm", "Generate the pipelines again")

@@ -26,6 +26,8 @@ from tests.harness.ports import reserve_one
 from tests.harness.postgres import postgres
 from tests.harness.scenario import expect, expect_equal
 
+_NOT_COMPARED = ("last_used_at", "pilots", "soaked_at")
+"""A field that follows the clock, and two that have been removed."""
 _KEEP_MACHINES = ("--gone-after=3650d", "--forget-after=3650d")
 """A sample's machines have been silent since it was recorded. The server must not expire them."""
 
@@ -102,7 +104,7 @@ def _compare_listings(url: str, expected: Path) -> str:
         except ProgramFailed:
             return False
 
-    summary = recorded.expect_outputs(recorded.commands(expected), output, ["last_used_at"])
+    summary = recorded.expect_outputs(recorded.commands(expected), output, _NOT_COMPARED)
     accepted = [user for user in ("vera", "revoked") if is_accepted(user)]
     expect_equal(accepted, ["vera"], "the accepted tokens")
     return summary

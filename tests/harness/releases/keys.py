@@ -13,7 +13,7 @@ from pathlib import Path
 
 from release.contents.slot_files import read_slot
 from release.signing.keys import KeyDirectory, is_test_key, make_test_keyring, write_keyring
-from tools.brand import PINNED_ROOT
+from tools.brand.image_files import PINNED_ROOT
 
 _DEFAULT_BRAND = Path(__file__).resolve().parents[3] / "os/brands/strake/trust"
 _CEREMONY_AGE = datetime.timedelta(days=365)

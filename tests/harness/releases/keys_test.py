@@ -6,7 +6,7 @@ import pytest
 from release.signing.keys import is_test_key
 from release.testkit import make_keys
 from tests.harness.releases import keys
-from tools.brand import PINNED_ROOT
+from tools.brand.image_files import PINNED_ROOT
 
 
 @pytest.fixture

@@ -12,7 +12,8 @@ from release.contents.delta.sandboxed import generate_delta
 from release.manifest import Kind, Manifest, Policy, Release, describe_file, load_manifest
 from release.repository import Repository, add
 from release.repository.deltas import DeltaGenerator, Payload
-from release.rules.requests import Overrides
+from release.rules.checks import Waiver
+from release.rules.requests import variant_loss
 from release.signing.keys import KeyDirectory
 from services.lib.files import link_or_copy
 from services.lib.release import variants
@@ -71,7 +72,7 @@ def publish(
             Policy(),
             now,
             delta_generator=DeltaGenerator(_delta) if deltas else None,
-            overrides=_any_variants(load_manifest(folder)),
+            waiver=_any_variants(load_manifest(folder)),
         )
     return repository
 
@@ -96,7 +97,7 @@ def republish(directories: Iterable[Path], keys: KeyDirectory, directory: Path) 
             Policy(),
             now,
             delta_generator=DeltaGenerator(_delta),
-            overrides=_any_variants(manifest),
+            waiver=_any_variants(manifest),
         )
     return repository
 
@@ -105,7 +106,7 @@ def _delta(old: Payload, new: Payload, path: Path) -> str | None:
     return generate_delta(old, new, path) if new.size else None
 
 
-def _any_variants(manifest: Manifest) -> Overrides:
+def _any_variants(manifest: Manifest) -> Waiver:
     """A test's release need not have the flavors and architectures of the one before it."""
     lacking = (variant.name for variant in variants.ALL if variant not in manifest.variants)
-    return Overrides(dropped=tuple(lacking))
+    return Waiver(tuple(map(variant_loss, lacking)))

@@ -126,7 +126,7 @@ def _advise(vendor: Vendor) -> None:
     _check_hotfix(vendor)
     vendor.on_bucket("audit", "stable", *_feeds(vendor))
     vendor.vault.signed.clear()
-    vendor.log(vendor.on_bucket("advise", *_feeds(vendor)).text)
+    vendor.log(vendor.on_bucket("publish-advisories", *_feeds(vendor)).text)
     _expect_signed(vendor.vault.signed, "stable", "online")
     statuses = {name: _vex_statuses(vendor, vendor.facts[name]) for name in ("stable", "hotfix")}
     expect_equal(statuses, {"stable": {"affected"}, "hotfix": {"fixed"}}, f"the status of {CVE}")

@@ -10,11 +10,10 @@ import pytest
 from services.lib.proc import run
 from services.lib.release.version import Version
 from services.lib.text import toml
-from tools.brand import (
+from tools.brand import BrandError, load_brand
+from tools.brand.image_files import (
     BASE_HOME,
     PINNED_ROOT,
-    BrandError,
-    load_brand,
     loader_release,
     os_release,
     rebrand,
@@ -245,5 +244,5 @@ def test_rebrand_replaces_the_home_url(tmp_path: Path) -> None:
     brand = load_brand(write(tmp_path))
     unit = b"[Unit]\nDocumentation=" + BASE_HOME + b"/docs\n"
     assert rebrand(unit, brand) == b"[Unit]\nDocumentation=https://example.org/docs\n"
-    ours = load_brand(Path(__file__).resolve().parents[1] / "os/brands/strake")
+    ours = load_brand(Path(__file__).resolve().parents[2] / "os/brands/strake")
     assert rebrand(unit, ours) == unit

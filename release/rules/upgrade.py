@@ -1,0 +1,54 @@
+"""Convert a channel that earlier tools have stored, so that the rules know only one format.
+
+`fields.read_channel` calls this, and the channel's next change stores the result.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any
+
+from release.rules.barriers import with_recorded
+from release.rules.exposure import closed
+from release.rules.model import Barrier, ChannelState, OfferHistory
+
+
+def upgrade(channel: ChannelState, stored_releases: Mapping[str, Any]) -> ChannelState:
+    """Return a channel in the current format. `stored_releases` is the history as it is stored."""
+    return _with_breaches(_with_history(_with_barriers(channel)), stored_releases)
+
+
+def _with_barriers(channel: ChannelState) -> ChannelState:
+    """Up to base 2027-01-02, a barrier was only written into the offers."""
+    for offer in reversed(channel.offers):
+        if offer.barrier:
+            channel = with_recorded(channel, Barrier(offer.barrier, offer.version))
+    return channel
+
+
+def _with_history(channel: ChannelState) -> ChannelState:
+    """Up to base 2027-01-02, nothing recorded for how long a release was offered.
+
+    A release counts as offered from its entry until a newer one went to all machines.
+    """
+    history = dict(channel.history)
+    replaced_at = 0
+    for offer in channel.offers:
+        entered = int(offer.since.timestamp())
+        past = history.get(offer.version) or OfferHistory(offer.rollout, offered_since=entered)
+        if not offer.rollout:  # Nobody knows when it was paused.
+            past = replace(past, offered_since=0)
+        history[offer.version] = closed(past, replaced_at) if replaced_at else past
+        if offer.rollout == 100:
+            replaced_at = min(replaced_at or entered, entered)
+    return replace(channel, history=history)
+
+
+def _with_breaches(channel: ChannelState, stored_releases: Mapping[str, Any]) -> ChannelState:
+    """Up to base 2027-01-05, `bypassed` listed the rules that a release's publication broke."""
+    for offer in channel.offers:
+        if bypassed := stored_releases.get(str(offer.version), {}).get("bypassed"):
+            what = f"published {offer.version} despite {', '.join(bypassed)}"
+            channel = channel.with_exemption(what, "the tools knew no rules", offer.since)
+    return channel

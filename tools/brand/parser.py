@@ -1,0 +1,293 @@
+"""Read and validate brand.toml. Every file that it names must be inside the brand's directory.
+
+The issue and motd templates may use `$name`, `$id`, `$version`, `$channel` and `$pretty_name`. `$$`
+is a literal dollar sign. The issue template may also use the escapes of agetty(8), such as `\\4`
+for the IPv4 address.
+"""
+
+from __future__ import annotations
+
+import re
+import string
+from dataclasses import replace
+from pathlib import Path, PurePosixPath
+
+from services.lib.release import architectures, flavors
+from services.lib.release.version import BRANCHES, Version, line_name_problem, load_version_file
+from services.lib.text import textfile, toml
+from services.lib.text.toml import StringFormat, Table
+from tools import install_lock, package_settings
+from tools import module_settings as modules
+from tools.brand.model import (
+    DEFAULT_SLOT_MIB,
+    Brand,
+    BrandError,
+    CarriedImage,
+    Keys,
+    Line,
+    ScanRules,
+    Security,
+    Urls,
+)
+
+_SLOT_MIB = range(256, 65537)
+
+_ID = StringFormat(
+    r"[a-z]([a-z0-9._-]{0,30}[a-z0-9])?",
+    "up to 32 lowercase letters and digits, with . _ or - between them",
+)
+LINE = StringFormat(
+    r"[^\x00-\x1f\x7f-\x9f\u2028\u2029]*\S[^\x00-\x1f\x7f-\x9f\u2028\u2029]*", "one line of text"
+)
+"""Text that is not blank and has no control characters."""
+_COLOUR = StringFormat(
+    r"[0-9]{1,3}(;[0-9]{1,3}){0,7}", "an ANSI colour code such as 38;5;75, see os-release(5)"
+)
+_URL = StringFormat(r"https://[^\s\"'\\$`]+", "a URL such as https://example.org")
+_CONTACT = StringFormat(
+    r"(?a)mailto:[\w.%+-]+@[\w-]+(\.[\w-]+)+|tel:\+[0-9-]+|https://(?:(?![\"'\\$`<>])[!-~])+",
+    "a URI such as mailto:security@example.org, https://example.org/report or tel:+1-555-0100",
+)
+_EXTENSION = StringFormat(
+    r"(?!(cockpit|docker|kubernetes)$)[a-z][a-z0-9-]{0,31}",
+    "up to 32 lowercase letters, digits and -, other than cockpit, docker and kubernetes",
+)
+_FLAVOR = StringFormat(flavors.METAL, flavors.METAL)
+_ARCHITECTURE = StringFormat(
+    architectures.ARM64.name, f"{architectures.ARM64} (every release has {architectures.DEFAULT})"
+)
+_IMAGE = StringFormat(
+    r"(?=.{1,32}$)[a-z][a-z0-9]*(-[a-z0-9]+)*", "up to 32 lowercase letters, digits and -"
+)
+_TAG = StringFormat(
+    r"(localhost|[a-z0-9-]+(\.[a-z0-9-]+)+)(:[0-9]+)?(/[a-z0-9]+((\.|__?|-+)[a-z0-9]+)*)+"
+    r":[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}",
+    "a full image name with a tag, such as registry.example.org/acme/agent:1",
+)
+_KERNEL_ARGUMENT = StringFormat(
+    r"(?a)[\w.,:=/@+%!^~\[\]()-]+", "one kernel argument, without spaces, quotes or shell syntax"
+)
+_RESERVED_ARGUMENT = re.compile(
+    r"(--|r[ow]|(rd)?init|root(fstype|flags)?|panic|hostname|(dm[-_]mod|softdog|strake)\.[\w.-]+)(=|$)"
+)
+"""The arguments on which the verified boot, or the fallback to the other slot, depends."""
+_CONFIG = StringFormat(r"config/[\w.-]+", "a file such as config/default.bu")
+_KEY_URI = re.compile(r"(file|env|pkcs11|awskms|vault|command):")
+_LICENCE = StringFormat(
+    r"(?!.*LicenseRef)[A-Za-z0-9(][A-Za-z0-9.+() -]*", "an SPDX expression such as MIT OR ISC"
+)
+"""LicenseRef is rejected, because the SBOM would have to include the licence text."""
+_PLACEHOLDERS = dict.fromkeys(("id", "name", "version", "channel", "pretty_name"), "")
+
+
+def load_brand(directory: Path) -> Brand:
+    """Load and validate the brand in a directory.
+
+    Raises:
+        BrandError: brand.toml is missing or invalid, or refers to a file that does not exist.
+    """
+    path = directory / "brand.toml"
+    missing = BrandError(f"no brand in {directory}", "a brand directory must contain brand.toml")
+    text = textfile.read(path, BrandError, missing)
+    with toml.parse(text, str(path), BrandError) as top:
+        return read_brand(top, directory)
+
+
+def removed_packages(brand: Brand) -> frozenset[str]:
+    """Return the base's packages that the brand removes, or replaces with packages of its own.
+
+    Raises:
+        InstallLockError: the brand's install.lock is invalid.
+    """
+    replaced = install_lock.load(brand.directory / install_lock.FILE).replaced
+    return frozenset((*brand.removed.packages, *replaced))
+
+
+def load_for_image(directory: Path, version_file: Path) -> tuple[Brand, Version]:
+    """Load a brand and the version to build, and set the brand's `line` from the version file.
+
+    All brands share the version file. If the file names the line `lts`, the image of a brand that
+    defines `[channels.lts]` follows that channel. For any other brand, `line` stays empty, and the
+    image follows stable.
+
+    Raises:
+        BrandError, VersionError: a file is missing or invalid.
+    """
+    brand, file = load_brand(directory), load_version_file(version_file)
+    return replace(brand, line=file.line if file.line in brand.lines else ""), file.version
+
+
+def read_brand(top: Table, directory: Path) -> Brand:
+    """Return the brand that a parsed brand.toml defines."""
+    urls, text, channels = top.table("urls"), top.table("text"), top.table("channels")
+    add, clean = top.table("add", required=False), top.table("clean", required=False)
+    lines = read_lines(channels)
+    drivers = modules.read(top)
+    extensions = (*add.strings("extensions", _EXTENSION, ()), *modules.extensions(drivers))
+    # These keys are read only if present. `ignore` marks them as known all the same, so that the
+    # error about a misspelt key lists them.
+    top.ignore("metal_only", "formats")
+    metal_only = "metal_only" in top and top.boolean("metal_only")
+    more_flavors = add.strings("flavors", _FLAVOR, ())
+    if metal_only:
+        more_flavors = (flavors.METAL,)
+    if metal_only and add.strings("kernel_fragments", LINE, ()):
+        top.fail(
+            "kernel_fragments would have no effect: with metal_only, Debian compiles the kernel",
+            "remove the fragments, or remove metal_only to build the default flavor too",
+        )
+    if drivers and flavors.METAL not in more_flavors:
+        top.fail(
+            "only the metal flavor's kernel can load a [[kernel_module]]",
+            'set flavors = ["metal"] in the [add] table',
+        )
+    slot_mib = _slot_size(top, "slot_size_mib", DEFAULT_SLOT_MIB)
+    has_config = bool(top.string("default_config", _CONFIG, ""))
+    top.string("update", _URL, "")  # The key is allowed, and has no effect.
+    return Brand(
+        directory=directory,
+        id=top.string("id", _ID),
+        name=top.string("name", LINE),
+        vendor=top.string("vendor", LINE),
+        colour=top.string("colour", _COLOUR),
+        hostname=top.string("hostname", _ID),
+        urls=Urls(*(urls.string(name, _URL) for name in Urls.__dataclass_fields__)),
+        channels={name: channels.string(name, _URL) for name in BRANCHES}
+        | {name: line.url for name, line in lines.items()},
+        lines=lines,
+        issue=_template(text, "issue"),
+        motd=_template(text, "motd"),
+        logo=_file(top, "logo", directory),
+        keys=_keys(top.table("keys"), directory),
+        root=_file(top.table("trust"), "root", directory),
+        packages=tuple(dict.fromkeys(add.strings("packages", package_settings.PACKAGE, ()))),
+        overlay=_overlay(add, directory),
+        kernel_fragments=_paths(add, "kernel_fragments", directory),
+        clean=ScanRules(clean.strings("words", LINE, ()), clean.strings("allow", LINE, ())),
+        licence=top.string("licence", _LICENCE, ""),
+        extensions=tuple(dict.fromkeys(extensions)),
+        kernel_modules=drivers,
+        images=_images(top),
+        flavors=tuple(dict.fromkeys(more_flavors)),
+        metal_only=metal_only,
+        formats=top.strings("formats", LINE, ()) if "formats" in top else None,
+        architectures=tuple(dict.fromkeys(add.strings("architectures", _ARCHITECTURE, ()))),
+        manual="manual" in top and top.boolean("manual"),
+        security=_security(top.table("security", required=False)),
+        archives=package_settings.read_archives(top),
+        first_boot=package_settings.read_first_boot(top),
+        removed=package_settings.read_removed(top.table("remove", required=False)),
+        kernel_arguments=_kernel_arguments(top),
+        default_config=_file(top, "default_config", directory) if has_config else None,
+        slot_mib=slot_mib,
+        oldest_slot_mib=min(slot_mib, _slot_size(top, "oldest_slot_size_mib", slot_mib)),
+    )
+
+
+def _kernel_arguments(top: Table) -> tuple[str, ...]:
+    arguments = top.strings("kernel_arguments", _KERNEL_ARGUMENT, ())
+    for argument in filter(_RESERVED_ARGUMENT.match, arguments):
+        top.fail(
+            f"kernel_arguments: {argument} cannot be set",
+            "the verified boot and the rollback of a failed update depend on the base's value",
+        )
+    return arguments
+
+
+def _slot_size(top: Table, key: str, default: int) -> int:
+    size = top.integer(key, default=default)
+    if size not in _SLOT_MIB:
+        top.fail(f"{key} = {size} must be from {_SLOT_MIB[0]} to {_SLOT_MIB[-1]}")
+    return size
+
+
+def read_lines(channels: Table) -> dict[str, Line]:
+    """Return the channels that `[channels]` defines besides the built-in ones."""
+    found = {}
+    for name in channels.names():
+        if name in BRANCHES:
+            continue
+        if problem := line_name_problem(name):
+            channels.fail(*problem)
+        if not channels.is_table(name):
+            channels.fail(
+                f"unknown key {name}",
+                f"known: {', '.join(BRANCHES)}; a channel of your own is a table "
+                f'[channels.{name}] with url = "https://…"',
+            )
+        table = channels.table(name)
+        table.ignore("support_end")
+        end = table.date("support_end") if "support_end" in table else None
+        found[name] = Line(table.string("url", _URL), end)
+    return found
+
+
+def _security(table: Table) -> Security:
+    contact, policy = table.string("contact", _CONTACT, ""), table.string("policy", _URL, "")
+    table.ignore("support_end")  # so that the error about a misspelt key lists it
+    return Security(contact, policy, table.date("support_end") if "support_end" in table else None)
+
+
+def _images(top: Table) -> tuple[CarriedImage, ...]:
+    found: list[CarriedImage] = []
+    for row in top.table_array("container_image", "name"):
+        name = row.string("name", _IMAGE)
+        tag = row.string("tag", _TAG, f"localhost/{name}:latest")
+        if any(name == other.name or tag == other.tag for other in found):
+            row.fail("another image has the same name or tag")
+        found.append(CarriedImage(name, tag))
+    return tuple(found)
+
+
+def _keys(table: Table, directory: Path) -> Keys:
+    """Read `[keys]`. Its `secure_boot_key` is a URI such as `pkcs11:...`, or else a file's path."""
+    key_uri = table.string("secure_boot_key", LINE)
+    private = None
+    if not _KEY_URI.match(key_uri):
+        private, key_uri = _file(table, "secure_boot_key", directory), ""
+    certificate = _file(table, "secure_boot_certificate", directory)
+    sign_shim = "sign_shim" in table and table.boolean("sign_shim")
+    return Keys(
+        private, certificate, test=table.boolean("test"), key_uri=key_uri, sign_shim=sign_shim
+    )
+
+
+def _template(table: Table, key: str) -> str:
+    value = table.string(key, toml.ANY)
+    try:
+        string.Template(value).substitute(_PLACEHOLDERS)
+    except (KeyError, ValueError) as error:
+        hint = (
+            "use " + ", ".join(f"${name}" for name in _PLACEHOLDERS) + ", and $$ for a dollar sign"
+        )
+        table.fail(f"{key}: invalid placeholder: {error}", hint)
+    return value
+
+
+def _file(table: Table, key: str, directory: Path) -> Path:
+    path = _inside(table, table.string(key, LINE), directory)
+    if not path.is_file():
+        table.fail(f"{key}: no such file: {path}")
+    return path
+
+
+def _paths(table: Table, key: str, directory: Path) -> tuple[Path, ...]:
+    found = tuple(_inside(table, text, directory) for text in table.strings(key, LINE, ()))
+    for path in found:
+        if not path.exists():
+            table.fail(f"{key}: {path} does not exist")
+    return found
+
+
+def _overlay(table: Table, directory: Path) -> Path | None:
+    found = _paths(table, "overlay", directory)
+    if len(found) > 1:
+        table.fail(f"overlay lists {len(found)} paths, but only one is allowed")
+    return found[0] if found else None
+
+
+def _inside(table: Table, text: str, directory: Path) -> Path:
+    pure = PurePosixPath(text)
+    if pure.is_absolute() or ".." in pure.parts:
+        table.fail(f"{text} must be inside the brand's directory")
+    return directory / pure
