@@ -8,9 +8,6 @@
 - Unless the user gives a percentage, a promoted release keeps the percentage that it has in the
   source channel. A hotfix gets at most the percentage of the release that it fixes, and goes to the
   same machines, its *cohort*.
-
-For example, stable offers 400.0.0 to 10 %. Its hotfix 400.2.0 enters at 10 %, for the same tenth of
-the machines. 401.0.0, which beta offers to all machines, enters at 100 %.
 """
 
 from __future__ import annotations

@@ -6,11 +6,8 @@ Until someone waives a blocker, the release reaches no more machines:
 - A change that sends machines through it as a barrier is refused (`refuse_blocked_barriers`).
 - If machines would fall back to it, it is paused (`with_safe_fallback`).
 
-For example, stable offers 401.0.0 and 402.0.0, and a check of 401.0.0 fails later. Withdrawing
-402.0.0 would send its machines to 401.0.0, so the withdrawal also pauses that release.
-
-`subject` is the release that the request names, such as 402.0.0 above. The functions that take it
-look only at the other releases, because `admission` or `requalified` judges the subject.
+`subject` is the release that the request names. The functions that take it look only at the other
+releases, because `admission` or `requalified` judges the subject.
 """
 
 from __future__ import annotations

@@ -10,9 +10,6 @@ It takes the published state and a request, and returns the new state:
    allows.
 5. It is refused if it strands machines. A pause, and a withdrawal with `--allow-stranding`, only
    get a warning.
-
-For example, stable has 402.0.0 with the barrier 401.0.0. Withdrawing 401.0.0 would strand the
-machines on 400.0.0, so it is refused. Pausing 401.0.0 is allowed, and pauses 402.0.0 too.
 """
 
 from __future__ import annotations

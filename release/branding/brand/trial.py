@@ -4,9 +4,6 @@ A build runs the packages' maintainer scripts only once, so it cannot tell wheth
 reproducible. The `lock` command therefore runs them twice, the second time with another date and
 other IDs. A file that differs is usually a key or an identity, which all machines would share.
 
-For example, dropbear makes /etc/dropbear/dropbear_rsa_host_key. `lock` fails and names that file,
-until a `[[first_boot]]` table of brand.toml lists it.
-
 The second installation also has another host name, and `lock` names the files that contain it.
 
 The result of an installation is a *layer*: the files that it adds to the base image. Layers are

@@ -429,11 +429,7 @@ def _select(
 
 
 def _refuse_base_packages(scope: _Scope, named: set[str], required: Collection[str]) -> None:
-    """Raise BumpError if a product's update would have to change packages of the base.
-
-    For example, a product adds htop. Naming openssl is refused. Naming htop is refused only if its
-    new version requires a newer package of the base, such as libc6.
-    """
+    """Raise BumpError if a product's update would have to change packages of the base."""
     of_base = {package.name for package in (*scope.base.subset("image"), *scope.module_tools)}
     of_product = {
         name for installation in scope.installations[1:] for name in installation

@@ -12,9 +12,6 @@ comparison that cannot be made is reported as a regression too. The channel's ru
 regression as a `Loss`. They refuse the release unless the user waives the loss, or holds.toml holds
 the package at the older version.
 
-For example, stable has the hotfix 400.2.0 with a newer openssl. 401.0.0 was cut before that fix, so
-promoting it to stable gives the loss `package:openssl`.
-
 `Guard.lacking` makes the same comparison between the channels' current releases, for `./strake
 channels`. A version is BUILD.BRANCH.PATCH. BRANCH is 0 for a release that was cut into alpha, and
 any other BRANCH marks a hotfix.
@@ -170,10 +167,7 @@ class Guard:
         return commit
 
     def lacking(self, state: State) -> Iterator[Lack]:
-        """Yield the fixes that a channel has, and that a channel with a newer release lacks.
-
-        For example, stable has the hotfix 400.2.0, and beta has 401.0.0, which was cut before it.
-        """
+        """Yield the fixes that a channel has, and that a channel with a newer release lacks."""
         for (older, old), (newer, new) in _pairs_to_compare(state):
             # A channel with a lower BUILD is simply behind, and is expected to lack newer fixes.
             if old.version == new.version or old.version.build > new.version.build:

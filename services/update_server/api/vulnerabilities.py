@@ -460,11 +460,7 @@ def _uncounted(request: Request, access: Access) -> list[str]:
 def _relapses(
     question: Question, rows: Sequence[sa.Row[Any]], offers: Mapping[str, _GroupOffer]
 ) -> list[str]:
-    """Return notes on the machines that a rollout would expose to the vulnerability again.
-
-    For example, a machine runs 402.0.0, which has the fix, and its group is being downgraded to
-    401.0.0, which does not.
-    """
+    """Return notes on the machines that a rollout would expose to the vulnerability again."""
     found: Counter[str] = Counter()
     for row in rows:
         offer, build = offers.get(row.group_id, _GroupOffer()), _build(row)

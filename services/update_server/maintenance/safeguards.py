@@ -11,10 +11,6 @@ The replaced database *continues* the backup if it shows everything that followe
 that, it must come from the same server, be at least as new, and have lost no changes in an earlier
 restore. Its reboot locks then take the place of the backup's. If it does not continue the backup,
 the locks of both are kept, and the output tells the operator which changes may have been lost.
-
-For example, the backup is from Monday, the rollout of 402.0.0 stopped on Tuesday, and the backup is
-restored on Wednesday. Over the old database, 402.0.0 stays halted. On a new disk, nothing shows the
-stop, so the output asks the operator to repeat it.
 """
 
 from __future__ import annotations

@@ -130,10 +130,6 @@ def _free_places(
     becomes a limit once the stage has or needs substitutes, because the share's machines and the
     substitutes together could otherwise exceed the stage's size.
 
-    For example, a stage has two places and needs both. web-2 has updated, and web-5 has failed.
-    The result is (1, 1, 0) if a machine outside the share is there to be the substitute. If none
-    has taken the place after the stage has waited a day, web-5 may retry: (1, 1, 1).
-
     Args:
         waited: the seconds for which this stage has waited.
         stalled_for: the seconds since the group last moved, perhaps in an earlier rollout.

@@ -3,9 +3,6 @@
 A halt outlasts its rollout, and ends only when an operator asks for the version again. An update
 barrier is halted too if machines rolled it back.
 
-For example, 403.0.0 requires 402.0.0 first, and the rollout of 403.0.0 stops because machines roll
-back 402.0.0. Both are halted. A later rollout of 404.0.0 does not give 402.0.0 to any machine.
-
 A downgrade halts the versions that the group leaves. After a downgrade from 403.0.0 to 401.0.0,
 402.0.0 and 403.0.0 are halted, and the field `back_to` of both halts is 401.0.0.
 """

@@ -165,11 +165,7 @@ def take_place(rollout: Rollout, machine: MachineRecord, record: Participant | N
 
 
 def end_retry(rollout: Rollout, machine: MachineRecord) -> Rollout:
-    """Free the place of a machine whose retry has failed too.
-
-    For example, web-2 has used the last of `retries`, and fails again. `retries` goes back to 1, so
-    that another failed machine need not wait for the next count.
-    """
+    """Free the place of a machine whose retry has failed too."""
     stage_state = of_machine(rollout, machine)
     return _with_stage(rollout, machine, replace(stage_state, retries=max(stage_state.retries, 1)))
 

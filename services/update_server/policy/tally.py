@@ -3,9 +3,6 @@
 A machine's `Participant` record keeps its worst failure twice. `failure` covers the whole rollout,
 and is what operators see. `strike` covers only the *round* since the last `rollout reset`, and is
 what can hold or stop the rollout. The rollout's `brake_*` totals are those of that round.
-
-For example, web-1 has an error, and then rolls back. The rollout counts one failure, a rollback.
-After a reset, it still shows that failure, but web-1 has no strike.
 """
 
 from __future__ import annotations

@@ -5,10 +5,6 @@ A history keeps its own record of what machines and operators did, and judges th
 
 Each update has a random *fate*, such as an error or a rollback. The `_judge_*` methods compare what
 the server has offered with the history's own record.
-
-For example, a history draws "publish", "update" and "steer". 3.0.0 appears, one machine installs it
-and rolls it back, and an operator tries to resume the rollout. The rule "rollback" expects the
-rollout to stop, and from then on the rule "halt" expects that no machine is offered 3.0.0.
 """
 
 from __future__ import annotations

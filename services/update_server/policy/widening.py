@@ -6,9 +6,6 @@ Each variant goes through the stages on its own. It leaves a stage when all of t
 2. The stage's soak time has passed since then.
 3. The same number of machines have soaked.
 
-For example, a stage of ten machines needs nine, and soaks for an hour. The ninth updates at 10:00.
-The next stage begins at 11:00, or later, once nine have checked in an hour after their own update.
-
 A ramp's share grows with time, once one machine has soaked.
 """
 
