@@ -9,6 +9,7 @@ The parts, from top to bottom:
     label_table     the table in /usr/lib/selinux/labels, which assigns SELinux types to paths
     mounts          what is mounted, and what the owner has set up to be mounted or unlocked at
                     every boot
+    unused_images   the rule that says which of podman's images may be removed
     podman          runs podman
     problems        how a service adds to the machine's list of problems
     reboot_windows  reboot windows as in locksmith: daily or weekly, in a given time zone
