@@ -63,6 +63,7 @@ CONSOLE_SERVICES = (
     "services/console/containers",
     "services/console/login",
     "services/console/network",
+    "services/console/reboots",
     "services/console/storage",
 )
 """The Python packages that the web console's extension ships, together with their imports."""

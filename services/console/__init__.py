@@ -10,6 +10,7 @@ No part imports another. From top to bottom:
     login                                   `strakectl console`, and the PAM helper for its tokens
     accounts                                the programs that Cockpit's Accounts page runs
     cluster, containers, network, storage   the backends of the pages
+    reboots                                 the backend of the dialog for reboot settings
 
 A page runs its backend as `/usr/lib/strake/console NAME`.
 """

@@ -21,7 +21,7 @@ from tests.harness.measurements import AS_LONG, Row
 from tools.lab import System
 
 _INSTALL_TARGET = 1.3
-_COMPOSE_TARGET = 1.5
+_COMPOSE_TARGETS = {"first deployment": 0.9, "no change": 0.45, "one variable": 0.5, "restart": 0.9}
 _READ_TARGET_MS = 10
 # This stores the script from its standard input, lets podman run without the `pids` controller, and
 # creates two versions of a web server's image. The images have only symbolic links and one page.
@@ -48,7 +48,7 @@ def measure(system: System, rounds: int, log: Callable[[str], object]) -> Iterat
 
     def probe(name: str) -> Any:
         return json.loads(
-            system.run(f"python3 /var/tmp/probes.py {name} {rounds}", timeout=900).text
+            system.run(f"python3 /var/tmp/probes.py {name} {rounds}", timeout=3600).text
         )
 
     log(f"installing a container {rounds} times with gear and by hand")
@@ -58,12 +58,11 @@ def measure(system: System, rounds: int, log: Callable[[str], object]) -> Iterat
     yield Row(name, gear / by_hand, "times", None, note, 2, target=_INSTALL_TARGET, display=AS_LONG)
     log(f"changing a project {rounds} times with gear and with Docker Compose")
     system.run("install -D /dev/stdin /opt/bin/docker-compose", stdin=docker_compose().read_bytes())
-    for change, (gear, compose) in probe("compose").items():
-        note = f"{gear:.2f} s, and {compose:.2f} s with Compose"
-        name = f"{change}, beside Compose"
-        yield Row(
-            name, gear / compose, "times", None, note, 2, target=_COMPOSE_TARGET, display=AS_LONG
-        )
+    for measurement, suffix in (("compose", ""), ("large-compose", " of 30 services")):
+        for change, (gear, compose) in probe(measurement).items():
+            note = f"{gear:.2f} s, and {compose:.2f} s with Compose"
+            name, target = f"{change}{suffix}, beside Compose", _COMPOSE_TARGETS[change]
+            yield Row(name, gear / compose, "times", None, note, 2, target=target, display=AS_LONG)
     log("reading from the API")
     for path, seconds in probe("read").items():
         yield Row(f"GET {path}", seconds * 1000, "ms", note="median", target=_READ_TARGET_MS)

@@ -6,6 +6,7 @@ Its arguments are the name of a measurement and the number of rounds.
 from __future__ import annotations
 
 import json
+import re
 import socket
 import subprocess
 import sys
@@ -70,10 +71,13 @@ _REMOVALS = (
 )
 
 
-def compose(rounds: int) -> dict[str, list[float]]:
-    """Return the median seconds of each change of a project, with gear and with Docker Compose."""
+def compose(rounds: int, copies: int) -> dict[str, list[float]]:
+    """Return the median seconds of each change of a project, with gear and with Docker Compose.
+
+    The project has three services, so many times. Only the first `web` publishes its port.
+    """
     _PROJECT.parent.mkdir(exist_ok=True)
-    _PROJECT.write_text(_SERVICES)
+    _PROJECT.write_text(_project(copies))
     seconds: dict[str, tuple[list[float], ...]] = {change: ([], []) for change in _CHANGES}
     for _ in range(rounds + 1):  # The first round fills the caches, and is not counted.
         for tool, removal in enumerate(_REMOVALS):
@@ -82,6 +86,16 @@ def compose(rounds: int) -> dict[str, list[float]]:
                 _wait_for_server()
             _run(removal)
     return {change: [median(times[1:]) for times in both] for change, both in seconds.items()}
+
+
+def _project(copies: int) -> str:
+    head, services, _ = re.split("(?m)^(?:services|volumes):", _SERVICES)
+    unpublished = re.sub(r"ports: \S+ ", "", services).replace("environment: [VERSION]", "")
+    more = (
+        re.sub(r"\b(web|app|db|rows)\b(?!:1)", rf"\g<1>{n}", unpublished) for n in range(1, copies)
+    )
+    volumes = "".join(f"rows{n or ''}: , " for n in range(copies))
+    return f"{head}services:{services}{''.join(more)}volumes: {{{volumes}}}\n"
 
 
 def install(rounds: int) -> tuple[float, float]:
@@ -180,7 +194,8 @@ def _read(path: str) -> float:
 if __name__ == "__main__":
     measurements: dict[str, Callable[[], object]] = {
         "install": lambda: install(int(sys.argv[2])),
-        "compose": lambda: compose(int(sys.argv[2])),
+        "compose": lambda: compose(int(sys.argv[2]), 1),
+        "large-compose": lambda: compose(int(sys.argv[2]), 10),
         "read": read,
         "replace": replace,
     }

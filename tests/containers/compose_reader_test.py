@@ -8,6 +8,7 @@ import pytest
 
 from services.containers.deploy.compose import project
 from services.containers.deploy.local_files import LocalFiles
+from services.containers.model.container import HEALTH_LABEL
 from tests.harness.compose import docker_compose
 
 SHELL = {"S": "shell", "E": ""}
@@ -223,7 +224,9 @@ def as_gear_reads(directory):
         "command": list(process.command),
         "entrypoint": list(process.entrypoint or ()),
         "environment": web.file_variables,
-        "labels": dict(label.split("=", 1) for label in process.labels),
+        "labels": dict(
+            label.split("=", 1) for label in process.labels if not label.startswith(HEALTH_LABEL)
+        ),
         "ports": {
             (port.internal, port.external, port.address, port.protocol)
             for port in web.template.ports

@@ -273,7 +273,7 @@ volumes: {rows: }
     assert "warning" not in home.run("gear deploy compose.yaml")
     assert home.run("echo two >web.conf; docker exec front cat /web.conf") == "two"
     home.run("gear exec web sh -c 'echo photo >/upload'")
-    assert "Not kept: /upload (" in home.run("gear status home")
+    home.run("gear restart home; docker exec home-web-1 ls /upload")
     assert "home-web-1" in home.run("gear ps home") and "Started" in home.run("gear logs home")
 
     home.run("podman tag python fileserver")

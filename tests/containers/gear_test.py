@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.containers import gear_application, host_containers
+from tests.containers import gear_application, host_containers, kept_containers
 from tools.lab import Backend, Lab, System
 
 
@@ -22,6 +22,11 @@ def systems(way: Backend) -> Iterator[list[System]]:
 def test_an_application_is_built_deployed_linked_and_moved(systems: list[System]) -> None:
     gear_application.run(*systems, print, short=True)
     assert "ctr-" in systems[0].run("systemctl list-units --state=running 'ctr-*'").text
+
+
+def test_containers_are_kept_and_projects_change_as_deployments(systems: list[System]) -> None:
+    kept_containers.run(systems[0])
+    assert "kept" not in systems[0].run("gear ps --all").text
 
 
 def test_verified_images_rkt_and_the_first_tutorial(systems: list[System]) -> None:

@@ -1,7 +1,7 @@
 """The backend of the page "Container services": what Cockpit's podman page lacks.
 
-That page neither changes limits nor knows the units that run containers. A Quadlet unit, such as
-one of gear's, creates a new container at each start, so a limit lasts only if it is set on the
+That page neither changes limits nor knows the units that run containers. A Quadlet unit creates a
+new container at each start, and gear's at each change, so a limit lasts only if it is set on the
 unit. Any other container stores its limits in podman's database.
 
 The parts, from top to bottom:
@@ -11,5 +11,5 @@ The parts, from top to bottom:
     cgroups    usage, and the limits that the kernel enforces
     podman     podman's REST API
     limits     the limits, and how users write them
-    quadlets   the units that Quadlet has generated
+    quadlets   the units that Quadlet has generated, and gear's
 """

@@ -55,7 +55,7 @@ def _limits(args: argparse.Namespace) -> object:
     if entry is None:
         raise errors[0] if errors else LimitError(f"{args.key} no longer exists")
     warnings = change.apply(entry, wanted, force=args.force) if wanted else []
-    return {**change.stored(entry), "warnings": warnings}
+    return {**change.stored(entry), **wanted, "warnings": warnings}
 
 
 @report_errors()

@@ -33,11 +33,16 @@ def apply(entry: Workload, wanted: Limits, *, force: bool) -> list[str]:
     check(entry, wanted, before, force=force)
     if _place(entry) == "unit":
         _set_properties(entry.key, wanted)
+        if before and entry.cgroup != entry.key:
+            _set_properties(str(entry.cgroup), wanted, "--runtime")
     else:
+        _require_controllers(wanted)
         _update_container(str(entry.container), wanted)
         if before and wanted.get("cpus", 1) is None:  # crun leaves the quota of the scope in place.
             _set_properties(str(entry.cgroup), {"cpus": None}, "--runtime")
-    if (found := stored(entry)) != found | wanted:
+    # For a stopped container, podman shows the limits of its last run, and not the stored ones.
+    can_be_read = _place(entry) == "unit" or entry.state != "stopped"
+    if can_be_read and (found := stored(entry)) != found | wanted:
         raise LimitError(f"the limits of {entry.name} were not stored")
     return list(warnings(entry, wanted, _usage(entry)))
 
@@ -71,6 +76,14 @@ def warnings(entry: Workload, wanted: Limits, usage: Usage | None) -> Iterator[s
         yield f"All containers in {usage.slice} together get only {shared}."
     if not entry.lasting:
         yield "The container is removed when it stops, and these limits with it."
+
+
+def _require_controllers(wanted: Limits) -> None:
+    """Raise LimitError if podman would store a value with which the container cannot start."""
+    available = (cgroups.ROOT / "cgroup.controllers").read_text().split()
+    for limit, controller in (("memory", "memory"), ("cpus", "cpu")):
+        if limit in wanted and controller not in available:
+            raise LimitError(f"this machine's kernel has no {controller} controller for containers")
 
 
 def _place(entry: Workload) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Literal
@@ -15,6 +16,8 @@ from services.lib.errors import StrakeError
 from services.lib.systemd import manager
 
 _GEAR_PREFIX = "ctr-"
+_GEAR_SOCKET = "/run/gear.sock"
+_PLACEHOLDER_PREFIX = "gear-holds-"
 _UNIT_LABEL = "PODMAN_SYSTEMD_UNIT"
 _TIMEOUT_S = 120
 _STATES = {"auto-restart": "restarting", "auto-restart-queued": "restarting", "dead": "stopped"}
@@ -29,7 +32,7 @@ class Workload:
     Attributes:
         key: the name of the service, or the ID of the container.
         unit: the unit that starts it, if that is known.
-        container: podman's name for it. A stopped service has no container.
+        container: podman's name for it. A stopped Quadlet service has no container.
         cgroup: the service or scope in which it runs.
         limits_in: where its limits are stored.
         lasting: whether its limits last across a restart.
@@ -52,7 +55,7 @@ class Workload:
 
 def read() -> tuple[list[Workload], list[StrakeError]]:
     """Return the entries, and the errors of the sources that could not be read."""
-    services = list(quadlets.find(quadlets.GENERATED))
+    services = [*quadlets.find(quadlets.GENERATED), *quadlets.find_gears(quadlets.GEAR_DEFINITIONS)]
     errors = []
     containers: list[dict[str, Any]] = []
     gear: list[dict[str, Any]] = []
@@ -61,7 +64,9 @@ def read() -> tuple[list[Workload], list[StrakeError]]:
     except StrakeError as error:
         errors.append(error)
     try:
-        if any(service.unit.startswith(_GEAR_PREFIX) for service in services):
+        # Without access to gear, podman's error has already said that the list is incomplete.
+        has_access = os.geteuid() == 0 or os.access(_GEAR_SOCKET, os.W_OK)
+        if has_access and any(service.unit.startswith(_GEAR_PREFIX) for service in services):
             listed = proc.run(["gear", "list-units", "--all", "--json"], timeout=_TIMEOUT_S)
             gear = json.loads(listed.text)["Containers"]
     except StrakeError as error:
@@ -77,7 +82,11 @@ def combine(
     gear: Iterable[Mapping[str, Any]],
 ) -> Iterator[Workload]:
     """Join the services, their ActiveState and SubState, and the lists of podman and gear."""
-    others = {it["Id"]: it for it in containers if not it.get("IsInfra")}
+    others = {
+        it["Id"]: it
+        for it in containers
+        if not (it.get("IsInfra") or it["Names"][0].startswith(_PLACEHOLDER_PREFIX))
+    }
     by_unit = {_unit_of(it): it for it in others.values()}
     by_gear = {f"{_GEAR_PREFIX}{it['Id']}.service": it for it in gear}
     for service in services:
@@ -86,18 +95,21 @@ def combine(
             del others[container["Id"]]
         # gear reports the state of the socket while a socket-activated service waits.
         state = (geared["ActiveState"], geared["SubState"]) if geared else states[service.unit]
+        has_unit_limits = service.contains or service.passes_limits
+        is_gears = geared or service.passes_limits
+        name = service.unit.removesuffix(".service")
         ports = geared["Ports"] if geared else ()
         yield Workload(
             key=service.unit,
-            name=geared["Id"] if geared else service.unit.removesuffix(".service"),
-            manager="gear" if geared else "Quadlet",
+            name=name.removeprefix(_GEAR_PREFIX) if is_gears else name,
+            manager="gear" if is_gears else "Quadlet",
             state=_service_state(*state),
             image=service.image,
             unit=service.unit,
             container=container["Names"][0] if container else None,
             cgroup=service.unit if service.contains else _scope(container) if container else None,
-            limits_in="unit" if service.contains else "podman" if container else None,
-            lasting=service.contains,
+            limits_in="unit" if has_unit_limits else "podman" if container else None,
+            lasting=has_unit_limits,
             quadlet=service,
             ports=tuple(f"{port['External']} → {port['Internal']}" for port in ports),
         )

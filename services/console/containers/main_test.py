@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import socketserver
 import tempfile
 import threading
@@ -43,6 +44,7 @@ class ContainerHost:
             {**web, "Labels": {"PODMAN_SYSTEMD_UNIT": WEB}},
             {**plain, "Id": "c" * 64, "Names": ["infra"], "IsInfra": True},
         ]
+        self.write("cgroup.controllers", "cpu memory")
         self.quadlet(WEB)
         self.quadlet("db.service")
         self.quadlet("worker@.service")
@@ -134,6 +136,8 @@ def machine(
 
     monkeypatch.setattr(cgroups, "ROOT", tmp_path)
     monkeypatch.setattr(quadlets, "GENERATED", tmp_path / "generator")
+    monkeypatch.setattr(quadlets, "GEAR_DEFINITIONS", tmp_path / "gear")
+    monkeypatch.setattr(os, "geteuid", lambda: 0)
     monkeypatch.setattr(proc, "run", found.run)
     monkeypatch.setattr(manager, "connected", connected)
     with (
@@ -206,6 +210,22 @@ def test_limits_that_podman_cannot_apply_are_taken_back(machine: ContainerHost) 
     before, machine.enforces = dict(machine.host_config), False
     assert main(["limits", PLAIN, "--memory=128M"]) == 1
     assert machine.host_config == before
+
+
+def test_gears_kept_container_gets_its_limits_at_once(machine: ContainerHost) -> None:
+    (machine.root / "generator" / WEB).unlink()
+    machine.write("gear/ctr-web.sh", "image=nginx")
+    machine.write(f"container.slice/libpod-{'a' * 64}.scope/cgroup.events", "populated 1")
+    machine.containers.append({**machine.containers[0], "Id": "d", "Names": ["gear-holds-1"]})
+    assert [row["name"] for row in machine.call("list")["containers"]] == ["db", "plain", "web"]
+    assert machine.call("limits", WEB, "--memory=1G")["memory"] == 1 << 30
+    assert machine.commands[-2].endswith(f"set-property -- {WEB} MemoryMax={1 << 30}")
+    assert machine.commands[-1].endswith(f"-- libpod-{'a' * 64}.scope MemoryMax={1 << 30}")
+
+
+def test_podman_gets_no_limit_without_its_controller(machine: ContainerHost) -> None:
+    machine.write("cgroup.controllers", "cpu")
+    assert "no memory controller" in machine.error("limits", PLAIN, "--memory=200M")
 
 
 def test_a_container_without_swap_gets_none(machine: ContainerHost) -> None:

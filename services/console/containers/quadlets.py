@@ -1,4 +1,4 @@
-"""The services that Quadlet has generated from `.container` files; see podman-systemd.unit(5)."""
+"""The services that Quadlet has generated (see podman-systemd.unit(5)), and those of gear."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 GENERATED = Path("/run/systemd/generator")
+GEAR_DEFINITIONS = Path("/etc/containers/gear")
 
 
 @dataclass(frozen=True, slots=True)
@@ -16,9 +17,10 @@ class Quadlet:
     """A service that runs one container.
 
     Attributes:
-        source: the path of its `.container` file.
+        source: the path of its `.container` file, or of gear's definition.
         contains: whether the container is in the service's cgroup, and so under its limits.
         sets_limits: whether the file passes limits of its own to podman.
+        passes_limits: whether the service gives its limits to a container outside its cgroup.
     """
 
     unit: str
@@ -26,6 +28,7 @@ class Quadlet:
     source: str
     contains: bool
     sets_limits: bool
+    passes_limits: bool = False
 
 
 def find(directory: Path) -> Iterator[Quadlet]:
@@ -35,6 +38,22 @@ def find(directory: Path) -> Iterator[Quadlet]:
             text = path.read_text(errors="replace")
             if "\n[X-Container]\n" in text and not path.name.endswith("@.service"):
                 yield _parse(path.name, text)
+
+
+def find_gears(directory: Path) -> Iterator[Quadlet]:
+    """Yield gear's services. Each passes its limits on to its container's scope at the start."""
+    for path in sorted(directory.glob("ctr-*.sh")):
+        with suppress(OSError):
+            text = path.read_text(errors="replace")
+            image = re.search("^image='?([^'\n]*)", text, re.MULTILINE)
+            yield Quadlet(
+                unit=f"{path.stem}.service",
+                image=image[1] if image else "",
+                source=str(path),
+                contains=False,
+                sets_limits=bool(re.search("^ +--(memory|cpus)=", text, re.MULTILINE)),
+                passes_limits=True,
+            )
 
 
 def _parse(unit: str, text: str) -> Quadlet:

@@ -4,6 +4,5 @@ The Storage page lists and changes disks with `strakectl disk`.
 
 The parts, from top to bottom:
 
-    images  finds and removes the system's podman images that nothing needs
-    usage   divides the used space of the file system that holds /var among its users
+    usage  divides the used space of the file system that holds /var among its users
 """

@@ -8,8 +8,9 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from services.console.storage import images, usage
+from services.console.storage import usage
 from services.lib.cli.exits import report_errors
+from services.lib.machine import unused_images
 
 _VAR = Path("/var")
 
@@ -36,9 +37,9 @@ def _run(command: str, identifiers: Sequence[str]) -> object:
         case "usage":
             return usage.measure(_VAR)
         case "unused-images":
-            return images.find()
+            return unused_images.find()
         case _:
-            return images.remove(identifiers)
+            return unused_images.remove(identifiers)
 
 
 if __name__ == "__main__":

@@ -1,9 +1,9 @@
-"""Tests of what fills STATE, and of which images may be removed."""
+"""Tests of what fills STATE."""
 
 import os
 from pathlib import Path
 
-from services.console.storage import images, usage
+from services.console.storage import usage
 
 MIB = 1 << 20
 
@@ -27,20 +27,3 @@ def test_each_file_counts_once(tmp_path: Path) -> None:
     found = [(row["kind"] or row["path"], row["bytes"] // MIB) for row in usage.measure(tmp_path)]
     other = str(tmp_path / "lib/odd\nname")
     assert found == [(other, 5), ("volumes", 4), ("containers", 3), ("homes", 2)]
-
-
-def test_images_that_anything_refers_to_are_kept() -> None:
-    def image(letter: str, *names: str, **fields: object) -> dict[str, object]:
-        return {"Id": letter * 64, "Names": list(names) or None, "Size": ord(letter)} | fields
-
-    listed = [
-        image("a", "docker.io/library/nginx:1"),
-        image("b", "localhost/gear-pinned:web"),
-        image("c", "example.org/running:1", Containers=1),
-        image("d"),
-        image("e", Digest=f"sha256:{'9' * 64}"),
-        image("f"),
-        *[image("0", "example.org/old:1", "example.org/old:2")] * 2,
-    ]
-    units = f"ExecStart=podman run nginx:${{TAG}}\nImage={'d' * 12}\nImage=x@sha256:{'9' * 64}"
-    assert [found["id"][0] for found in images.unused(listed, units)] == ["f", "0"]

@@ -88,6 +88,8 @@ ROUTES: Sequence[Route] = (
     Route("GET", "/deployments", _DEPLOYMENTS, "survey"),
     Route("POST", "/deployments/inspect", _DEPLOYMENTS, "inspect"),
     Route("POST", "/deployments/check", _DEPLOYMENTS, "check", max_bytes=MAX_DEPLOYMENT_BYTES),
+    Route("POST", "/deployments/prepare", _DEPLOYMENTS, "prepare", max_bytes=MAX_DEPLOYMENT_BYTES),
+    Route("POST", "/deployments/remove-paths", _DEPLOYMENTS, "remove_paths"),
     Route("POST", "/deployments/pull", _DEPLOYMENTS, "pull"),
     Route("POST", "/deployments/verify", "services.containers.deploy.verify_route", "verify"),
     Route("PUT", "/deployment/{name}", _DEPLOYMENTS, "save", max_bytes=MAX_DEPLOYMENT_BYTES),

@@ -12,7 +12,16 @@ from services.containers.cli.parser import Parser, UsageError
 from services.containers.client import Client
 from services.lib.cli.exits import report_errors
 
-_LEADING_FLAGS_WITH_VALUE = ("--transport", "--tls-dir", "--with")
+_LEADING_FLAGS_WITH_VALUE = (
+    "--transport",
+    "--tls-dir",
+    "--with",
+    "-f",
+    "--file",
+    "-p",
+    "--project-name",
+    "--env-file",
+)
 _TRANSPORTS = {"ssh": "ssh", "https": "https", "http": "https"}
 """The transport for each value of `--transport`.
 

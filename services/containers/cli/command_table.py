@@ -24,6 +24,7 @@ class Command(NamedTuple):
 _INSTALL = "services.containers.cli.commands.install"
 _LIFECYCLE = "services.containers.cli.commands.containers"
 _ONE_OFF = "services.containers.cli.commands.one_off"
+_COMPOSE = "services.containers.cli.commands.compose"
 _BACKUP = "services.containers.cli.commands.backup"
 _BUILD = "services.containers.cli.commands.build"
 _GIT = "services.containers.cli.commands.repositories"
@@ -56,6 +57,7 @@ COMMANDS: Sequence[Command] = (
     Command("backup", _BACKUP, "backup", "Save a container's volumes to a file.", json=True),
     Command("restore", _BACKUP, "restore", "Load a container's volumes from a file.", json=True),
     Command("reset-udp", "services.containers.cli.commands.udp_flows", "reset_udp"),
+    Command("change-over", "services.containers.cli.commands.change_over", "change_over"),
     Command("check-data", "services.containers.cli.commands.check_data", "check_data"),
     #
     # Links and deployments
@@ -69,6 +71,10 @@ COMMANDS: Sequence[Command] = (
         "Deploy an application from a JSON or Compose file.",
         json=True,
     ),
+    Command("up", _COMPOSE, "up", "Deploy the Compose project of this directory.", json=True),
+    Command("down", _COMPOSE, "down", "Remove the Compose project of this directory."),
+    Command("pull", _COMPOSE, "pull", "Pull the images of a Compose project."),
+    Command("config", _COMPOSE, "config", "Check a Compose project, and print it."),
     Command("prepare-unit", "services.containers.deploy.unit_command", "prepare_unit"),
     #
     # Builds, repositories and keys

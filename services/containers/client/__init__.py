@@ -5,6 +5,7 @@ users, and ssh or mutual TLS for other machines. The last three all speak HTTP.
 
 The parts, from top to bottom:
 
+    logins          passes the caller's registry login to a host
     projects        finds the containers of a Compose project
     client          sends requests to any host, and works on several hosts at once
     transports      chooses how to reach a host, and connects to the Unix socket or the TLS port

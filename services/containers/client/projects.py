@@ -108,6 +108,31 @@ def containers_named(name: str, documents: Iterable[Any]) -> list[str]:
     return local_match or next(iter(by_project.values()), [])
 
 
+def service_of(container: str, record: Any) -> str:
+    """Return the service of a project's container, or "" if the record has no such container."""
+    with suppress(LookupError, TypeError, AttributeError):
+        if is_project(record):
+            for instance in record["Current"]["Deployment"]["Instances"]:
+                if instance["Id"] == container:
+                    return str(instance["From"])
+    return ""
+
+
+def find(client: Client, target: Locator) -> tuple[Any, set[str]]:
+    """Return the record of the project to which a name belongs, or None, and the named services.
+
+    The set is empty if the name is that of the whole project.
+    """
+    survey = _survey(client, target.host)
+    documents = [record for record in survey["Deployments"].values() if record]
+    is_container = target.name in survey["Containers"]
+    names = [target.name] if is_container else containers_named(target.name, documents)
+    for record in documents:
+        if services := {service_of(name, record) for name in names} - {""}:
+            return record, set() if record["Name"] == target.name else services
+    return None, set()
+
+
 def _is_here(record: Any) -> bool:
     """Return whether the file that was last deployed is in the working directory."""
     with suppress(OSError):  # The working directory may have been removed.

@@ -40,14 +40,15 @@ def check_size(wanted: Description, record: Record, sites: Sequence[str]) -> Non
         )
 
 
-def check_host(client: Client, machine: SurveyedHost, steps: Sequence[Step]) -> None:
-    """Let a host refuse the containers that could not start there."""
+def check_host(client: Client, machine: SurveyedHost, steps: Sequence[Step]) -> list[str]:
+    """Let a host refuse containers that could not start. Return the directories it would make."""
     bodies = [
         replace(step, variables={}).body(exact=False)
         for step in steps
         if step.machine is machine and step.action not in (Action.KEEP, Action.DELETE)
     ]
-    if bodies:
-        # `Peers` are the deployment's own containers, whose ports and data may be taken over.
-        body = {"Containers": bodies, "Peers": sorted(machine.containers)}
-        client.request(machine.host, "POST", "/deployments/check", body)
+    if not bodies:
+        return []
+    body = {"Containers": bodies, "Peers": sorted(machine.containers)}
+    found = client.request(machine.host, "POST", "/deployments/check", body).data
+    return list((found or {}).get("MissingPaths", ()))  # Base 2027-01-04 sends no body.

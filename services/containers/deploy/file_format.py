@@ -21,6 +21,7 @@ from services.containers.deploy.description import (
 )
 from services.containers.model import documents, settings
 from services.containers.model.container import (
+    DEFAULT_SLICE,
     Health,
     Port,
     Volume,
@@ -323,8 +324,8 @@ def _component_json(component: Component, stored: bool) -> dict[str, Any]:
         Affinity=component.affinity,
         Volumes=[_volume_text(volume) for volume in template.volumes],
         HealthCheck=template.health != Health() and _without_empty(**health),
-        SystemdSlice=template.slice != documents.default_slice(template.settings)
-        and template.slice,
+        # The gear of base 2027-01-04, which may read a stored form, has another default.
+        SystemdSlice=(stored or template.slice != DEFAULT_SLICE) and template.slice,
         SocketActivation=template.socket_activated,
         Fleet=list(component.fleet_options),
     )

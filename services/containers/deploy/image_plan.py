@@ -10,7 +10,7 @@ from services.containers.client import Client
 from services.containers.deploy import (
     images,
 )
-from services.containers.deploy.description import Description, Instance
+from services.containers.deploy.description import Component, Description, Instance
 from services.containers.deploy.images import ImageSource
 from services.containers.deploy.plan import Action, Step
 from services.containers.deploy.record import Record
@@ -44,13 +44,22 @@ class ImagePlan:
 
     def _supply(self, instance: Instance) -> ImageSource:
         name, components = self.image_name(instance), self.wanted.components.values()
-        pull = self.request.pull or any(
-            component.pull and component.template.image == name for component in components
+        pull = any(
+            self._is_pulled(component)
+            for component in components
+            if component.template.image == name
         )
         machine = self.machines[instance.on]
         return images.supply(
             machine, name, self.machines.values(), pull and not self.request.rollback
         )
+
+    def _is_pulled(self, component: Component) -> bool:
+        """Return whether a component's tag is looked up in its registry again."""
+        if not (named := self.request.services):
+            return self.request.pull or component.pull
+        needed = {name for service in named for name in self.wanted.dependencies_of(service)}
+        return component.name in named or (component.is_job and component.name in needed)
 
     def build(self) -> Supplies:
         """Build the deployment's images, and return where each machine gets them.
@@ -114,7 +123,8 @@ class ImagePlan:
         instance's tag names now.
         """
         current = self.record.current
-        if not current or self.request.pull or self.request.rollback:
+        asks_for_newest = self.request.pull and not self.request.is_scheduled
+        if not current or asks_for_newest or self.request.rollback:
             return {}
         placed = {(instance.id, instance.on) for instance in current.description.instances}
         kept = {}
@@ -137,18 +147,19 @@ class ImagePlan:
         - If a run with `--pull` is undone, the new images that it has tried become rejected.
         - After a rollback from image B to image A, B is rejected, unless it was built locally
           (`localhost/`).
-        - An image that a successful run uses is no longer rejected.
+        - An image to which a successful run switches is no longer rejected.
         """
         rejected, current = self.record.rejected_images, self.record.current
         old = set(current.image_ids.values()) if current else set()
-        new = {step.container.image_id for step in steps if step.action is not Action.DELETE}
+        changes = [step for step in steps if step.action is not Action.KEEP]
+        new = {step.container.image_id for step in changes if step.action is not Action.DELETE}
         if is_undone:
             return rejected | (new - old) if self.request.pull else rejected
         if not self.request.rollback:
             return rejected - new
         pulled = {
             step.installed.container.image_id
-            for step in steps
+            for step in changes
             if step.installed and not step.installed.container.image.startswith("localhost/")
         }
         return (rejected | pulled) - new

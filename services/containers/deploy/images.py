@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from services.containers.api.errors import Forbidden, NotFound
 from services.containers.api.messages import Progress
-from services.containers.client import LOCAL, Client, Host
+from services.containers.client import LOCAL, Client, Host, logins
 from services.containers.deploy.survey import SurveyedHost, each
 from services.containers.host import queries
 from services.containers.transfer.copy import copy_image
@@ -85,7 +85,10 @@ def deliver(
 
     def pull(item: ImageSource) -> ImageSource:
         body = {"Images": [item.name]} | ({"Fresh": [item.name]} if item.fresh else {})
-        ids = client.request(item.host, "POST", "/deployments/pull", body).data
+        ids = logins.retried(
+            lambda login: client.request(item.host, "POST", "/deployments/pull", body | login),
+            lambda: item.name,
+        ).data
         return item._replace(id=ids[item.name])
 
     def bring(item: ImageSource) -> ImageSource:

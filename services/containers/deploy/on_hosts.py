@@ -48,7 +48,7 @@ from services.containers.deploy.relocation import Relocations, mounts_of
 from services.containers.deploy.request import DeployRequest, Report, explain_rollback, explain_slow
 from services.containers.deploy.rollout import Rollout
 from services.containers.deploy.scope import Scope, find_scope
-from services.containers.deploy.survey import contents_of, each
+from services.containers.deploy.survey import SurveyedHost, contents_of, each
 from services.lib.errors import StrakeError
 from services.lib.systemd import machine_id as own_machine_id
 
@@ -90,6 +90,7 @@ class _Deployment:
         self._client, self._request, self._scope, self._say = client, request, scope, say
         self._inherited = inherited
         self._machines = scope.survey.machines
+        self._missing_paths: dict[SurveyedHost, list[str]] = {}
         self._warned: set[str] = set()
         """The keys of this run's once-only warnings, whether or not an earlier run gave them."""
         self._record = inspect_hosts(scope, request)
@@ -110,11 +111,11 @@ class _Deployment:
         if not self._request.remove:
             checks.check_size(self._wanted, self._record, self._scope.sites)
         warnings = list(dict.fromkeys(self._warnings(steps)))
-        each(
-            self._client,
-            self._machines.values(),
-            lambda machine: checks.check_host(self._client, machine, steps),
+        machines = list(self._machines.values())
+        missing = each(
+            self._client, machines, lambda machine: checks.check_host(self._client, machine, steps)
         )
+        self._missing_paths = dict(zip(machines, missing, strict=True))
         volumes = {name for step in steps for name in step.container.named_volumes}
         was_ever_saved = bool(self._record.serial)
         is_new = not was_ever_saved and not any(map(self._data.hosts_with, volumes))
@@ -233,6 +234,7 @@ class _Deployment:
             is_rollback=self._request.rollback,
             relocations=self._relocations(steps),
             timeout=self._request.timeout,
+            missing_paths=self._missing_paths,
         )
         installed = {(step.machine.id, step.name) for step in steps if not step.is_job}
         new_claims = installed - stored.containers

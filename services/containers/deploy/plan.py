@@ -253,7 +253,7 @@ def steps(
                 targets,
                 transfers=transfers[instance.id],
                 is_job=component.is_job,
-                create_paths=component.create_paths,
+                create_paths=_paths_to_create(wanted, container),
             )
             candidates = [
                 machines[on] for on, name in owned if name == instance.id and not component.is_job
@@ -280,6 +280,15 @@ def steps(
         for on, name in owned
         if (on, name) not in staying
     ]
+
+
+def _paths_to_create(wanted: Description, container: Container) -> list[str]:
+    """Return a container's mounts that are, or are above, a directory that any service may make."""
+    made = [
+        f"{path}/" for component in wanted.components.values() for path in component.create_paths
+    ]
+    sources = (mount.source for mount in container.volumes if mount.is_host_path)
+    return [source for source in sources if any(path.startswith(f"{source}/") for path in made)]
 
 
 def _with_renamed_peers(step: Step, earlier: Sequence[Step]) -> Step:

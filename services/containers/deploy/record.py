@@ -149,6 +149,27 @@ class Record:
             return self
         return replace(self, current=revision, previous=self.current)
 
+    def limited_to(self, services: Collection[str]) -> Record:
+        """Return a record whose previous version differs from the current only in `services`."""
+        current, previous = self.current or Revision(), self.rollback_target()
+        components, image_ids = dict(current.description.components), dict(current.image_ids)
+        for name in services:
+            instances = [instance.id for instance in current.description.instances_of(name)]
+            if old := previous.description.components.get(name):
+                needs = tuple(other for other in old.depends_on if other in components)
+                components[name] = replace(old, depends_on=needs, count=components[name].count)
+                first = previous.description.instances_of(name)[:1]
+                image_ids |= {id_: previous.image_ids[was.id] for id_ in instances for was in first}
+        target = Revision(
+            replace(current.description, components=components), current.machines, image_ids
+        )
+        if _revision_json(target) == _revision_json(current):
+            message = f"{min(services)} has no other version in the previous deployment"
+            raise Conflict(
+                message, "roll the whole project back", command=f"gear rollback {self.name}"
+            )
+        return replace(self, previous=target)
+
     def rollback_target(self) -> Revision:
         if not self.previous:
             raise Conflict(f"the deployment {self.name} has no previous version")

@@ -45,6 +45,10 @@ class DeployRequest:
     has_chosen_name: bool = False
     """Whether the user has passed `--name`."""
     pull: bool = False
+    services: frozenset[str] = frozenset()
+    """The only services of a project that may change, besides its jobs. If empty, all may."""
+    is_scheduled: bool = False
+    """Whether a timer asks for `pull`, so that no image comes back that was undone."""
     overrides: frozenset[Override] = frozenset()
     warnings: Sequence[str] = ()
     """The warnings that reading the file has given."""
@@ -66,7 +70,7 @@ class DeployRequest:
         if self.remove:
             return Description(name=record.name)
         if self.rollback:
-            return record.rollback_target().description
+            return self._limited(record.rollback_target().description)
         # A component that was deployed with `--isolate` stays isolated if a later run lacks that
         # flag. Only an explicit `Isolate` in the file turns its user namespace off again.
         old = record.deployed.components
@@ -89,7 +93,14 @@ class DeployRequest:
                 if other_name in components or other_name in kept
             )
             components[name] = replace(old[name], depends_on=needs)
-        return replace(wanted, components=components, name=record.name)
+        return self._limited(replace(wanted, components=components, name=record.name))
+
+    def _limited(self, wanted: Description) -> Description:
+        """Return a description in which the services that were not named are inactive."""
+        if not self.services:
+            return wanted
+        others = {name for name, component in wanted.components.items() if not component.is_job}
+        return replace(wanted, inactive=wanted.inactive | (others - self.services))
 
     def ignored_images(self, record: Record) -> Iterator[str]:
         """Yield a warning for each instance whose `Image` seems to have been edited.

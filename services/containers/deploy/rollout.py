@@ -19,11 +19,12 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import groupby
 from typing import Any
 
-from services.containers.api.errors import ApiError, Conflict, Slow
+from services.containers.api.errors import ApiError, Conflict, NotFound, Slow
 from services.containers.api.interrupts import uninterrupted
 from services.containers.api.messages import Progress
 from services.containers.client import Client
@@ -64,6 +65,8 @@ class Rollout:
     """Compares the data that the user has copied to a new place with its original."""
     timeout: int = 0
     """How long to wait for each container, if the user has said so."""
+    missing_paths: Mapping[SurveyedHost, Sequence[str]] = field(default_factory=dict)
+    """The directories that the steps create, and that an undo removes."""
     _hosts: HostCalls = field(init=False)
     _journal: Journal = field(default_factory=Journal, init=False)
     _compared: set[tuple[str, DataPlace]] = field(default_factory=set, init=False)
@@ -155,6 +158,7 @@ class Rollout:
             for step in self.steps
             if step.transfers or step.action not in (Action.KEEP, Action.DELETE)
         ]
+        self._prepare(changes)
         pending = {
             name: list(group) for name, group in groupby(changes, lambda step: step.component)
         }
@@ -179,6 +183,29 @@ class Rollout:
             self._change_component(steps)
         warnings += self._check_unattended(needs.keys())  # All that are left.
         return warnings + self._verify_rest(changes)
+
+    def _prepare(self, changes: Sequence[Step]) -> None:
+        """Have each host create its new containers together, unless one needs another's place."""
+        installed = [
+            (step.machine, step.installed.container) for step in self.steps if step.installed
+        ]
+        by_machine: dict[SurveyedHost, list[Step]] = {}
+        for step in changes:
+            has_to_wait = step.transfers or self.relocations.copies_for(step)
+            is_in_the_way = any(takes_endpoint(step, *other) for other in installed)
+            if step.action is Action.CREATE and not (has_to_wait or is_in_the_way):
+                by_machine.setdefault(step.machine, []).append(step)
+
+        def prepare(machine: SurveyedHost) -> None:
+            steps = by_machine[machine]
+            self._journal.prepared += steps
+            body = {"Containers": [step.body(exact=self.is_rollback) for step in steps]}
+            with suppress(NotFound):  # Base 2027-01-04 lacks this route, and does without it.
+                self.client.request(
+                    machine.host, "POST", "/deployments/prepare", body, progress=quiet
+                )
+
+        each(self.client, [machine for machine, steps in by_machine.items() if steps[1:]], prepare)
 
     def _verify_rest(self, changes: Sequence[Step]) -> list[str]:
         """Check the containers once more after the last change, and return warnings.
@@ -226,7 +253,14 @@ class Rollout:
     def undo(self) -> list[StrakeError]:
         """Restore every host as far as possible, and return what failed."""
         self._end_creations()
-        return Undo(self._journal, self._hosts, self.store, self.deployed, self.say).run()
+        errors = Undo(self._journal, self._hosts, self.store, self.deployed, self.say).run()
+        for machine, paths in self.missing_paths.items():
+            if paths:
+                with suppress(StrakeError):
+                    self.client.request(
+                        machine.host, "POST", "/deployments/remove-paths", {"Paths": paths}
+                    )
+        return errors
 
     def _end_creations(self) -> None:
         """Let no further container be created, and wait for the threads that are creating one."""

@@ -29,7 +29,7 @@ from services.containers.api.errors import Conflict, Invalid
 from services.containers.api.messages import Request, Response, known_fields
 from services.containers.deploy import record as records
 from services.containers.deploy.lease import LEASE_S
-from services.containers.host import local_images, network, paths, storage, systemd
+from services.containers.host import local_images, mount_sources, network, paths, storage, systemd
 from services.containers.lifecycle import (
     addressing,
     allocation,
@@ -40,7 +40,7 @@ from services.containers.lifecycle import (
     operations,
     store,
 )
-from services.containers.lifecycle.change import has_newer_variables, is_unfinished
+from services.containers.lifecycle.change import has_newer_variables, is_quadlet, is_unfinished
 from services.containers.links import runtime as links
 from services.containers.model import documents
 from services.containers.model.container import DNS_PORT, Container
@@ -154,7 +154,7 @@ def check(request: Request) -> Response:
     fields = known_fields(request.json(), "the request", Containers=list, Peers=list)
     known = set(map(podman_name, store.names()))
     peers = list(map(str, fields.get("Peers", ())))
-    containers = []
+    containers, missing = [], set[str]()
     for body in fields.get("Containers", ()):
         name = body.get("Id") if isinstance(body, dict) else None
         wanted = documents.install_request(str(name), body)
@@ -162,12 +162,32 @@ def check(request: Request) -> Response:
             wanted.container, wanted.create_paths, peers, overrides=wanted.overrides
         )
         containers.append(wanted.container)
+        missing |= mount_sources.missing(wanted.create_paths)
         _check_network_owner(wanted.container, known)
         known.add(podman_name(wanted.container.name))
         if wanted.container.links:
             links.check_host()
         _check_start(wanted, peers)
     addressing.check_capacity(containers, [record.container for record in store.records()])
+    return Response({"MissingPaths": sorted(missing)})
+
+
+def prepare(request: Request) -> Response:
+    """Create new containers together, so that installing each of them only has to start it."""
+    bodies = known_fields(request.json(), "the request", Containers=list).get("Containers", ())
+    names = (body.get("Id") if isinstance(body, dict) else None for body in bodies)
+    requests = [
+        documents.install_request(str(name), body) for name, body in zip(names, bodies, strict=True)
+    ]
+    operations.prepare(requests, request.progress)
+    return Response()
+
+
+def remove_paths(request: Request) -> Response:
+    """Remove the directories that an undone deployment has made, if they are empty and unused."""
+    with store.locked(request.progress):
+        mounted = {mount.source for container, *_ in store.records() for mount in container.mounts}
+        mount_sources.remove_empty(set(_lists(request, "Paths")["Paths"]) - mounted)
     return Response()
 
 
@@ -211,11 +231,14 @@ def pull(request: Request) -> Response:
 
     Those in `Fresh` are pulled even if the host has them.
     """
-    lists = _lists(request, "Images", "Fresh")
+    fields = known_fields(request.json(), "the request", Images=list, Fresh=list, Login=str)
+    fresh, login = fields.get("Fresh", ()), fields.get("Login", "")
     return Response(
         {
-            name: local_images.obtain_image(name, request.progress, pull=name in lists["Fresh"]).id
-            for name in lists["Images"]
+            name: local_images.obtain_image(
+                name, request.progress, pull=name in fresh, login=login
+            ).id
+            for name in map(str, fields.get("Images", ()))
         }
     )
 
@@ -313,7 +336,12 @@ def _maintaining_holds(request: Request, path: Path, document: object) -> Iterat
     if deployments.deployed_images(_document(path)) == deployments.deployed_images(document):
         yield
     else:
-        with store.locked(request.progress), holds.maintained(request.progress):
+        with (
+            store.locked(request.progress),
+            holds.maintained(
+                request.progress, keeps_images=not deployments.deployed_images(document)
+            ),
+        ):
             yield
 
 
@@ -324,6 +352,8 @@ def _pending(container: Container) -> Iterator[str]:
     # that replacement has not ended.
     if is_unfinished(container, variables) or network.process_of(canary_name(container.name)):
         yield "unfinished change"
+    if is_quadlet(container.name):
+        yield "kept container"
     if has_newer_variables(container.name):
         yield "variables"
     is_unmounted = any(storage.loss(mount.source) for mount in storage.directories(container))

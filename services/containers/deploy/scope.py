@@ -68,9 +68,12 @@ def find_scope(client: Client, request: DeployRequest) -> Scope:
     # both called app. `check_same` raises Conflict if one would replace the other, unrelated one.
     if request.has_derived_name and name in alive:
         records.check_same(request.description, stored, request.origin)
-    sites = _sites(request, stored, named, lost, has_hosts=bool(request.hosts or listed))
+    record = (
+        stored.limited_to(request.services) if request.rollback and request.services else stored
+    )
+    sites = _sites(request, record, named, lost, has_hosts=bool(request.hosts or listed))
     wanted = request.target(
-        stored, {name for machine in survey.machines.values() for name in machine.names}
+        record, {name for machine in survey.machines.values() for name in machine.names}
     )
     listed_machines = {} if request.rollback else _listed_machines(survey, listed, stored, request)
     if not request.rollback:
@@ -86,7 +89,7 @@ def find_scope(client: Client, request: DeployRequest) -> Scope:
         raise Invalid(
             f"{survey.machines[outside[0]].host} is not among the hosts", "add it to them"
         )
-    record = replace(stored, claims=stored.claims | _taken_over(survey, name, listed_machines))
+    record = replace(record, claims=stored.claims | _taken_over(survey, name, listed_machines))
     warnings = _abandoned(stored, lost)
     sites = list(dict.fromkeys([*sites, *moves.values()]))
     return Scope(survey, stored, record, wanted, sites, moves, warnings, lost)

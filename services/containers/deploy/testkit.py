@@ -80,7 +80,7 @@ class FakeHost:
                 return self._inspect(body)
             case "POST", ["deployments", "pull"]:
                 return {name: self._pull(name) for name in body["Images"]}
-            case "POST", ["deployments", "check" | "verify"]:
+            case "POST", ["deployments", "check" | "verify" | "prepare"]:
                 return {}
             case _, ["deployment", _, "lease"]:
                 pass

@@ -34,6 +34,8 @@ class Journal:
 
     created: list[Step] = field(default_factory=list)
     """The steps whose container did not exist on its host before."""
+    prepared: list[Step] = field(default_factory=list)
+    """The steps whose container was made in advance, and may never have been installed."""
     touched: dict[Place, None] = field(default_factory=dict)
     """The existing containers that may have been changed, in order."""
     changed: list[Step] = field(default_factory=list)
@@ -81,6 +83,9 @@ class Undo:
             for step in reversed(self.journal.changed)
             if (clear := self._undo_action(step)) and not attempt(clear, step)
         ]
+        for step in self.journal.prepared:
+            if step not in self.journal.created:
+                attempt(self.hosts.call, step.machine, "DELETE", step.name)
         # This copies the moved volumes back, and keeps those for which that has failed.
         stranded_volumes = {
             (transfer.source, volume)

@@ -3,15 +3,18 @@
 The parts, from top to bottom:
 
     conntrack     deletes entries of the kernel's connection tracking, through its netlink interface
-    files         what gear needs on a host besides its own code
+    supervisor    the script with which units start and stop their containers
+    mount_sources
+                  creates the missing directories that containers write to
     storage       the directories and volumes that hold containers' data
     network       observes the host's ports, and the process and sockets of a running container
     network_support
                   the files that units need for their networks
+    files         what gear needs on a host besides its own code
     disks         remembers the mount point of each directory that a container uses
     writers       finds what can write to a directory
-    paths         where gear keeps its files
     local_images  finds, pulls and keeps the images in this host's podman
+    paths         where gear keeps its files
     queries       asks podman about images, networks and volumes only once during a deployment
     mounts        what the host's file systems can do, and where they are mounted
     systemd       starts, stops and observes units

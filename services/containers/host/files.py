@@ -112,6 +112,18 @@ def provide(group: str) -> bool:
     return written
 
 
+def write_all(texts: Mapping[PurePosixPath, str]) -> bool:
+    """Write those of gear's own files that are missing or outdated, and return whether any were."""
+    written = False
+    for path, text in texts.items():
+        data = f"# gear writes this file, and replaces edits.{text}".encode()
+        if not paths.real(path).exists() or paths.real(path).read_bytes() != data:
+            paths.make_directory(path.parent)
+            files.write(paths.real(path), data, mode=0o644)
+            written = True
+    return written
+
+
 def has_unit(name: str) -> bool:
     """Return whether the host has a unit file, or drop-ins, with this name."""
     candidates = (path + suffix for path in unit_path.unit_files(name) for suffix in ("", ".d"))

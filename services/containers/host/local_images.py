@@ -13,9 +13,9 @@ from typing import NamedTuple
 
 from services.containers.api.errors import ApiError, NotFound
 from services.containers.api.messages import Progress
-from services.containers.host import queries
+from services.containers.host import paths, queries
 from services.containers.model.container import normal_path
-from services.containers.model.names import check_image, with_tag
+from services.containers.model.names import check_image, registry_path, with_tag
 from services.containers.trust import admission
 from services.lib import proc
 from services.lib.errors import StrakeError
@@ -36,6 +36,8 @@ class Image(NamedTuple):
     """How long its health check may fail before Docker would call a new container unhealthy."""
     created: str = ""
     """A time in the format of RFC 3339."""
+    check: tuple[str, ...] = ()
+    """Its health command, as `CMD` or `CMD-SHELL` and the words."""
 
     @property
     def is_pinned(self) -> bool:
@@ -70,6 +72,7 @@ def find_image(name: str) -> Image | None:
         has_check=test_kind != "NONE",
         tags=tuple(document.get("RepoTags") or ()),
         check_seconds=_check_seconds(check) if check else 0,
+        check=() if test_kind == "NONE" else tuple(check["Test"]),
         created=document.get("Created") or "",
     )
 
@@ -114,25 +117,38 @@ def is_built(name: str) -> bool:
     return bool(image and image.is_built_as(name))
 
 
-def obtain_image(name: str, progress: Progress, *, pull: bool = False) -> Image:
+def obtain_image(name: str, progress: Progress, *, pull: bool = False, login: str = "") -> Image:
     """Return an image, and pull it if the host lacks it or `pull` is set.
 
-    The host's signature policy applies. Raises NotFound and Forbidden.
+    The host's signature policy applies. `login` is the caller's, and takes the place of root's.
+    Raises NotFound and Forbidden.
     """
+    if not login:
+        return _obtain(name, progress, (), pull=pull)
+    from tempfile import NamedTemporaryFile  # It is slow to load.
+
+    registry = registry_path(name).partition("/")[0]
+    with NamedTemporaryFile("w", prefix="gear-login-", dir=paths.real(paths.LOCK.parent)) as file:
+        json.dump({"auths": {registry: {"auth": login}}}, file)
+        file.flush()
+        return _obtain(name, progress, (f"--authfile={file.name}",), pull=pull)
+
+
+def _obtain(name: str, progress: Progress, flags: tuple[str, ...], *, pull: bool) -> Image:
     # `admit` returns true if it has pulled the image to check its signature. The tag may then have
     # moved, so the cached responses are dropped.
-    if admission.admit(check_image(name)):
+    if admission.admit(check_image(name), pull_flags=flags):
         queries.forget("image")
     if not pull and (image := find_image(name)):
         return image
     if re.fullmatch(r"(sha256:)?[0-9a-f]{64}", name):
         raise NotFound(f"this host has no image with the ID {name}")
-    done = podman.run("pull", "--quiet", f"docker://{name}", check=False, timeout=None)
+    done = podman.run("pull", "--quiet", *flags, f"docker://{name}", check=False, timeout=None)
     if done.returncode and b"short-name" in done.stderr:
         # podman has refused a name without a registry, such as `nginx`, because the host has no
         # default registry. As in Docker, such a name then means an image of docker.io.
         done = podman.run(
-            "pull", "--quiet", f"docker://docker.io/{name}", check=False, timeout=None
+            "pull", "--quiet", *flags, f"docker://docker.io/{name}", check=False, timeout=None
         )
     queries.forget("image")
     # The last word that podman prints is the ID of the image that it has pulled.
@@ -191,4 +207,7 @@ def _pull_error(name: str, done: proc.Completed, *, is_missing: bool) -> ApiErro
     reason = re.sub(r"^(copying system image.*?: |initializing source \S+: )+", "", reason)
     missing = "is not on this host and " if is_missing else ""
     message = f"the image {name} {missing}cannot be pulled: {reason}"
-    return NotFound(message, "check the name, and log in with `podman login` if it is private")
+    if not re.search("unauthorized|authentication required|denied|invalid username", reason):
+        return NotFound(message, "check the name, and that this host reaches the registry")
+    registry = registry_path(name).partition("/")[0]
+    return NotFound(message, "check the name, or log in", command=f"docker login {registry}")

@@ -18,7 +18,7 @@ CONFIG = {
 
 @pytest.fixture(autouse=True)
 def _no_policy(monkeypatch):
-    monkeypatch.setattr(admission, "admit", lambda image: None)
+    monkeypatch.setattr(admission, "admit", lambda image, **_: None)
 
 
 @pytest.mark.parametrize("is_pinned", [False, True])
@@ -33,7 +33,7 @@ def test_an_image_is_described_by_podman(monkeypatch, is_pinned):
 
     monkeypatch.setattr(proc, "run", run)
     expected = local_images.Image("a" * 64, ("/data",), (80,), True, tuple(tags), 180)
-    assert local_images.find_image("nginx") == expected
+    assert local_images.find_image("nginx") == expected._replace(check=("CMD", "true"))
     assert expected.is_pinned == is_pinned
     assert local_images.find_image("other") is None
 
@@ -56,7 +56,7 @@ def test_a_short_name_means_docker_hub_if_the_host_names_no_registry(monkeypatch
 def test_a_signed_image_replaces_the_one_that_is_remembered(monkeypatch):
     ids = ["unsigned"]
 
-    def admit(name):
+    def admit(name, **_):
         ids.append("signed")
         return True
 

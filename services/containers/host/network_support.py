@@ -8,7 +8,7 @@ from __future__ import annotations
 from pathlib import PurePosixPath
 
 from services.containers.host import paths
-from services.lib import files
+from services.containers.host.files import write_all
 
 SCRIPT = PurePosixPath("/etc/containers/gear-networks.sh")
 SERVICE = "gear-networks.service"
@@ -102,11 +102,4 @@ _FILES = {
 
 def provide() -> bool:
     """Write the files that are missing or outdated, and return whether there were any."""
-    written = False
-    for path, text in _FILES.items():
-        data = f"# gear writes this file, and replaces edits.{text}".encode()
-        if not paths.real(path).exists() or paths.real(path).read_bytes() != data:
-            paths.make_directory(path.parent)
-            files.write(paths.real(path), data, mode=0o644)
-            written = True
-    return written
+    return write_all(_FILES)

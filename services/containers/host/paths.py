@@ -16,10 +16,15 @@ ENVIRONMENTS = STATE / "environments"
 DEPLOYMENTS = STATE / "deployments"
 DIRECTORIES = STATE / "directories"
 VARIABLE_FILES = STATE / "variables"
-"""Each container's copy of its variables, in the forms that podman and systemd read."""
+"""Each container's copy of its variables, in the form that podman reads."""
+CREATED = STATE / "created"
+"""For each container, the ID that podman has given it, and the checksum of its settings."""
+LOGINS = STATE / "logins"
+"""The registry login with which each container's scheduled update pulls."""
+DEFINITIONS = PurePosixPath("/etc/containers/gear")
 QUADLETS = PurePosixPath("/etc/containers/systemd")
+"""Where base 2027-01-04 and earlier ones wrote a container's unit."""
 UNITS = PurePosixPath("/etc/systemd/system")
-RUNTIME_QUADLETS = PurePosixPath("/run/containers/systemd")
 LOCK = PurePosixPath("/run/gear.lock")
 DOCKER = PurePosixPath("/var/lib/docker")
 """The state of Docker Engine, which gear only reads."""
@@ -30,9 +35,9 @@ def pid_file(name: str) -> PurePosixPath:
     return PurePosixPath(f"/run/ctr-{name}.pid")
 
 
-def port_options(name: str) -> PurePosixPath:
-    """Return the file with the ports that a container's unit works out when it starts."""
-    return PurePosixPath(f"/run/ctr-{name}.ports")
+def checked_file(name: str) -> PurePosixPath:
+    """Return the file that tells a container's unit that gear has just checked its data."""
+    return PurePosixPath(f"/run/ctr-{name}.checked")
 
 
 def handover_lock(name: str) -> PurePosixPath:

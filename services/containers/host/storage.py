@@ -30,7 +30,7 @@ _PLACEHOLDER = re.compile(r"\.git(keep|ignore)|\.keep|\.DS_Store|README(\.\w+)?"
 _SYSTEM_TREES = ("/dev", "/proc", "/run", "/sys", "/usr", "/var/run", "/lib")
 _OWNERS_TREES = ("/usr/local/", "/run/media/", "/run/mnt/", "/var/run/media/")
 """These are inside `_SYSTEM_TREES`, but have the user's own files and disks."""
-_RUNTIME_TREES = ("/run/", "/var/run/", "/dev/shm/")
+RUNTIME_TREES = ("/run/", "/var/run/", "/dev/shm/")
 _SYSTEM_PATHS = ("/", "/etc", "/etc/localtime", "/etc/timezone", "/tmp", "/var", "/var/log")
 """Only these exact paths belong to the system. A path below one, such as /var/db, may be data."""
 
@@ -84,7 +84,7 @@ def runtime_directories(container: Container) -> tuple[str, ...]:
     return tuple(
         mount.source
         for mount in container.volumes
-        if mount.source.startswith(_RUNTIME_TREES) and is_system_path(mount.source)
+        if mount.source.startswith(RUNTIME_TREES) and is_system_path(mount.source)
         if paths.real(PurePosixPath(mount.source)).is_dir()
     )
 

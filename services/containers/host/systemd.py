@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import NamedTuple
 
 from services.containers.api.errors import ApiError
@@ -35,12 +36,28 @@ def reload() -> None:
     systemctl.run("daemon-reload", timeout=_TIMEOUT_S)
 
 
+@contextmanager
+def reloading() -> Iterator[None]:
+    """Reload systemd while the block runs."""
+    from concurrent.futures import ThreadPoolExecutor  # It is slow to load.
+
+    with ThreadPoolExecutor(1) as pool:
+        done = pool.submit(reload)
+        yield
+        done.result()
+
+
 def start(*units: str) -> None:
     systemctl.run("start", *units, timeout=_TIMEOUT_S)
 
 
 def restart(*units: str) -> None:
     systemctl.run("restart", *units, timeout=_TIMEOUT_S)
+
+
+def restart_at_once(*units: str) -> None:
+    """Restart running units without regard to the order between them."""
+    systemctl.run("restart", "--job-mode=ignore-dependencies", *units, timeout=_TIMEOUT_S)
 
 
 def begin_restart(unit: str) -> None:

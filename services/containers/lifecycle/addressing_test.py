@@ -26,8 +26,8 @@ def test_a_container_keeps_its_address_and_host_name(host, monkeypatch):
     (address,) = store.get("my_web").container.attachments[0].addresses
     for line in ("install web:2 my_web --network edge", "rollback my_web", "restart my_web"):
         host.gear(line)
-        unit = host.loaded["ctr-my_web.service"]
-        assert f"ip={address}," in unit and "--hostname=ctr-my-web\n" in unit
+        unit = host.definition("my_web")
+        assert f"ip={address}," in unit and "--hostname=ctr-my-web " in unit
         assert "oifname podman1 drop" in unit
 
 

@@ -1,8 +1,8 @@
 """Take a container from one definition to another, or leave it as it was.
 
 A change writes the container's unit files, restarts it if something differs, and waits until it is
-healthy. Only then does it save the *record*, which is the file with the container's settings. After
-a power cut, units that differ from the record therefore show an unfinished change.
+healthy. Only then does it save the record. After a power cut,
+units that differ from the record therefore show an unfinished change.
 
 For example, web goes from nginx:1.26 to nginx:1.27. If the new version exits, the old files come
 back, and 1.26 runs again. The same happens if it is not healthy in time, unless it can write data.
@@ -16,11 +16,20 @@ import time
 from collections.abc import Collection
 from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
+from pathlib import PurePosixPath
 
 from services.containers import units
 from services.containers.api.interrupts import uninterrupted
 from services.containers.api.messages import Progress
-from services.containers.host import network, network_support, paths, storage, systemd
+from services.containers.host import (
+    local_images,
+    network,
+    network_support,
+    paths,
+    storage,
+    supervisor,
+    systemd,
+)
 from services.containers.host.files import provide
 from services.containers.lifecycle import allocation, guards, health, inventory, one_off, store
 from services.containers.lifecycle.store import Record
@@ -28,8 +37,10 @@ from services.containers.lifecycle.transaction import Transaction, read
 from services.containers.links import runtime as links
 from services.containers.model.container import Container, Health
 from services.containers.model.environment import Variables
+from services.containers.model.names import podman_name
 from services.containers.model.settings import DEFAULT
-from services.containers.units import quadlet, sockets
+from services.containers.units import definition as definition_file
+from services.containers.units import service, sockets
 from services.lib.errors import StrakeError
 
 
@@ -42,6 +53,7 @@ def definition(container: Container) -> Container:
     return replace(
         container,
         image="",
+        image_check=(),
         links=(),
         started=False,
         after=(),
@@ -139,7 +151,8 @@ class Change:
         wanted = units.variable_files(self.new, self.variables)
         variable_paths = {*wanted, *inventory.variable_files(old.name)}
         return (
-            quadlet.text(definition(old)) != quadlet.text(definition(self.new))
+            definition_file.text(definition(old)) != definition_file.text(definition(self.new))
+            or service.text(definition(old)) != service.text(definition(self.new))
             or sockets.texts(old) != sockets.texts(self.new)
             # The symbolic links of a data directory may lead to another place now.
             or any(
@@ -147,7 +160,8 @@ class Change:
                 for source, place in old.data_places
             )
             # An interrupted change may have started another version.
-            or read(quadlet.path(old.name)) != quadlet.text(old, self.variables)
+            or is_unfinished(old, self.variables)
+            or is_quadlet(old.name)
             or any(read(path) != wanted.get(path) for path in variable_paths)
             or (self.check_health and has_newer_variables(old.name))
         )
@@ -164,8 +178,8 @@ class Change:
         settle_s = health.SETTLE_S if replaces or self.watch else 0
         if new.links:
             links.prepare()
-        if new.attachments:
-            network_support.provide()
+        if new.attachments and network_support.provide():
+            systemd.reload()
         if self.release:
             replaces = self._release() or replaces
         if old and replaces and self._keeps_sockets(old):
@@ -195,17 +209,27 @@ class Change:
         makes_first_start = new.started and not self._was_up and not awaits_connection
         if makes_first_start and self.in_background:
             self._launched = True
+            self._mark_checked()
             systemd.begin_restart(new.service)
         elif replaces or makes_first_start:
             self._launched = True
+            self._mark_checked()
             with guards.stopping(old or new, self.progress):  # Warns if the stop needed SIGKILL.
                 health.launch(new, may_exit=self.no_wait)
             must_be_healthy = checks_first_start or (replaces and self.check_health)
             if must_be_healthy and not self.no_wait:
                 self.progress(f"Waiting for {new.name} to become healthy")
                 self._await_health(ports, settle_s)
+        elif new.service not in self._was_up:
+            supervisor.create([new.name])  # `docker start` must not find an older version.
         elif old and old.links != new.links:
             links.attach(new.podman_name, new.links)
+
+    def _mark_checked(self) -> None:
+        # Only a start with `check_health` installs a version, and has just looked its image up.
+        image = local_images.find_image(self.new.image) if self.check_health else None
+        is_tag_current = bool(image and image.id == self.new.image_id)
+        supervisor.mark_checked(self.new.name, is_tag_current=is_tag_current)
 
     def _await_health(self, ports: Collection[int], settle: float) -> None:
         """Wait for the new version. If it is late and can write data, note that and do not raise.
@@ -278,14 +302,12 @@ class Change:
     def _write_units(self) -> None:
         """Write the container's files. If units change, stop outdated ones and reload systemd."""
         new = self.new
-        present = inventory.files_by_owner().get(new.name, [])
+        present = inventory.files_of(new.name)
         files = units.derive(new, self.variables)
         outdated = [path for path in present if read(path) != files.get(path)]
-        provided = provide("slices")
+        provided = provide("slices") | supervisor.provide()
         changed = self._files.replace(present, files)
-        # Files below `paths.STATE` only have variables. Any other file is a unit, so systemd must
-        # reload. It also must if `provide` has just written gear's slice units.
-        if provided or any(paths.STATE not in path.parents for path in changed):
+        if provided or needs_reload(changed):
             self._reloaded = True
             systemd.stop(inventory.unit_names(outdated))
             systemd.reload()
@@ -313,10 +335,14 @@ class Change:
                 new_units = sockets.texts(new).items()
                 added = [unit for unit, text in new_units if (unit, text) not in kept]
                 systemd.stop(added if self._was_up else [*added, new.service])
+            if not old:
+                supervisor.remove(new.name)
         finally:
             self._files.undo()
         if self._reloaded:
             systemd.reload()
+        if old and self._launched and not self._was_up and not is_quadlet(old.name):
+            supervisor.create([old.name])
         if old and self._was_up:
             try:
                 self._run_again(old)
@@ -344,51 +370,65 @@ def save_variables(
 ) -> None:
     """Store an environment, and give its containers the variables for their next start.
 
-    An *environment* is a named set of variables that containers can share. The container `besides`
-    is skipped, because the caller writes its files.
+    The container `besides` is skipped, because the caller writes its files.
     """
     try:
         stored = store.find_variables(identifier) or {}
     except store.Damaged:
         stored = {}
     transaction.write(store.environment_path(identifier), store.environment_text(variables))
-    changed = []
     for container, *_ in store.records():
         if container.environment_id == identifier and container.name != besides:
             before = inventory.variable_files(container.name)
             files = units.variable_files(container, variables)
-            # A variable whose value has a line break is named in the unit file, so that file is
-            # written too. The exception is a unit file that differs from the record, as after a
-            # power cut. Rewriting it would hide that the container's last change is unfinished.
-            files[quadlet.path(container.name)] = quadlet.text(container, variables)
-            if is_unfinished(container, stored):
-                del files[quadlet.path(container.name)]
+            # A variable whose value has a line break is named in the definition, so that file is
+            # written too. But rewriting it must not hide that the last change is unfinished.
+            if not (is_quadlet(container.name) or is_unfinished(container, stored)):
+                files[definition_file.path(container.name)] = definition_file.text(
+                    container, variables
+                )
             own_changes = transaction.replace(before, files)
-            changed += own_changes
-            env_file, _ = quadlet.variable_paths(container.name)
+            env_file = definition_file.variable_path(container.name)
             # `has_newer_variables` detects a change by the times of the files. A file that was
             # removed has no time, so the main file of variables is touched in its place.
             if own_changes and env_file not in own_changes:
                 paths.real(env_file).touch()
-    if any(paths.STATE not in path.parents for path in changed):
-        systemd.reload()
+
+
+def needs_reload(changed: Collection[PurePosixPath]) -> bool:
+    """Return whether systemd must read one of these files. Most links matter only at boot."""
+    at_boot = paths.UNITS / "multi-user.target.wants"
+    return any(
+        path.parent not in (at_boot, paths.DEFINITIONS, paths.VARIABLE_FILES) for path in changed
+    )
+
+
+def is_quadlet(name: str) -> bool:
+    """Return whether a container still has the unit that base 2027-01-04 or an earlier one wrote.
+
+    Such a unit removes its container at each stop. Any start by gear replaces the unit.
+    """
+    return paths.real(paths.QUADLETS / f"{podman_name(name)}.container").exists()
 
 
 def is_unfinished(container: Container, variables: Variables) -> bool:
-    """Return whether a container's unit is not the one of its record, as after a power cut.
-
-    `units.forms` has the files that this gear writes, and those that an earlier release wrote for
-    the same settings. Either form is accepted.
-    """
-    path = quadlet.path(container.name)
-    return read(path) not in [form[path] for form in units.forms(container, variables)]
+    """Return whether a container's files are not those of its record, as after a power cut."""
+    name = container.name
+    if is_quadlet(name):
+        text = str(read(paths.QUADLETS / f"{podman_name(name)}.container"))
+        return f"Image=sha256:{container.image_id}\n" not in text
+    found = read(definition_file.path(name)), read(service.path(name))
+    return found != (definition_file.text(container, variables), service.text(container))
 
 
 def has_newer_variables(name: str) -> bool:
     """Return whether a running container's variables have changed since it started."""
-    pid_file = paths.real(paths.pid_file(name))
+    if not paths.real(paths.pid_file(name)).exists():
+        return False
+    # The unit touches this file when it has compared the container with its variables.
+    compared = paths.real(paths.pid_file(name) if is_quadlet(name) else paths.CREATED / name)
     try:
-        started = pid_file.stat().st_mtime
+        started = compared.stat().st_mtime
     except FileNotFoundError:
         return False
     files = map(paths.real, inventory.variable_files(name))

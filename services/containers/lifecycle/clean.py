@@ -15,8 +15,9 @@ from typing import NamedTuple
 
 from services.containers import units
 from services.containers.api.messages import Progress
-from services.containers.host import local_images, paths, systemd
+from services.containers.host import local_images, paths, supervisor, systemd
 from services.containers.lifecycle import holds, inventory, one_off, operations, store
+from services.containers.lifecycle.change import is_quadlet, is_unfinished
 from services.containers.lifecycle.store import Record
 from services.containers.lifecycle.transaction import BACKUP_SUFFIX, Transaction, read
 from services.containers.model.container import Container
@@ -116,9 +117,16 @@ def _check(
     used = record.used_volumes & container.named_volumes
     for volume in sorted(used.difference(inventory.all_volumes()) if used else ()):
         yield Finding(f"the volume {volume} of {name} is gone; bring it back with gear restore")
-    forms = units.forms(container, store.find_variables(container.environment_id) or {})
-    if {path: read(path) for path in present} not in forms:
-        rewrite = partial(_rewrite, container, present, forms[0], progress)
+    if inventory.is_stopped_by_owner(container):
+        return
+    variables = store.find_variables(container.environment_id) or {}
+    files = units.derive(container, variables)
+    if is_quadlet(name):
+        differs = is_unfinished(container, variables)
+    else:
+        differs = {path: read(path) for path in present} != files
+    if differs:
+        rewrite = partial(_rewrite, container, present, files, progress)
         yield Finding(f"the files of {name} differ from its record", rewrite, needs_repair=True)
         return
     expected = sockets.socket_names(container) or [container.service]
@@ -131,6 +139,7 @@ def _check(
 def _rewrite(
     container: Container, present: list[PurePosixPath], files: units.Files, progress: Progress
 ) -> None:
+    supervisor.provide()
     with Transaction() as transaction:
         transaction.replace(present, files)
     systemd.stop([*inventory.unit_names(present), container.service])
@@ -138,6 +147,7 @@ def _rewrite(
         _start(container.name, progress)
     else:
         systemd.reload()
+        supervisor.create([container.name])
 
 
 def _start(name: str, progress: Progress) -> None:

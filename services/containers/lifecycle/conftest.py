@@ -11,11 +11,12 @@ from types import SimpleNamespace
 import pytest
 
 from services.containers.cli.__main__ import main
-from services.containers.host import mounts, network, paths, systemd
+from services.containers.host import mounts, network, paths, supervisor, systemd
 from services.containers.lifecycle import handover, health, operations
 from services.containers.links import runtime as links
 from services.containers.trust import admission
 from services.lib import proc
+from services.lib.machine import unused_images
 
 
 def _stat(*words):
@@ -34,6 +35,7 @@ class Host:
         self.images, self.registry, self.pinned, self.volumes = {}, {}, set(), set()
         self.loaded, self.active, self.running, self.busy_ports = {}, set(), {}, set()
         self.events, self.configs, self.holds, self.journal = [], {}, {}, ""
+        self.containers, self.serials = {}, itertools.count()
         self.networks, self.mount_points = {}, set()
         self.before_start = lambda unit: None
         for name in ("web:1", "web:2", "crash", "deaf", "sick"):
@@ -54,6 +56,25 @@ class Host:
     def variables_of(self, name):
         return self.running[name][1]
 
+    def definition(self, name):
+        """Return a container's definition, given its name or its unit's."""
+        name = name.removeprefix("ctr-").removesuffix(".service")
+        return (self.root / f"etc/containers/gear/ctr-{name}.sh").read_text()
+
+    def is_enabled(self, unit):
+        return bool(self._links(unit))
+
+    def _links(self, unit):
+        return [
+            link for link in self.root.glob("etc/systemd/system/*.wants/*") if link.name == unit
+        ]
+
+    def docker_stop(self, name):
+        """Do what a unit does when its owner has stopped the container."""
+        self._systemctl("stop", f"ctr-{name}.service")
+        for link in self._links(f"ctr-{name}.service"):
+            link.unlink()
+
     def held(self):
         """Return the images and volumes that no `prune` removes."""
         return set().union(*self.holds.values())
@@ -62,7 +83,9 @@ class Host:
         files = {
             path: path.readlink() if path.is_symlink() else path.read_text()
             for path in self.root.rglob("*")
-            if not path.is_dir() and path.suffix not in (".lock", ".slice")
+            if not path.is_dir()
+            and path.suffix not in (".lock", ".slice", ".target", ".conf")
+            and path.name != supervisor.SCRIPT.name
         }
         state = (self.running, self.active, self.loaded, self.pinned, self.volumes)
         return files, *(part.copy() for part in state)
@@ -70,13 +93,17 @@ class Host:
     def reboot(self):
         self.active, self.running = set(), {}
         self._reload()
-        for unit, text in self.loaded.items():
-            enabled = (self.root / "etc/systemd/system/sockets.target.wants" / unit).is_symlink()
-            if enabled or "WantedBy=multi-user.target" in text:
+        for unit in self.loaded:
+            if self.is_enabled(unit):
                 self._start(unit)
 
     def run(self, argv, check=True, **options):
-        program = {"systemctl": self._systemctl, "podman": self._podman, "stat": _stat}.get(argv[0])
+        program = {
+            "systemctl": self._systemctl,
+            "podman": self._podman,
+            "stat": _stat,
+            "sh": self._sh,
+        }.get(argv[0])
         output = program(*argv[1:]) if program else self.journal
         if output is None and check:
             raise proc.ProgramFailed(argv, 1, "failed")
@@ -85,19 +112,41 @@ class Host:
 
     def _reload(self):
         self.loaded = {
-            path.name.replace(".container", ".service"): path.read_text()
-            for pattern in ("*/containers/systemd/ctr-*", "etc/systemd/system/ctr-*")
-            for path in self.root.glob(pattern)
+            path.name: path.read_text()
+            for path in self.root.glob("etc/systemd/system/ctr-*")
+            if path.is_file()
         }
 
+    def _sh(self, *words):
+        """Mock the verbs of `supervisor.SCRIPT` that gear runs itself."""
+        if words[:2] == (str(supervisor.SCRIPT), "create"):
+            self._create(words[2])
+        elif words[:2] == (str(supervisor.SCRIPT), "remove"):
+            self.containers.pop(words[2], None)
+            paths.real(paths.CREATED / words[2]).unlink()
+        return self.journal
+
+    def _create(self, name):
+        """Give a container a new serial number if its settings or its variables have changed."""
+        text = self.definition(name)
+        variables = (self.root / f"var/lib/gear/variables/{name}.env").read_text()
+        settings = re.findall("(?m)^settings=(.*)", text)[0], variables
+        if self.containers.get(name, (None,))[0] != settings:
+            self.containers[name] = settings, next(self.serials)
+        self.volumes.update(re.findall("--volume=([^/:]+):", text))
+        paths.make_directory(paths.CREATED)
+        paths.real(paths.CREATED / name).touch()
+        return self.names[re.findall("(?m)^image_id=(.*)", text)[0]], variables
+
     def _start(self, unit):
-        self.before_start(unit)
+        name = unit.removeprefix("ctr-").removesuffix(".service")
+        try:
+            self.before_start(unit)
+        finally:
+            paths.real(paths.checked_file(name)).unlink(missing_ok=True)
         self.active.add(unit)
-        if image := re.search("^Image=sha256:(.*)", self.loaded[unit], re.MULTILINE):
-            name = unit.removeprefix("ctr-").removesuffix(".service")
-            variables = (self.root / f"var/lib/gear/variables/{name}.env").read_text()
-            self.running[name] = self.names[image[1]], variables
-            self.volumes.update(re.findall("--volume=([^/:]+):", self.loaded[unit]))
+        if f" start {name}\n" in self.loaded.get(unit, ""):
+            self.running[name] = self._create(name)
             self.events.append(f"start {name}")
 
     def _systemctl(self, verb, *words):
@@ -144,7 +193,7 @@ class Host:
                 self.pinned.add(image_id)
             case "untag", image_id, _:
                 self.pinned.discard(image_id)
-            case "images", *_:
+            case "images", "--no-trunc", *_:
                 return "\n".join(self.pinned)
             case "volume", "ls", _:
                 return "\n".join(self.volumes)
@@ -159,10 +208,16 @@ class Host:
                 )
             case "container", "inspect", *_:
                 return "10.88.0.2"
-            case "healthcheck", "run", name:
-                units = (unit for unit, text in self.loaded.items() if f"Name={name}\n" in text)
-                owner = next(units, name).removeprefix("ctr-").removesuffix(".service")
-                return None if self.image_of(owner) == "sick" else ""
+            case ("healthcheck", "run", name) | ("exec", name, *_):
+                owners = (
+                    own for own in self.running if f"container={name}\n" in self.definition(own)
+                )
+                return None if self.image_of(next(owners, name)) == "sick" else ""
+            case "ps", "--format={{.Names}} {{.Status}}":
+                return "".join(
+                    f"ctr-{name} Up ({'unhealthy' if image == 'sick' else 'healthy'})\n"
+                    for name, (image, _) in self.running.items()
+                )
         return ""
 
 
@@ -203,8 +258,9 @@ def host(tmp_path, monkeypatch, capsys):
         (links, "prepare", lambda: None),
         (links, "_resolves", lambda name, port: name != "unknown"),
         (links, "attach", lambda name, wanted: host.events.append(f"link {len(wanted)}")),
-        (admission, "admit", lambda image: None),
+        (admission, "admit", lambda image, **_: None),
         (admission, "warnings", list),
+        (unused_images, "find", list),
         (operations, "DELETE_HOOKS", ()),
     ):
         monkeypatch.setattr(module, name, value)

@@ -218,7 +218,7 @@ def _is_gears(writer: Writer, installed: Collection[str]) -> bool:
     `installed` has the podman names of those with a record. A container that is being installed has
     no record yet, and is recognized by its unit file.
     """
-    has_unit = paths.real(paths.QUADLETS / f"{writer.name}.container").exists()
+    has_unit = paths.real(paths.DEFINITIONS / f"{writer.name}.sh").exists()
     is_new = writer.name.startswith(PREFIX) and has_unit
     return is_new or writer.name in installed or writer.name.startswith(_TEMPORARY)
 

@@ -93,7 +93,7 @@ def test_a_unit_does_not_follow_a_changed_link(host, deploy):
     deploy("/current:/data", status=1)
     host.reboot()
     assert "shop-db-1" in host.running
-    assert "PodmanArgs=--volume=/a:/data:rw" in host.loaded["ctr-shop-db-1.service"]
+    assert "--volume=/a:/data:rw" in host.definition("shop-db-1")
     assert "shop-db-1 uses /a" in host.gear("status shop") + host.stderr
     assert "leads elsewhere" in host.gear(f"backup shop {host.root}/b.zip", status=1)
 
@@ -218,7 +218,7 @@ def test_a_backup_and_a_restore_leave_shared_data_alone(host, deploy, theirs):
 
 def test_a_directory_for_sockets_is_made_at_each_start(host, deploy):
     deploy("/run/shop:/run/php")
-    assert "ExecStartPre=mkdir -p /run/shop\n" in host.loaded["ctr-shop-db-1.service"]
+    assert "mkdir -p /run/shop\n" in host.definition("shop-db-1")
 
 
 def test_a_service_may_empty_its_own_directory(host, deploy):
@@ -233,7 +233,7 @@ def test_a_link_to_a_file_is_followed_at_each_start(host, deploy):
     write(host, "archive", "1")
     (host.root / "live.pem").symlink_to("archive/rows")
     deploy("/live.pem:/data")
-    assert "archive" not in host.loaded["ctr-shop-db-1.service"]
+    assert "archive" not in host.definition("shop-db-1")
 
 
 def test_the_dry_run_refuses_a_broken_link(host, deploy):
@@ -249,7 +249,7 @@ def test_a_missing_working_directory_is_made(host, path, is_made):
     (host.root / "image/app").mkdir(parents=True)
     (host.root / "image/link").symlink_to("/app")
     host.gear(f"install web:1 web -v rows:/data --workdir {path}")
-    assert (f"--volume={path}\n" in host.loaded["ctr-web.service"]) == is_made
+    assert (f"--volume={path} " in host.definition("web")) == is_made
 
 
 def test_a_mount_that_hides_files_is_named(host, deploy, capsys):

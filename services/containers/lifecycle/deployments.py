@@ -76,6 +76,10 @@ def containers_named(name: str) -> list[str]:
     return projects.containers_named(name, _documents())
 
 
+def is_in_project(name: str) -> bool:
+    return any(projects.service_of(name, document) for document in _documents())
+
+
 def peers_of(name: str) -> set[str]:
     """Return all containers of the deployment to which the container `name` belongs.
 
@@ -91,6 +95,18 @@ def peers_of(name: str) -> set[str]:
                 )
             if name in members:
                 found |= members
+    return found
+
+
+def restarting_with_others() -> set[str]:
+    """Return the containers whose `depends_on` has `restart: true`."""
+    found = set[str]()
+    for document in _documents():
+        with suppress(*_UNREADABLE):
+            current = document["Current"]
+            for instance in current["Deployment"]["Instances"]:
+                if instance["From"] in current["RestartsWith"]:
+                    found.add(instance["Id"])
     return found
 
 

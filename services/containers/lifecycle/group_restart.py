@@ -1,6 +1,6 @@
-"""Restart the containers of a project in one transaction of systemd.
+"""Restart the containers of a project together, as Compose does.
 
-systemd then stops clients before their servers, and restarts unrelated services at the same time.
+Only a container that restarts with a dependency, or joins another's network, waits for the others.
 """
 
 from __future__ import annotations
@@ -9,9 +9,9 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 
 from services.containers.api.messages import Progress
-from services.containers.host import network, storage, systemd
-from services.containers.lifecycle import data, guards, store
-from services.containers.lifecycle.change import is_unfinished
+from services.containers.host import network, storage, supervisor, systemd
+from services.containers.lifecycle import data, deployments, guards, store
+from services.containers.lifecycle.change import is_quadlet, is_unfinished
 from services.containers.model.container import Container
 from services.lib import proc
 
@@ -30,11 +30,22 @@ def restart(names: Sequence[str], progress: Progress) -> list[Container]:
             return []
         for container in containers:
             data.require_startable(container)
+        followers = deployments.restarting_with_others()
+        later = [
+            container
+            for container in containers
+            if container.name in followers or container.settings.network_owner
+        ]
+        first = [container for container in containers if container not in later]
         try:
             with ExitStack() as stack:
                 for container in containers:
                     stack.enter_context(guards.stopping(container, progress))
-                systemd.restart(*(container.service for container in containers))
+                    supervisor.mark_checked(container.name)
+                if first:
+                    systemd.restart_at_once(*(container.service for container in first))
+                if later:
+                    systemd.restart(*(container.service for container in later))
         except proc.ProgramFailed:
             return []
         return [container for container in containers if network.process_of(container.name)]
@@ -44,9 +55,11 @@ def _only_needs_restart(container: Container) -> bool:
     """Return whether a container runs, and its unit and directories need no update first."""
     is_running = container.started and network.process_of(container.name)
     variables = store.find_variables(container.environment_id) or {}
-    # `relinked`: a mounted path leads through a symbolic link that now points elsewhere.
-    # `is_unfinished`: the unit file does not match the stored container, as after a power cut.
-    is_outdated = storage.relinked(container) or is_unfinished(container, variables)
+    is_outdated = (
+        storage.relinked(container)
+        or is_unfinished(container, variables)
+        or is_quadlet(container.name)
+    )
     # The connections of a socket-activated container must be diverted during its restart.
     is_plain = container.has_stable_address and not container.socket_activated
     return bool(

@@ -16,7 +16,7 @@ from services.containers.host import local_images, network, paths, systemd
 from services.containers.lifecycle import deployments
 from services.containers.lifecycle.store import Record
 from services.containers.lifecycle.transaction import read
-from services.containers.model.container import UNLIMITED_SLICE, Container
+from services.containers.model.container import DEFAULT_SLICE, Container
 from services.containers.model.environment import Variables
 from services.lib.machine import podman
 from services.lib.text.sizes import exact_size
@@ -118,8 +118,6 @@ def surprises(before: Record | None, new: Container, image: local_images.Image) 
     if before:
         yield from _rejected_image(before, new)
     yield from _ineffective_limits(new)
-    if before:
-        yield from _image_left_by_rollback(before, new)
 
 
 def _swapped_ports(new: Container, image: local_images.Image) -> Iterator[str]:
@@ -157,7 +155,7 @@ def _rejected_image(before: Record, new: Container) -> Iterator[str]:
 
 
 def _ineffective_limits(new: Container) -> Iterator[str]:
-    if new.settings.memory and new.slice != UNLIMITED_SLICE:
+    if new.settings.memory and new.slice != DEFAULT_SLICE:
         limit = systemd.memory_limit(f"{new.slice}.slice")
         if 0 < limit < new.settings.memory:
             yield f"the slice {new.slice} limits all its containers to {exact_size(limit)}"
@@ -165,7 +163,7 @@ def _ineffective_limits(new: Container) -> Iterator[str]:
         yield "this host lacks the cgroup controllers for memory and CPU, so limits have no effect"
 
 
-def _image_left_by_rollback(before: Record, new: Container) -> Iterator[str]:
+def image_left_by_rollback(before: Record, new: Container) -> Iterator[str]:
     # After a rollback, the tag may still name the image that the user has rolled back from.
     # Installing the same tag again would then bring that image back.
     if before.previous and new.image == before.container.image:

@@ -102,7 +102,9 @@ def test_a_container_that_had_to_be_killed_is_reported(host, monkeypatch, comman
 def test_words_after_two_dashes_are_the_command(host):
     host.gear("install web:1 worker --start -- celery worker --queue=a B=1")
     assert store.names() == ["worker"]
-    assert "Exec=celery worker --queue=a B=1\n" in host.loaded["ctr-worker.service"]
+    assert "$image celery worker --queue=a B=1 }" in " ".join(
+        host.definition("worker").replace("\\\n", "").split()
+    )
 
 
 def test_ports_in_dockers_order_get_a_warning(host):
@@ -166,7 +168,7 @@ def test_a_secret_is_private_and_its_change_restarts_the_container(host, tmp_pat
     assert host.events == ["start db"] * 2
     (status,) = json.loads(host.gear("status db --json"))
     assert status["Secrets"] == [{"Name": "/run/secrets/key"}]
-    assert "b3RoZXI" not in host.loaded["ctr-db.service"]
+    assert "b3RoZXI" not in host.definition("db")
 
 
 def test_an_older_gear_can_read_every_record_that_it_would_obey(host):

@@ -26,13 +26,12 @@ from services.containers import units
 from services.containers.api.errors import ApiError
 from services.containers.api.interrupts import uninterrupted
 from services.containers.api.messages import Progress
-from services.containers.host import network, paths, systemd
+from services.containers.host import network, paths, supervisor, systemd
 from services.containers.lifecycle import health, inventory
 from services.containers.lifecycle.transaction import Transaction
 from services.containers.model.container import Container, Port
 from services.containers.model.environment import Variables
 from services.containers.model.names import canary_name
-from services.containers.units import quadlet
 from services.lib import proc
 from services.lib.runtime import locks
 
@@ -124,12 +123,11 @@ def canary(
         volumes=new.mounts,
         socket_activated=False,
         started=False,
-        settings=replace(anonymous.settings, auto_update=False),
+        settings=replace(anonymous.settings, auto_update=False, stop_timeout=2),
     )
-    files = units.variable_files(copy, variables)
-    text = quadlet.text(copy, variables, "--stop-timeout=2")
-    files[quadlet.path(copy.name, paths.RUNTIME_QUADLETS)] = text
+    files = units.derive(copy, variables)
     keeps_running = False
+    supervisor.provide()
     try:
         with Transaction() as transaction:
             changed = transaction.replace(inventory.variable_files(copy.name), files)

@@ -13,13 +13,14 @@ from __future__ import annotations
 import re
 import socket
 import time
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 
 from services.containers.api.errors import ApiError, Slow
 from services.containers.api.messages import Progress
 from services.containers.host import local_images, network, systemd
 from services.containers.lifecycle import store
 from services.containers.model.container import DEFAULT_HEALTH_TIMEOUT_S, Container
+from services.containers.units import options
 from services.lib import proc
 from services.lib.machine import podman
 
@@ -77,11 +78,16 @@ def wait(
     began, since = time.monotonic(), time.time() - age
     pid = network.process_of(container.name)
     address = network.address_of(container.podman_name) if container.health.port else ""
+    has_failed = False
     while True:
         closed = sorted(set(ports) - network.listening_ports(pid))
-        failure = (
-            f"it does not listen on port {closed[0]}" if closed else problem(container, address)
-        )
+        if closed:
+            failure = f"it does not listen on port {closed[0]}"
+        else:
+            # podman counts each failure of its own check, so that is not run again until it works.
+            failure = problem(container, address, is_counted=False) if has_failed else ""
+            failure = failure or problem(container, address)
+            has_failed = bool(failure)
         if not pid or network.process_of(container.name) != pid:
             raise exited(container, since)
         elapsed = time.monotonic() - began
@@ -156,20 +162,53 @@ def _timeout_of(container: Container) -> float:
     return max(own, image.check_seconds if image else 0)
 
 
-def problem(container: Container, address: str = "") -> str:
+def verdicts(containers: Iterable[Container]) -> dict[str, str]:
+    """Return `healthy`, `unhealthy` or `starting` for each running container that has a check."""
+    running = [
+        container
+        for container in containers
+        if container.has_health_check and network.process_of(container.name)
+    ]
+    listed = podman.run("ps", "--format={{.Names}} {{.Status}}").text if running else ""
+    of_podman = dict(re.findall(r"^(\S+) .*\((\w+)\)$", listed, re.MULTILINE))
+    return {
+        container.name: "unhealthy"
+        if _port_problem(container)
+        else of_podman.get(container.podman_name, "healthy")
+        for container in running
+    }
+
+
+def verdict(container: Container) -> tuple[str, str]:
+    """Return a running container's entry of `verdicts`, and the reason if it is unhealthy."""
+    if reason := _port_problem(container):
+        return "unhealthy", reason
+    found = verdicts([container]).get(container.name, "")
+    return found, "its health command fails" if found == "unhealthy" else ""
+
+
+def _port_problem(container: Container, address: str = "") -> str:
+    if not container.health.port:
+        return ""
+    if not (address := address or network.address_of(container.podman_name)):
+        return "it has no address"
+    return probe(address, container.health.port, container.health.path)
+
+
+def problem(container: Container, address: str = "", *, is_counted: bool = True) -> str:
     """Run a running container's checks once. Return why it fails them, or an empty string."""
-    _, path, port, timeout = container.health
-    if port:
-        address = address or network.address_of(container.podman_name)
-        if not address:
-            return "it has no address"
-        if failure := probe(address, port, path):
-            return failure
+    if failure := _port_problem(container, address):
+        return failure
     if container.has_health_command:
+        words = (
+            ["healthcheck", "run", container.podman_name]
+            if is_counted
+            else options.probe(container)
+        )
+        limit = container.health_timing.get("timeout", "") if not is_counted else ""
         try:
-            done = podman.run(
-                "healthcheck", "run", container.podman_name, check=False, timeout=timeout
-            )
+            timeout = float(limit.rstrip("s") or container.health.timeout) + _PROBE_TIMEOUT_S
+            done = podman.run(*words, check=False, timeout=timeout)
         except proc.ProgramTimeout:
             return "its health command does not end"
         if done.returncode:

@@ -5,18 +5,18 @@ from services.containers.lifecycle import addressing, testkit_directories, testk
 from services.containers.lifecycle.testkit_directories import DirectoryHistory
 from services.containers.model import data_rules
 from services.containers.model.container import Container
-from services.containers.units import quadlet
+from services.containers.units import definition, service
 
 
 def test_no_history_of_a_host_breaks_a_rule(host):
-    assert set(testkit_histories.search(host, range(3, 6), 30)) == testkit_histories.EVENTS
+    assert set(testkit_histories.search(host, range(3, 7), 30)) == testkit_histories.EVENTS
 
 
 @pytest.mark.parametrize(
     ("module", "function", "problem"),
     [
-        (quadlet, "_data_check", "starts beside another writer"),
-        (quadlet, "_dependencies", "starts too early"),
+        (definition, "_data_check", "starts beside another writer"),
+        (service, "_dependencies", "starts too early"),
         (addressing, "_owners", "an address is used twice"),
     ],
 )

@@ -1,8 +1,8 @@
 """Keep podman's `prune` commands away from the images and volumes that containers need.
 
-A unit has a podman container only while it runs, and podman prunes what no container uses. So gear
-creates containers that are never started. `podman system prune` would remove those too, as stopped
-containers. But it spares a pod that has never run, so gear puts them into such a pod.
+podman prunes what no container uses, and `podman system prune` removes stopped containers first.
+But it spares a pod that has never run. So for a previous version, and for a container that gear has
+stopped, gear puts a container that is never started into such a pod.
 
 Such a container is called a *hold*. For example, when the user stops db, a hold refers to its image
 and its volume, so `podman volume prune` leaves its data alone. A *pin* is a tag in
@@ -25,19 +25,31 @@ POD = "gear-holds"
 
 
 @contextmanager
-def maintained(progress: Progress, *, creates_volumes: bool = False) -> Iterator[None]:
+def maintained(progress: Progress, *, keeps_images: bool = False) -> Iterator[None]:
     """Bring the pins and holds up to date after a block that changes records.
 
-    `creates_volumes` says that podman may create a volume in the block, which then needs its hold.
+    An image that gear no longer needs is removed if it has no tag left, and nothing else uses it.
     """
     images_before, holds_before = needed_images(), _wanted()
     try:
         yield
     finally:
         with uninterrupted():
-            if _wanted() != holds_before or (holds_before and creates_volumes):
+            if _wanted() != holds_before:
                 update(progress)
-            local_images.unpin(images_before - needed_images())
+            released = images_before - needed_images()
+            local_images.unpin(released)
+            if released and not keeps_images:
+                _remove_untagged(released, progress)
+
+
+def _remove_untagged(image_ids: Collection[str], progress: Progress) -> None:
+    from services.lib.machine import unused_images
+
+    try:
+        unused_images.remove(image_ids, only_untagged=True)
+    except StrakeError as error:
+        progress(f"warning: cannot remove an old image: {error.message}")
 
 
 def needed_images() -> set[str]:
@@ -91,22 +103,19 @@ def _update(without: Collection[str]) -> None:
 def _wanted() -> dict[str, set[str]]:
     """Return the images to hold, each with the volumes that are held with it.
 
-    The current and the previous version of each container are held, and so are the images of
-    deployments.
-
-    podman does not prune the image of a running container. So if web runs and has no named volumes,
-    its image needs no hold. A socket-activated container does not count as running, because it may
-    stop while it is idle.
+    What a started container uses needs no hold. A socket-activated one may stop while it is idle.
     """
-    wanted: dict[str, set[str]] = {}
     records = store.records()
-    running = {
-        record.container.image_id
-        for record in records
-        if record.container.started and not record.container.socket_activated
-    }
+    running = [
+        container
+        for container, *_ in records
+        if container.started and not container.socket_activated
+    ]
+    images = {container.image_id for container in running}
+    volumes = {volume for container in running for volume in container.named_volumes}
+    wanted = {image: set[str]() for image in deployments.images() - images}
     for record in records:
         for version in filter(None, (record.container, record.previous)):
-            if version.named_volumes or version.image_id not in running:
-                wanted.setdefault(version.image_id, set()).update(version.named_volumes)
-    return {image: set() for image in deployments.images() - running} | wanted
+            if version.image_id not in images or version.named_volumes - volumes:
+                wanted.setdefault(version.image_id, set()).update(version.named_volumes - volumes)
+    return wanted

@@ -5,27 +5,57 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from pathlib import PurePosixPath
 
-from services.containers.host import paths, systemd
+from services.containers.host import paths, supervisor, systemd
 from services.containers.lifecycle.transaction import read
+from services.containers.model.container import Container
 from services.containers.model.names import PREFIX, service_name, volume_owner
-from services.containers.units import syntax
+from services.containers.units import service, syntax
 from services.lib import files
 from services.lib.machine import podman
 
-UNIT_DIRECTORIES = (paths.QUADLETS, paths.RUNTIME_QUADLETS, paths.UNITS)
+UNIT_DIRECTORIES = (paths.QUADLETS, paths.DEFINITIONS, paths.UNITS)
 ENABLED_SOCKETS = paths.UNITS / "sockets.target.wants"
 
 
 def files_by_owner() -> dict[str, list[PurePosixPath]]:
     """Return the derived files on the host, by the name of their container."""
     found: dict[str, list[PurePosixPath]] = {}
+    links = _boot_links()
     for directory in UNIT_DIRECTORIES:
         for path in listed(directory, f"{PREFIX}*"):
-            if paths.real(path).is_file() and (owner := syntax.owner_of(str(read(path)))):
-                link = ENABLED_SOCKETS / path.name
-                found.setdefault(owner, []).extend([link, path] if read(link) else [path])
+            if owner := _owner(path):
+                found.setdefault(owner, []).extend([*links.get(path.name, ()), path])
     for path in listed(paths.VARIABLE_FILES, "[!.]*"):
         found.setdefault(path.stem, []).append(path)
+    return found
+
+
+def files_of(name: str) -> list[PurePosixPath]:
+    """Return one container's derived files."""
+    links, found = _boot_links(), list[PurePosixPath]()
+    for directory in UNIT_DIRECTORIES:
+        for path in listed(directory, f"{PREFIX}{name}[.:]*"):
+            if _owner(path) == name:
+                found += [*links.get(path.name, ()), path]
+    return found + variable_files(name)
+
+
+def is_stopped_by_owner(container: Container) -> bool:
+    """Return whether `docker stop` has stopped a container, whose unit has then been disabled."""
+    links = service.boot_links(container)
+    is_disabled = bool(links) and not read(links[0])
+    return is_disabled and read(service.path(container.name)) == service.text(container)
+
+
+def _owner(path: PurePosixPath) -> str:
+    return syntax.owner_of(str(read(path))) if paths.real(path).is_file() else ""
+
+
+def _boot_links() -> dict[str, list[PurePosixPath]]:
+    """Return the links that enable gear's units, by the unit's name."""
+    found: dict[str, list[PurePosixPath]] = {}
+    for link in sorted(paths.real(paths.UNITS).glob(f"*.wants/{PREFIX}*")):
+        found.setdefault(link.name, []).append(paths.UNITS / link.parent.name / link.name)
     return found
 
 
@@ -44,20 +74,21 @@ def volumes_by_owner() -> dict[str, list[str]]:
 
 
 def remove(name: str, derived: Sequence[PurePosixPath]) -> None:
-    """Stop a container's units and remove its derived files."""
+    """Stop a container's units, and remove the container and its derived files."""
     systemd.stop([*unit_names(derived), service_name(name)])
+    supervisor.remove(name)
     for path in derived:
         paths.real(path).unlink(missing_ok=True)
         files.sync_directory(paths.real(path.parent))
-    for path in (paths.handover_lock(name), paths.rejected_image(name)):
+    for path in (paths.handover_lock(name), paths.rejected_image(name), paths.LOGINS / name):
         paths.real(path).unlink(missing_ok=True)
     systemd.reload()
 
 
 def remove_leftovers(names: Sequence[str]) -> None:
     """Remove what an interrupted change has left of containers that have no record."""
-    for name, derived in files_by_owner().items():
-        if name in names:
+    for name in names:
+        if derived := files_of(name):
             remove(name, derived)
 
 
@@ -67,7 +98,8 @@ def unit_names(derived: Sequence[PurePosixPath]) -> list[str]:
     A scheduled update is left out, because it may be the one that asks.
     """
     names = (path.name for path in derived if path.parent == paths.UNITS)
-    return [name for name in names if not name.endswith(":update.service")]
+    others = (name for name in names if ":" in name or not name.endswith(".service"))
+    return [name for name in others if not name.endswith(":update.service")]
 
 
 def listed(directory: PurePosixPath, pattern: str) -> Iterator[PurePosixPath]:

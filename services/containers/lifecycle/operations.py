@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterator, Sequence
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import replace
 from importlib import import_module
 from itertools import filterfalse
@@ -25,8 +25,18 @@ from services.containers import units
 from services.containers.api.errors import ApiError, Conflict, Invalid, NotFound, Slow
 from services.containers.api.interrupts import uninterrupted
 from services.containers.api.messages import Progress
-from services.containers.host import disks, local_images, network, paths, storage, systemd
-from services.containers.host.files import HOST_FILES, has_unit
+from services.containers.host import (
+    disks,
+    local_images,
+    mount_sources,
+    network,
+    network_support,
+    paths,
+    storage,
+    supervisor,
+    systemd,
+)
+from services.containers.host.files import HOST_FILES, has_unit, provide
 from services.containers.host.mounts import can_map_ids
 from services.containers.lifecycle import (
     addressing,
@@ -40,7 +50,7 @@ from services.containers.lifecycle import (
     one_off,
     store,
 )
-from services.containers.lifecycle.change import Change, definition
+from services.containers.lifecycle.change import Change, definition, is_quadlet, needs_reload
 from services.containers.lifecycle.store import Record
 from services.containers.lifecycle.transaction import Transaction, read
 from services.containers.links import runtime as link_runtime
@@ -49,8 +59,8 @@ from services.containers.model.data_rules import Override
 from services.containers.model.documents import InstallRequest
 from services.containers.model.environment import Variables
 from services.containers.model.link import Link
-from services.containers.model.names import canary_name, volume_owner
-from services.containers.units import quadlet, sockets, syntax, updates
+from services.containers.model.names import canary_name, podman_name, volume_owner
+from services.containers.units import service, sockets, syntax, updates
 from services.lib.errors import StrakeError
 from services.lib.files import sync_directory
 from services.lib.machine import podman
@@ -93,17 +103,76 @@ def install(request: InstallRequest, progress: Progress, *, watch: bool = False)
     # A `simple` request without ports publishes all that the image exposes.
     if request.simple and not wanted.ports:
         wanted = replace(wanted, ports=tuple(map(Port, image.exposed_ports)))
-    creates_volumes = bool(wanted.named_volumes or image.volumes) and not network.process_of(
-        wanted.name
-    )
-    with _changing(progress, creates_volumes=creates_volumes):
-        _create_paths(request.create_paths)
+    with _changing(progress):
+        mount_sources.create(wanted, request.create_paths)
         if before := store.find(wanted.name):
             links = before.container.links if request.keep_links else wanted.links
             started = wanted.started or before.container.started
             wanted = replace(wanted, links=links, started=started)
         request = request._replace(container=wanted)
-        return _install(before, request, image, variables, progress, watch=watch)
+        result = _install(before, request, image, variables, progress, watch=watch)
+        _store_login(wanted, request.login)
+        return result
+
+
+def prepare(requests: Sequence[InstallRequest], progress: Progress) -> None:
+    """Create new containers together, with one reload of systemd, and leave them stopped.
+
+    This only saves time. `install` then finds each container and its files as it wants them. It
+    also reports why a container could not be prepared.
+    """
+    with store.locked(progress):
+        known = [record.container for record in store.records()]
+        names, with_current_tag = [], []
+        with Transaction() as transaction:
+            for request in requests:
+                name = request.container.name
+                if store.find(name) or inventory.files_of(name):
+                    continue
+                with suppress(StrakeError):
+                    image = _image_for(request, progress)
+                    new = _completed(request.container, image, None, known)
+                    storage.create_volumes(new)
+                    variables = request.environment.variables or {}
+                    transaction.replace((), units.derive(replace(new, started=False), variables))
+                    known.append(new)
+                    names.append(name)
+                    if not request.container.image_id:
+                        with_current_tag.append(name)
+        provide("slices")
+        supervisor.provide()
+        network_support.provide()
+        with systemd.reloading():
+            supervisor.create(names, with_current_tag=with_current_tag)
+
+
+def change_over(progress: Progress) -> None:
+    """Give each container that has a Quadlet file, and is not running, the units of this gear.
+
+    The last base that wrote Quadlet files is 2027-01-04.
+    """
+    with store.locked(progress):
+        supervisor.provide()
+        for container, *_ in store.records():
+            if is_quadlet(container.name) and not network.process_of(container.name):
+                try:
+                    variables = store.find_variables(container.environment_id) or {}
+                    with Transaction() as transaction:
+                        transaction.replace(
+                            inventory.files_of(container.name), units.derive(container, variables)
+                        )
+                except (StrakeError, OSError) as error:
+                    progress(f"warning: {container.name} keeps its Quadlet file: {error}")
+        systemd.reload()
+        # The start jobs of this boot were queued for the Quadlet units, which did not want this.
+        systemd.begin_restart(supervisor.TARGET)
+
+
+def _is_prepared(name: str) -> bool:
+    """Return whether the files of a container without a record are those that `prepare` leaves."""
+    files = inventory.files_of(name)
+    is_enabled = any(path.parent.suffix == ".wants" for path in files)
+    return service.path(name) in files and not (is_enabled or network.process_of(name))
 
 
 def run(request: InstallRequest, progress: Progress) -> None:
@@ -113,7 +182,7 @@ def run(request: InstallRequest, progress: Progress) -> None:
     variables = environments.requested(request.environment, progress) or {}
     image = _image_for(request, progress)
     with store.locked(progress):
-        _create_paths(request.create_paths)
+        mount_sources.create(wanted, request.create_paths)
         others = [record.container for record in store.records()]
         new = _completed(replace(wanted, ports=()), image, None, others)
         # A release step is meant to work on other containers' data, so it may share with all.
@@ -130,7 +199,7 @@ def run(request: InstallRequest, progress: Progress) -> None:
             raise
 
 
-def update(name: str, progress: Progress, *, scheduled: bool = False) -> Result:
+def update(name: str, progress: Progress, *, scheduled: bool = False, login: str = "") -> Result:
     """Give a container the image that its tag has in the registry now. Its settings stay.
 
     A `scheduled` update leaves a stopped container alone, and does not bring back an image that has
@@ -140,11 +209,15 @@ def update(name: str, progress: Progress, *, scheduled: bool = False) -> Result:
     # A name with a digest, a local build and an image ID have no tag that could move.
     if re.search(r"@|^localhost/|^(sha256:)?[0-9a-f]{12,64}$", container.image):
         raise Invalid(f"{name} runs {container.image}, which is not a tag in a registry")
-    if scheduled and not container.started:
+    is_started = container.started and not inventory.is_stopped_by_owner(container)
+    if scheduled and not is_started:
         return Result(container, changed=False, started=False)
     if local_images.is_built(container.image):
         raise Invalid(f"{name} runs {container.image}, which was built here", "install it again")
-    image = local_images.obtain_image(container.image, progress, pull=True)
+    image = local_images.obtain_image(
+        container.image, progress, pull=True, login=login or _stored_login(name)
+    )
+    _store_login(container, login)
     with _changing(progress):
         before, rejected_file = store.get(name), paths.rejected_image(name)
         if before.container.image != container.image:
@@ -156,6 +229,8 @@ def update(name: str, progress: Progress, *, scheduled: bool = False) -> Result:
         if image.id == before.container.image_id or is_unwanted:
             return Result(before.container, changed=False, started=False)
         wanted = data.follow_links(before.container, before.container, progress)
+        if inventory.is_stopped_by_owner(wanted):
+            wanted = replace(wanted, started=False)
         try:
             return _install(before, InstallRequest(wanted), image, None, progress)
         except (health.Unhealthy, one_off.Failed):
@@ -213,8 +288,7 @@ def start(
 
     A container that runs already is left alone, unless `restart` is set or its files are outdated.
     """
-    creates_volumes = bool(store.get(name).container.named_volumes) and not network.process_of(name)
-    with _changing(progress, creates_volumes=creates_volumes):
+    with _changing(progress):
         before = store.get(name)
         old = before.container
         new = replace(old, started=True, has_finished=False)
@@ -332,9 +406,9 @@ def delete(name: str, progress: Progress, *, volumes: bool = False) -> bool:
         records = {record.container.name: record for record in store.records()}
         record = records.pop(name, None)
         others = [other.container for other in records.values()]
-        files = inventory.files_by_owner().get(name, [])
+        files = inventory.files_of(name)
         inventory.remove_leftovers([canary_name(name)])
-        with holds.maintained(progress):
+        with holds.maintained(progress, keeps_images=True):
             if existed := path.exists() or bool(files):
                 with guards.stopping(record.container, progress) if record else nullcontext():
                     inventory.remove(name, files)
@@ -362,13 +436,9 @@ def delete(name: str, progress: Progress, *, volumes: bool = False) -> bool:
 
 
 @contextmanager
-def _changing(progress: Progress, *, creates_volumes: bool = False) -> Iterator[None]:
-    """Take the host's lock for a block, and bring the holds up to date afterwards.
-
-    `creates_volumes` means that the block may start a container with volumes. podman then creates
-    the missing ones, and each of those needs a hold.
-    """
-    with store.locked(progress), holds.maintained(progress, creates_volumes=creates_volumes):
+def _changing(progress: Progress) -> Iterator[None]:
+    """Take the host's lock for a block, and bring the holds up to date afterwards."""
+    with store.locked(progress), holds.maintained(progress):
         yield
 
 
@@ -384,7 +454,7 @@ def _install(
 ) -> Result:
     """Complete a definition and apply it. If `variables` is None, the stored ones stay."""
     old, name = before.container if before else None, request.container.name
-    if not old:
+    if not old and not _is_prepared(name):
         inventory.remove_leftovers([name])
     others = _others(name)
     new = _admitted(before, request, image, others)
@@ -398,6 +468,8 @@ def _install(
     warnings += _storage_warnings(before, new, existing)
     if not is_rollback:
         warnings += guards.surprises(before, new, image)
+    if before and request.container.image_id != new.image_id:  # It is not asked for by its ID.
+        warnings += guards.image_left_by_rollback(before, new)
     for warning in warnings:
         progress(f"warning: {warning}")
     # New addresses alone are no new version.
@@ -427,9 +499,7 @@ def _install(
             watch=watch,
             release=is_new_version and bool(new.settings.release) and not request.skip_release,
             no_wait=request.no_wait,
-            # podman creates a missing volume when the container starts, and the volume can get its
-            # hold only after that. So the start is awaited unless all volumes exist.
-            in_background=request.no_wait and new.named_volumes.issubset(existing),
+            in_background=request.no_wait,
             timeout=request.timeout,
         ).apply()
     inventory.remove_leftovers([canary_name(name)])
@@ -493,6 +563,17 @@ def _cleaning_up(
         raise
 
 
+def _store_login(container: Container, login: str) -> None:
+    """Keep a login for a container's scheduled updates, which have no caller who could pass it."""
+    if login and container.settings.auto_update:
+        with Transaction() as transaction:
+            transaction.write(paths.LOGINS / container.name, login)
+
+
+def _stored_login(name: str) -> str:
+    return str(read(paths.LOGINS / name) or "")
+
+
 def _others(name: str) -> list[Container]:
     return [container for container, *_ in store.records() if container.name != name]
 
@@ -507,12 +588,6 @@ def _with_volumes(record: Record, used: Collection[str]) -> Record:
     mounted = record.container.named_volumes | (record.previous or record.container).named_volumes
     implied = record._replace(volumes=frozenset()).used_volumes
     return record._replace(volumes=frozenset(mounted.intersection(used) - implied))
-
-
-def _create_paths(sources: Sequence[str]) -> None:
-    for directory in map(PurePosixPath, sources):
-        if not paths.real(directory).exists():
-            paths.make_directory(directory)
 
 
 def _move_latest(old: Container, new: Container) -> None:
@@ -542,7 +617,9 @@ def _image_for(request: InstallRequest, progress: Progress) -> local_images.Imag
     known = record.image_ids if record else ()
     if wanted.image_id in known and (own := local_images.find_image(wanted.image_id)):
         return own
-    return local_images.obtain_image(wanted.image_id or wanted.image, progress, pull=request.pull)
+    return local_images.obtain_image(
+        wanted.image_id or wanted.image, progress, pull=request.pull, login=request.login
+    )
 
 
 def _completed(
@@ -555,6 +632,7 @@ def _completed(
         wanted,
         image_id=image.id,
         image_volumes=tuple(path for path in image.volumes if path not in in_memory),
+        image_check=() if process.no_health_check else image.check,
         image_has_check=image.has_check and not process.no_health_check,
         has_controllers=bool(process.memory or process.cpus) and _has_controllers(),
         runtime_directories=storage.runtime_directories(wanted),
@@ -646,9 +724,11 @@ def check_host(
             raise Invalid(message, "mount its disk, or create the link's target")
         if is_missing and volume.source not in created and not disks.was_directory(place):
             hint = "copy it to the host with its files; create it only if it should start empty"
+            if storage.is_system_path(volume.source):
+                hint = "this system has no such path; remove the mount"
             raise Invalid(f"the volume {volume.source} does not exist on the host", hint)
-    own = (quadlet.path(container.name), *(paths.UNITS / unit for unit in sockets.texts(container)))
-    for path in (*own, paths.UNITS / container.service):
+    own = [paths.UNITS / unit for unit in (container.service, *sockets.texts(container))]
+    for path in (*own, paths.QUADLETS / f"{podman_name(container.name)}.container"):
         if (text := read(path)) is not None and syntax.owner_of(str(text)) != container.name:
             raise Conflict(f"{path} exists and is not gear's", "remove it, or choose another name")
 
@@ -656,13 +736,15 @@ def check_host(
 def _save_without_restart(before: Record, new: Container) -> None:
     """Write the files and the record for `new`, without starting or stopping anything."""
     variables = store.find_variables(new.environment_id) or {}
+    files = units.derive(new, variables)
+    if inventory.is_stopped_by_owner(new):
+        files = {
+            path: content for path, content in files.items() if path not in service.boot_links(new)
+        }
+    provided = supervisor.provide()
     with Transaction() as transaction:
-        old_files = [
-            *units.derive(before.container, variables),
-            *inventory.variable_files(new.name),
-        ]
-        changed = transaction.replace(old_files, units.derive(new, variables))
+        changed = transaction.replace(inventory.files_of(new.name), files)
         record = before._replace(container=new)
         transaction.write(store.record_path(new.name), store.record_text(record))
-        if changed:
+        if provided or needs_reload(changed):
             systemd.reload()

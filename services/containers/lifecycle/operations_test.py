@@ -222,7 +222,7 @@ def test_a_shared_environment_reaches_all_of_its_containers(host):
 
 def test_values_are_private_and_in_no_unit(host):
     host.gear(WEB, "A=hidden", "B=hidden\nlines")
-    files = host.snapshot()[0].items()
+    files = [(path, str(text)) for path, text in host.snapshot()[0].items()]
     holders = [path for path, text in files if "hidden" in text or "aGlkZGVu" in text]
     assert len(holders) == 3
     assert {path.stat().st_mode & 0o777 for path in holders} == {0o600}
@@ -241,8 +241,8 @@ def test_isolation_maps_only_the_file_systems_that_can_be_mapped(host):
         (host.root / path).mkdir(parents=True)
     host.gear(f"{WEB} --isolate -v /etc/app:/conf:ro,/srv:/srv")
     assert "warning: /etc/app cannot be ID-mapped" in host.stderr
-    assert "=/etc/app:/conf:ro\n" in host.loaded["ctr-web.service"]
-    assert "=/srv:/srv:rw,idmap\n" in host.loaded["ctr-web.service"]
+    assert "=/etc/app:/conf:ro " in host.definition("web")
+    assert "=/srv:/srv:rw,idmap " in host.definition("web")
 
 
 def test_a_link_to_an_unknown_name_changes_nothing_unless_it_is_forced(host):

@@ -50,8 +50,8 @@ def test_commands_take_a_project_or_a_service(host, deploy):
 
 def test_a_container_name_is_podmans_name_also_for_those_that_wait(host, deploy):
     deploy()
-    assert "ContainerName=rows\n" in host.loaded["ctr-shop-db-1.service"]
-    assert " sh rows\n" in host.loaded["ctr-shop-web-1.service"]
+    assert "--name=rows " in host.definition("shop-db-1")
+    assert "after=shop-db-1\n" in host.definition("shop-web-1")
     assert "rows is taken by shop-db-1" in deploy("--name=second", status=1)
 
 

@@ -22,8 +22,10 @@ _GEARD_LOG_S = 30
 
 
 def list_containers(request: Request) -> Response:
-    """List the containers. With `all`, include the stopped ones."""
-    containers = status.summaries(include_inactive=request.flag("all"))
+    """List the containers. With `all`, include the stopped ones, and with `health`, that too."""
+    containers = status.summaries(
+        include_inactive=request.flag("all"), with_health=request.flag("health")
+    )
     return Response({"Containers": containers, "Warnings": admission.warnings()})
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 from services.containers.api.messages import Request, Response, known_fields
 from services.containers.host import paths
 from services.containers.lifecycle import (
+    deployments,
     environments,
     group_restart,
     holds,
@@ -41,7 +42,10 @@ def run(request: Request) -> Response:
 def update(request: Request) -> Response:
     """Pull a container's image again, and update the container if the image has changed."""
     scheduled = request.flag("scheduled")
-    result = operations.update(request.params["id"], request.progress, scheduled=scheduled)
+    login = known_fields(request.json(), "the request", Login=str).get("Login", "")
+    result = operations.update(
+        request.params["id"], request.progress, scheduled=scheduled, login=login
+    )
     image = f"{result.container.image} ({result.container.image_id[:12]})"
     return _changed(result, f"is updated to {image}" if result.changed else f"stays at {image}")
 
@@ -119,11 +123,11 @@ def purge(request: Request) -> Response:
             operations.delete(name, request.progress)
         for name in inventory.volumes_by_owner() if volumes else ():
             operations.delete(name, request.progress, volumes=True)
-        if (deployments := paths.real(paths.DEPLOYMENTS)).exists():
+        if (directory := paths.real(paths.DEPLOYMENTS)).exists():
             # gear protects the images and volumes that a deployment's record needs from `podman
             # prune`. `maintained` ends that protection once the records are gone.
-            with holds.maintained(request.progress):
-                files.remove_tree(deployments)
+            with holds.maintained(request.progress, keeps_images=True):
+                files.remove_tree(directory)
         if (directories := paths.real(paths.DIRECTORIES)).exists():
             files.remove_tree(directories)
     return Response()
@@ -164,7 +168,10 @@ def _changed(result: Result, state: str) -> Response:
         "Started": container.started,
         "Changed": result.changed,
     }
-    text = f"Container {container.name} {state}{f', with ports {ports}' if ports else ''}\n"
+    shown = ports
+    if ports and deployments.is_in_project(container.name):
+        shown = ",".join(port.in_compose_order for port in container.ports)
+    text = f"Container {container.name} {state}{f', with ports {shown}' if ports else ''}\n"
     return Response(
         document, text, prefer_text=True, headers={"X-Portmapping": ports} if ports else {}
     )

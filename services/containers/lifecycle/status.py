@@ -6,18 +6,14 @@ JSON keeps the field names of geard, whose API gear implements.
 
 from __future__ import annotations
 
-import os
-import re
 import shlex
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
-from itertools import filterfalse
-from pathlib import PurePosixPath
 from typing import Any
 
-from services.containers.host import network, paths, systemd
+from services.containers.host import network, systemd
 from services.containers.host.systemd import UnitState
-from services.containers.lifecycle import data, health, store
+from services.containers.lifecycle import data, health, inventory, store
 from services.containers.lifecycle.change import has_newer_variables, is_unfinished
 from services.containers.lifecycle.store import Record
 from services.containers.lifecycle.transaction import read
@@ -26,20 +22,11 @@ from services.containers.model import documents, settings
 from services.containers.model.container import Container
 from services.containers.model.names import service_name
 from services.containers.trust import admission
-from services.containers.units import quadlet, sockets
+from services.containers.units import definition, sockets
 from services.lib.machine import podman
-from services.lib.text.controls import drop_unprintable
-
-# Files that need no warning although a restart discards them, such as /tmp/x or /app/web.pid.
-_DISPOSABLE = re.compile(
-    r"^/(dev|proc|run|sys|tmp|var/(cache|log|run|tmp)|etc(/(hostname|hosts|mtab|resolv.conf))?$)(/|$)"
-    r"|/(__pycache__|\.cache)(/|$)|\.(pid|sock)$"
-)
-_MAX_NAMED = 5
-"""The most unsaved files that the text names."""
 
 
-def summaries(*, include_inactive: bool) -> list[dict[str, Any]]:
+def summaries(*, include_inactive: bool, with_health: bool = False) -> list[dict[str, Any]]:
     """Return geard's list of containers. One whose record is damaged is listed all the same."""
     containers = {record.container.name: as_it_runs(record.container) for record in store.records()}
     names = store.names()
@@ -48,6 +35,10 @@ def summaries(*, include_inactive: bool) -> list[dict[str, Any]]:
     ]
     states = systemd.states([*map(service_name, names), *listeners])
     rows = [_summary(name, containers.get(name), states) for name in names]
+    if with_health:
+        found = health.verdicts(containers.values())
+        for row in rows:
+            row["Health"] = found.get(row["Id"], "")
     return [row for row in rows if include_inactive or row["ActiveState"] != "inactive"]
 
 
@@ -58,7 +49,7 @@ def as_it_runs(container: Container) -> Container:
     web:1 to web:2, the record says web:1 and the unit file says web:2. The result then has web:1 if
     podman still runs that image, and otherwise web:2.
     """
-    name, image_id = quadlet.image_in(str(read(quadlet.path(container.name))))
+    name, image_id = definition.image_in(str(read(definition.path(container.name))))
     if image_id in ("", container.image_id):  # The unit file is missing, or agrees.
         return container
     words = ("container", "inspect", "--format={{.Image}}", container.podman_name)
@@ -99,11 +90,8 @@ def report(name: str, *, probe: bool) -> tuple[dict[str, Any], str]:
         link_states = links.probe(container.podman_name, container.links)
         document["Links"] = [state.to_json() for state in link_states]
         link_lines = list(map(str, link_states))
-        if document["Pid"] and (unsaved := _unsaved_files(container)):
-            document["UnsavedFiles"] = unsaved
         if document["Pid"] and container.has_health_check:
-            problem = health.problem(container)
-            document |= {"Health": "unhealthy" if problem else "healthy", "HealthReason": problem}
+            document["Health"], document["HealthReason"] = health.verdict(container)
     return document, _text(record, document, link_lines)
 
 
@@ -129,32 +117,6 @@ def _warnings(container: Container, *, probe: bool) -> Iterator[str]:
                     f"{name} listens on port {port.external}, but not on {port.internal}; ports are"
                     f" written INTERNAL:EXTERNAL, so you may mean {port.external}:{port.internal}"
                 )
-
-
-def _unsaved_files(container: Container) -> list[str]:
-    """Return the files that a container has created outside of its volumes."""
-    # podman prints `A /PATH` for each file or directory that has been added to the image.
-    shown = podman.run("diff", container.podman_name, check=False).text
-    added = {line.removeprefix("A ") for line in shown.splitlines() if line.startswith("A /")}
-    mounted = [mount.path for mount in container.mounts]
-    mounted += (secret.path for secret in container.settings.secrets)
-    mounted += (option.partition(":")[0] for option in container.settings.tmpfs)
-    mounted.append(container.settings.working_directory)
-    # podman also lists mount points, and the parents of added files. Those are no data to lose.
-    directories = {
-        str(parent) for path in (*added, *mounted) for parent in PurePosixPath(path).parents
-    }
-    leaves = filterfalse(_DISPOSABLE.search, added.difference(directories, mounted))
-    # An added directory that is empty is no parent, so it is still in `leaves`. Leave it out too.
-    root = paths.real(PurePosixPath(f"/proc/{network.process_of(container.name)}/root"))
-    return sorted(path for path in leaves if not os.path.isdir(f"{root}{path}"))
-
-
-def _unsaved_text(files: Sequence[str]) -> str:
-    """Return the text that names the first unsaved files, or "" if there are none."""
-    more = f" and {len(files) - _MAX_NAMED} more" if len(files) > _MAX_NAMED else ""
-    named = drop_unprintable(", ".join(files[:_MAX_NAMED]))
-    return named and f"{named}{more} (in no volume, so gone after a restart or a reboot)"
 
 
 def _setting_rows(container: Container) -> Iterator[tuple[str, object]]:
@@ -186,6 +148,7 @@ def _summary(
         "SubState": state.sub,
         "LoadState": state.load if container else "error",
         **({"JobType": state.job} if state.job else {}),
+        "Name": container.podman_name if container else "",
         "Image": container.image if container else "",
         "Ports": documents.ports_to_json(container.ports if container else ()),
     }
@@ -196,12 +159,13 @@ def _text(record: Record, document: Mapping[str, Any], link_lines: list[str]) ->
     container, previous, *_ = record
     on_demand = " (socket-activated)" if container.socket_activated else ""
     pending = " (changed; restart the container to apply it)" if document["RestartNeeded"] else ""
+    starts_at_boot = container.started and not inventory.is_stopped_by_owner(container)
     verdict = [document[key] for key in ("Health", "HealthReason") if document.get(key)]
     rows = [
         ("Active", f"{document['ActiveState']} ({document['SubState']})"),
         ("Health", ": ".join(verdict)),
         ("Result", container.has_finished and "finished with status 0"),
-        ("At boot", "started" if container.started else "stopped"),
+        ("At boot", "started" if starts_at_boot else "stopped"),
         ("Process", document["Pid"]),
         ("Image", f"{container.image} ({container.image_id[:12]})"),
         ("Previous", previous and f"{previous.image} ({previous.image_id[:12]})"),
@@ -210,7 +174,6 @@ def _text(record: Record, document: Mapping[str, Any], link_lines: list[str]) ->
             ("Volume", f"{source}:{path}{':ro' if read_only else ''}")
             for path, source, read_only in container.mounts
         ),
-        ("Not kept", _unsaved_text(document.get("UnsavedFiles", ()))),
         *(("Link", line) for line in link_lines),
         ("Environment", f"{container.environment_id}{pending}"),
         ("Slice", f"{container.slice}.slice"),

@@ -148,7 +148,7 @@ class DirectoryHistory(HostHistory):
         """Check that a service starts with its data, and let the database add a row."""
         self._run_check(unit)
         service = unit.split("-")[2]  # The `db` of ctr-shop-db-1.service.
-        (source,) = re.findall("PodmanArgs=--volume=/(.*):/data", self.host.loaded[unit])
+        (source,) = re.findall("(?m)^ +--volume=/(.*):/data", self.host.definition(unit))
         file = (self.host.root / source / "file").resolve()
         # The owner may move a service to a copy, even if the original has gained rows since. From
         # the first start there, the contents of the copy are the expected ones.

@@ -9,6 +9,9 @@ directory. These rules always hold:
 - An installed service keeps its host name, and its address unless the file gives it another.
 - No two containers have the same address.
 - After a reboot, each service that was running runs again, after those that it depends on.
+- A container is replaced only by a deployment that changes it, and has its present settings.
+- After `docker stop`, a service stays stopped until gear starts it, also through a reboot.
+- No image that a service or its rollback needs loses its pin, and no other image keeps one.
 - What the dry run accepts can be deployed, and a refusal changes nothing.
 
 A *history* is a series of random steps. Each step is a gear command (`_OPERATIONS`) or an event
@@ -34,15 +37,19 @@ from unittest.mock import patch
 
 from services.containers.cli import __main__ as gear
 from services.containers.deploy import routes, verify_route
-from services.containers.host import network, writers
+from services.containers.host import network, paths, writers
+from services.containers.lifecycle import holds, store
 from services.containers.model.settings import Subnet
 from services.lib import proc
 from services.lib.errors import StrakeError
 from services.lib.systemd import machine_id
 
 _OPERATIONS = ("deploy", "rollback", "remove", "stop", "start", "restart", "allow")
-_SURROUNDINGS = ("reboot", "foreign writer", "file server", "foreign address")
+_SURROUNDINGS = ("reboot", "foreign writer", "file server", "foreign address", "docker stop")
 _RULES = (
+    "kept",
+    "stays stopped",
+    "images",
     "one writer",
     "identity",
     "distinct",
@@ -99,6 +106,8 @@ class HostHistory:
         """The projects to whose data the other tool's container writes."""
         self.allowed: set[str] = set()
         """The contested projects for which the owner has passed `--allow-shared`."""
+        self.stopped: set[str] = set()
+        """The containers that the owner has stopped with `docker stop`."""
         self.has_file_server = False
         self.has_crashed = False
         """Whether the current step has deployed the image that crashes."""
@@ -131,7 +140,7 @@ class HostHistory:
         operation = self.random.choice((*_OPERATIONS, *_SURROUNDINGS, "deploy", "deploy", "reboot"))
         project = self.random.choice(("shop", "shop", "blog"))
         self.log.append(f"{operation} {project}")
-        before = self._identities()
+        before, containers = self._identities(), dict(self.host.containers)
         self.has_crashed = False
         succeeded = True
         if operation == "reboot":
@@ -139,8 +148,12 @@ class HostHistory:
         elif operation == "foreign writer":
             # The second database moves to this project's data, or ends if it is there already.
             self.contested = {project} - self.contested
-            if self.random.random() < 0.5:
+            if self.random.random() < 0.8:
                 self._reboot()
+        elif operation == "docker stop":
+            if (name := f"{project}-web-1") in self.host.running:
+                self.host.docker_stop(name)
+                self.stopped.add(name)
         elif operation == "file server":
             self.has_file_server = not self.has_file_server
         elif operation == "foreign address":
@@ -155,6 +168,7 @@ class HostHistory:
                 self._check("ordinary", succeeded, "ordinary work is refused")
         if succeeded:
             self.counts[operation] += 1
+        self._check_containers(operation, project, containers)
         after = self._identities()
         for unit in before.keys() & after.keys():
             host_name, _ = before[unit]
@@ -165,6 +179,23 @@ class HostHistory:
                 self._check("identity", before[unit] == after[unit], f"{unit} has a new identity")
         addresses = [self.foreign_address, *(address for _, address in after.values())]
         self._check("distinct", len(set(addresses)) == len(addresses), "an address is used twice")
+
+    def _check_containers(self, operation: str, project: str, before: dict[str, Any]) -> None:
+        if operation in _OPERATIONS and operation != "stop":
+            self.stopped = {name for name in self.stopped if not name.startswith(project)}
+        self._check("stays stopped", self.stopped.isdisjoint(self.host.running), "it runs again")
+        may_change = operation in ("deploy", "rollback", "remove")
+        for name, container in before.items():
+            now = self.host.containers.get(name)
+            is_undone = may_change and self.has_crashed
+            has_other_settings = may_change and (not now or now[0] != container[0])
+            is_kept = now == container or has_other_settings or is_undone
+            self._check("kept", is_kept, f"{name} has lost its files")
+        self._check(
+            "kept", sorted(self.host.containers) == store.names(), "a container is left over"
+        )
+        needed = holds.needed_images()
+        self._check("images", self.host.pinned == needed, "the pins differ from what is needed")
 
     def command(self, operation: str, project: str) -> bool:
         """Run one of `_OPERATIONS`, and return whether it has succeeded."""
@@ -214,9 +245,9 @@ class HostHistory:
         was_running = set(self.host.running)
         self.host.active.clear()
         self.host.running.clear()
-        units = sorted(unit for unit, text in self.host.loaded.items() if "WantedBy=" in text)
+        units = sorted(unit for unit in self.host.loaded if self.host.is_enabled(unit))
         self.random.shuffle(units)
-        graph = {unit: re.findall("After=(.*)", self.host.loaded[unit]) for unit in units}
+        graph = {unit: re.findall("After=(ctr-.*)", self.host.loaded[unit]) for unit in units}
         order = [unit for unit in TopologicalSorter(graph).static_order() if unit in units]
         for index, unit in enumerate(order):
             database = re.sub(r"web-\d", "db-1", unit)
@@ -229,7 +260,11 @@ class HostHistory:
 
     def _run_check(self, unit: str) -> None:
         """Run a unit's `gear check-data`, and fail as systemd would if that refuses the start."""
-        for line in re.findall("(?m)^ExecStartPre=.* (check-data .*)", self.host.loaded[unit]):
+        if paths.real(
+            paths.checked_file(unit.removeprefix("ctr-").removesuffix(".service"))
+        ).exists():
+            return
+        for line in re.findall(" (check-data .*)", self.host.definition(unit)):
             if self._gear(*shlex.split(line)) == 3:  # The exit status of a refusal.
                 self.counts["held back"] += 1
                 raise proc.ProgramFailed(["systemctl"], 1, "failed")
@@ -244,8 +279,9 @@ class HostHistory:
     def _identities(self) -> dict[str, tuple[str, str]]:
         """Return the host name and the address of each unit."""
         return {
-            unit: (re.findall("--hostname=(.*)", text)[0], re.findall(r"ip=([\d.]+)", text)[0])
-            for unit, text in self.host.loaded.items()
+            unit: (re.findall(r"--hostname=(\S*)", text)[0], re.findall(r"ip=([\d.]+)", text)[0])
+            for unit in self.host.loaded
+            if (text := self.host.definition(unit))
         }
 
     def _writers(self, directories: Collection[str], **_: bool) -> list[writers.Writer]:

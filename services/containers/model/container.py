@@ -14,8 +14,8 @@ from services.containers.model import data_rules, names
 from services.containers.model.link import Link
 from services.containers.model.settings import DEFAULT, Settings, Subnet
 
-DEFAULT_SLICE = "container-small"
-UNLIMITED_SLICE = "container"
+DEFAULT_SLICE = "container"
+"""It has no limit."""
 DEFAULT_HEALTH_TIMEOUT_S = 60
 DNS_PORT = 53
 NAME_LABEL = "gear.name="
@@ -23,6 +23,8 @@ NAME_LABEL = "gear.name="
 
 It is a label and not a field, because an older gear could not read a new field.
 """
+HEALTH_LABEL = "gear.health="
+"""Likewise for the timing of a health check, as in `gear.health=interval=5s retries=10`."""
 _PORT_FORM = "write INTERNAL:[ADDRESS:]EXTERNAL[/udp], such as 80:8080, or 80:0 for any free port"
 _PORT = r"([0-9]{1,9})(?::(?:([0-9.]+|\[[0-9a-fA-F:.]+\]):)?([0-9]{1,9}))?(?:/(tcp|udp))?"
 """The groups are the internal port, the address, the external port and the protocol."""
@@ -66,6 +68,10 @@ class Port(NamedTuple):
             "::" in addresses and all(":" in address for address in addresses)
         )
         return len(addresses) == 1 or is_wildcard
+
+    @property
+    def in_compose_order(self) -> str:
+        return f"{self.host_side}->{self.internal}{self.suffix}"
 
     def __str__(self) -> str:
         return f"{self.internal}:{self.host_side}{self.suffix}"
@@ -153,6 +159,8 @@ class Container:
     """The paths that the image declares as volumes."""
     image_has_check: bool = False
     """Whether the image declares a health check."""
+    image_check: tuple[str, ...] = ()
+    """That check, as `CMD` or `CMD-SHELL` and its words, if it is known."""
     first_uid: int = 0
     """With `isolate`, the host's ID for the container's root user and group."""
     unmapped_sources: tuple[str, ...] = ()
@@ -268,6 +276,19 @@ class Container:
     @property
     def has_health_command(self) -> bool:
         return bool(self.health.command or self.settings.health_arguments or self.image_has_check)
+
+    @property
+    def own_check(self) -> tuple[str, ...]:
+        """The health command of the settings, in the form of `image_check`."""
+        if self.health.command:
+            return "CMD-SHELL", self.health.command
+        return ("CMD", *self.settings.health_arguments) if self.settings.health_arguments else ()
+
+    @property
+    def health_timing(self) -> dict[str, str]:
+        """The values for podman's options `--health-interval` and the like, by their last words."""
+        labels = " ".join(label for label in self.settings.labels if label.startswith(HEALTH_LABEL))
+        return dict(re.findall(r"(interval|timeout|retries|start-period)=([0-9.]+s?)", labels))
 
     @property
     def tcp_ports(self) -> set[int]:

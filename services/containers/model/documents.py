@@ -17,7 +17,6 @@ from services.containers.api.messages import known_fields
 from services.containers.model import environment, settings
 from services.containers.model.container import (
     DEFAULT_SLICE,
-    UNLIMITED_SLICE,
     Attachment,
     Container,
     Health,
@@ -49,6 +48,7 @@ _REQUEST_FIELDS: Mapping[str, type] = {
     "Simple": bool,
     "HealthCheck": dict,
     "Pull": bool,
+    "Login": str,
     "SkipRelease": bool,
     "History": dict,
     "CreatePaths": list,
@@ -84,6 +84,8 @@ class InstallRequest(NamedTuple):
     """Whether an installed container keeps its links, because the request names none."""
     pull: bool = False
     """Whether to ask the registry even if the host has the image."""
+    login: str = ""
+    """The caller's login for the image's registry, as `USER:PASSWORD` in base64."""
     simple: bool = False
     """Whether to publish the image's exposed ports if the request names no ports."""
     skip_release: bool = False
@@ -145,7 +147,7 @@ def install_request(name: str, document: object) -> InstallRequest:
         volumes=_volumes(fields.get("VolumeConfig", {})),
         links=links_from_json(fields.get("NetworkLinks", [])),
         environment_id=variables.id or name,
-        slice=_slice(fields.get("SystemdSlice") or default_slice(process)),
+        slice=_slice(fields.get("SystemdSlice") or DEFAULT_SLICE),
         isolate=fields.get("Isolate", False),
         socket_activated=fields.get("SocketActivation", False),
         health=checked_health(_health(fields.get("HealthCheck", {})), ports),
@@ -164,6 +166,7 @@ def install_request(name: str, document: object) -> InstallRequest:
         variables,
         keep_links="NetworkLinks" not in fields,
         pull=fields.get("Pull", False),
+        login=fields.get("Login", ""),
         simple=fields.get("Simple", False),
         skip_release=fields.get("SkipRelease", False),
         history=fields.get("History"),
@@ -173,15 +176,6 @@ def install_request(name: str, document: object) -> InstallRequest:
         ),
         no_wait=fields.get("NoWait", False),
     )
-
-
-def default_slice(process: settings.Settings) -> str:
-    """Return the systemd slice for a container that names none.
-
-    The default slice has one memory limit for all its containers together. A container with a limit
-    of its own might never reach that limit there, so it goes into the unlimited slice.
-    """
-    return UNLIMITED_SLICE if process.memory else DEFAULT_SLICE
 
 
 def format_2_fields(container: Container) -> list[str]:
@@ -281,6 +275,7 @@ def to_record(container: Container) -> dict[str, Any]:
         "BackendPorts": [port.backend for port in container.ports],
     }
     optional = {
+        "ImageCheck": container.image_check,
         "HasControllers": container.has_controllers,
         "Attachments": container.attachments,
         "HasIdentity": container.has_stable_address,
@@ -305,6 +300,7 @@ def from_record(document: Mapping[str, Any]) -> Container:
         image_id=installed["ImageId"],
         image_volumes=tuple(installed["ImageVolumes"]),
         image_has_check=installed["ImageHasCheck"],
+        image_check=tuple(installed.get("ImageCheck", ())),
         first_uid=installed["FirstUid"],
         unmapped_sources=tuple(installed["UnmappedSources"]),
         has_controllers=installed.get("HasControllers", False),

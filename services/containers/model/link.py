@@ -68,10 +68,14 @@ def podman_arguments(links: Sequence[Link]) -> list[str]:
     """Return the options of `podman run` that give a container its links."""
     if not links:
         return []
+    return [*hook_options(links), f"--annotation={ANNOTATION}={compact(links)}"]
+
+
+def hook_options(links: Sequence[Link]) -> list[str]:
+    """Return the options with which podman finds the hook when it starts a container."""
     # The option replaces podman's list of directories, which may hold the owner's hooks.
-    directories = (*_STANDARD_HOOK_DIRECTORIES, HOOK_DIRECTORY)
-    options = [f"--hooks-dir={directory}" for directory in directories]
-    return [*options, f"--annotation={ANNOTATION}={compact(links)}"]
+    directories = (*_STANDARD_HOOK_DIRECTORIES, HOOK_DIRECTORY) if links else ()
+    return [f"--hooks-dir={directory}" for directory in directories]
 
 
 def compact(links: Sequence[Link]) -> str:

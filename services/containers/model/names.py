@@ -37,6 +37,15 @@ def repository_of(image: str) -> str:
     return image.partition("@")[0].rpartition("/")[2].partition(":")[0]
 
 
+def registry_path(image: str) -> str:
+    """Return an image's registry and repository: `docker.io/library/nginx` for `nginx:1`."""
+    path = re.sub(r"(:[^/:@]*)?(@.*)?$", "", image)
+    first, slash, _ = path.partition("/")
+    if slash and (re.search("[.:]", first) or first == "localhost"):
+        return path
+    return f"docker.io/{path}" if slash else f"docker.io/library/{path}"
+
+
 def with_tag(image: str) -> str:
     """Return an image's name with the tag that podman assumes if it has none."""
     return image if ":" in image.rpartition("/")[2] else f"{image}:latest"

@@ -36,14 +36,32 @@ def storage(container: Container) -> Iterator[str]:
 
 
 def health(container: Container) -> Iterator[str]:
-    if command := container.health.command:
-        yield f"--health-cmd={json.dumps(['CMD-SHELL', command])}"
-    elif arguments := container.settings.health_arguments:
-        # podman misreads a list that starts with CMD, and gives a list of one word to a shell.
-        is_word = len(arguments) == len(arguments[0].split()) == 1
-        yield f"--health-cmd={f'CMD {arguments[0]}' if is_word else json.dumps(arguments)}"
-    elif container.settings.no_health_check:
+    if container.settings.no_health_check and not container.health.command:
         yield "--no-healthcheck"
+        return
+    timing = container.health_timing
+    # podman applies the timing only to a command that it is given, and not to the image's.
+    match container.own_check or (container.image_check if timing else ()):
+        case ():
+            return
+        # podman misreads a list that starts with CMD, and gives a list of one word to a shell.
+        case ("CMD", word) if len(word.split()) == 1:
+            yield f"--health-cmd=CMD {word}"
+        case ("CMD", *words):
+            yield f"--health-cmd={json.dumps(words)}"
+        case check:
+            yield f"--health-cmd={json.dumps(check)}"
+    yield from (f"--health-{name}={value}" for name, value in timing.items())
+
+
+def probe(container: Container) -> list[str]:
+    """Return podman's arguments that run a health command without counting towards its retries."""
+    match container.own_check or container.image_check:
+        case ("CMD", *words):
+            return ["exec", container.podman_name, *words]
+        case ("CMD-SHELL", *words):
+            return ["exec", container.podman_name, "/bin/sh", "-c", " ".join(words)]
+    return ["healthcheck", "run", container.podman_name]
 
 
 def process(container: Container) -> Iterator[str]:

@@ -1,8 +1,8 @@
 """Secret files, and variables with line breaks, as podman's secrets.
 
 podman's file of variables cannot hold a line break. Its own environment could, but that belongs to
-a root process on the host, which obeys names such as LD_PRELOAD. A unit creates its secrets from
-private files when it starts, and removes them when it stops.
+a root process on the host, which obeys names such as LD_PRELOAD. The secrets are made from
+private files together with their container, and are removed with it.
 """
 
 from __future__ import annotations
@@ -61,10 +61,9 @@ def prefix(container: str) -> str:
     return f"gear-{container[:32]}-{sha256(container.encode()).hexdigest()[:16]}-"
 
 
-def unit_settings(secrets: Sequence[PodmanSecret]) -> Iterator[str]:
+def commands(secrets: Sequence[PodmanSecret]) -> Iterator[str]:
+    """Yield the lines of a shell function that create the secrets."""
     if secrets:
-        remove = f"-sh -c 'podman secret rm {' '.join(it.name for it in secrets)} 2>/dev/null'"
-        yield f"ExecStartPre={remove}"
-        for it in secrets:
-            yield f"ExecStartPre=sh -c 'base64 -d {it.file} | podman secret create {it.name} -'"
-        yield f"ExecStopPost={remove}"
+        yield "podman secret rm $secret_names >/dev/null 2>&1"
+    for secret in secrets:
+        yield f"base64 -d {secret.file} | podman secret create {secret.name} - >/dev/null || return"

@@ -1,4 +1,4 @@
-"""Write text so that Quadlet, systemd and podman all take it literally."""
+"""Write text so that systemd and podman take it literally."""
 
 from __future__ import annotations
 
@@ -10,11 +10,16 @@ from services.containers.model.environment import Variables, is_multiline
 _HEADER = "# gear derives this file from its record of the container {}, and replaces edits.\n"
 
 
+def header(owner: str) -> str:
+    """Return the first line of each file of the container `owner`."""
+    return _HEADER.format(owner)
+
+
 def unit(owner: str, sections: Mapping[str, Iterable[str]]) -> str:
     """Return a unit file of the container `owner`. Empty sections are left out."""
     bodies = {name: "".join(f"{line}\n" for line in lines) for name, lines in sections.items()}
     parts = (f"[{name}]\n{body}" for name, body in bodies.items() if body)
-    return _HEADER.format(owner) + "\n".join(parts)
+    return header(owner) + "\n".join(parts)
 
 
 def owner_of(text: str) -> str:
@@ -48,16 +53,3 @@ def command_word(text: str) -> str:
 def podman_variables(variables: Variables) -> str:
     """Return a file for `podman run --env-file`, without the values that have line breaks."""
     return "".join(f"{name}={it}\n" for name, it in variables.items() if not is_multiline(it))
-
-
-def inherited_variables(variables: Variables) -> tuple[str, str]:
-    """Return the files for podman and for systemd in which older records have line breaks."""
-    names = (
-        f"{name}\n" if is_multiline(it) else f"{name}={it}\n" for name, it in variables.items()
-    )
-    values = (
-        name + '="' + re.sub(r'["\\`$]', r"\\\g<0>", value) + '"\n'
-        for name, value in variables.items()
-        if is_multiline(value)
-    )
-    return "".join(names), "".join(values)

@@ -20,10 +20,17 @@ function request(path) {
   return cockpit.http(SOCKET, { superuser: "try" }).get(`/fleet/v1/${path}`);
 }
 
+function isSocketClosedToUser() {
+  return run(["test", "-S", SOCKET, "-a", "!", "-w", SOCKET]).then(() => true, () => false);
+}
+
 function explained(pending) {
   return new Promise((resolve, reject) =>
-    pending.then(resolve, (error, body) => {
-      let message = PROBLEMS[error.problem] ?? `fleet does not respond: ${error.message}`;
+    pending.then(resolve, async (error, body) => {
+      // Cockpit also reports a socket that the user may not open as not found.
+      const isDenied = error.problem === "not-found" && (await isSocketClosedToUser());
+      let message = PROBLEMS[isDenied ? "access-denied" : error.problem];
+      message ??= `fleet does not respond: ${error.message}`;
       try {
         message = JSON.parse(body).error.message;
       } catch {

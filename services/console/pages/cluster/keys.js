@@ -1,8 +1,8 @@
 // The key browser. It holds one page of one folder, and reads it again when a watch reports changes.
 
 import {
-  action, alert, button, buttons, bytes, card, code, confirm, count, dialog, empty, field, h, label,
-  muted, pre, problem, redraw, select, spinner, table,
+  action, alert, button, buttons, bytes, card, code, confirm, count, dialog, empty, Failure, field, h,
+  label, muted, pre, problem, redraw, select, spinner, table,
 } from "../common/kit.js";
 import { ask, connectionControls, onWatch } from "./etcd.js";
 
@@ -194,18 +194,25 @@ function rowActions(row) {
 
 function edit(found) {
   const help = "Write \\\\ for a backslash, and \\xNN for any byte.";
+  let isWarned = isOwned(found?.key ?? prefix());
   return dialog({
     title: found ? `Edit ${found.key}` : "New key",
     wide: true,
     body: [
-      isOwned(found?.key ?? prefix()) && alert("warning", OWNED_WARNING),
+      isWarned && alert("warning", OWNED_WARNING),
       !found && field("key", "Key", { value: prefix(), required: true, help }),
       field("value", "Value", { value: found?.value, rows: 12 }),
       select("encoding", "The value is written as", [["text", "Text"], ["base64", "Base64"]], {
         value: found?.encoding,
       }),
     ],
-    submit: (entered) => ask("write", { key: found?.key, revision: found?.revision ?? 0, ...entered }),
+    submit: (entered) => {
+      if (!found && !isWarned && isOwned(entered.key)) {
+        isWarned = true;
+        throw new Failure(OWNED_WARNING, "To write the key anyway, save again.");
+      }
+      return ask("write", { key: found?.key, revision: found?.revision ?? 0, ...entered });
+    },
   });
 }
 

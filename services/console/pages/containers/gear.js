@@ -7,8 +7,10 @@ import {
   code,
   confirm,
   dialog,
+  Failure,
   field,
   h,
+  isAdmin,
   label,
   muted,
   notify,
@@ -25,7 +27,8 @@ export async function loadGear({ name }) {
   reports.delete(name);
   redraw();
   const loaded = runJson(["gear", "status", "--json", name]).then(([report]) => report);
-  reports.set(name, await loaded.catch((error) => error));
+  const denied = new Failure("The details are visible only with administrative access");
+  reports.set(name, await loaded.catch((error) => (isAdmin() ? error : denied)));
   redraw();
 }
 
@@ -35,7 +38,7 @@ export function gearDetails(row) {
   if (!report) return [["Links", spinner("Testing")]];
   if (report instanceof Error) return [["Links", problem(report)]];
   const { Health, HealthReason, Links, Mounts, Previous } = report;
-  const health = Health && label(Health, Health === "healthy" ? "success" : "danger");
+  const health = Health && label(Health, { healthy: "success", unhealthy: "danger" }[Health]);
   const volume = ({ Source, Path, ReadOnly }) =>
     h("div", {}, code(`${Source}:${Path}${ReadOnly ? ":ro" : ""}`));
   const named = (text, perform) =>

@@ -127,7 +127,10 @@ function interrupt(row, verb) {
       : "It starts again at the next boot if its Quadlet file says so.";
   return confirm({
     title: `${verb} ${row.name}?`,
-    loses: "Its connections are closed, and the files that it wrote outside its volumes are lost.",
+    loses:
+      row.manager === "gear"
+        ? "Its connections are closed."
+        : "Its connections are closed, and the files that it wrote outside its volumes are lost.",
     body: verb === "Stop" && h("p", {}, afterReboot),
     verb,
     submit: () => control(row, verb.toLowerCase()),

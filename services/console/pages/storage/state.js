@@ -1,8 +1,8 @@
 // The card for STATE: how full it is, with what, and how to free space.
 
 import {
-  action, alert, bar, bytes, card, confirm, count, empty, h, isAdmin, label, link, muted, notify,
-  problem, redraw, run, runJson, select, spinner, table,
+  action, alert, bar, bytes, card, checkbox, confirm, count, empty, Failure, isAdmin, label, link,
+  muted, notify, problem, redraw, run, runJson, select, spinner, table,
 } from "../common/kit.js";
 
 export const BACKEND = ["/usr/lib/strake/console", "storage"];
@@ -88,18 +88,25 @@ async function free(argv) {
 
 async function removeImages() {
   const images = await runJson([...BACKEND, "unused-images"], { admin: true });
-  if (!images.length) return notify("info", "Every image belongs to a container or a service");
-  const line = ({ id, names, bytes: size }) =>
-    h("li", {}, names.join(", ") || `Untagged image ${id.slice(0, 12)}`, " ", muted(bytes(size)));
+  if (!images.length) return notify("info", "Every image is in use");
+  const line = ({ id, names, bytes: size, is_local: isLocal }) =>
+    checkbox(id, `${names.join(", ") || `Untagged image ${id.slice(0, 12)}`} (${bytes(size)})`, {
+      value: !isLocal,
+      help: isLocal && "It was built here, and cannot be pulled again.",
+    });
   await confirm({
-    title: `Remove ${count(images.length, "unused image")}?`,
+    title: "Remove unused images?",
     verb: "Remove",
     loses: [
-      "An image that was built here and never pushed is lost for good.",
-      "No container and no unit file refers to these images.",
+      "An image that no registry has is lost for good.",
+      "No container has these images, no unit names them, and none was in recent use.",
     ],
-    body: h("ul", {}, images.map(line)),
-    submit: () => free([...BACKEND, "remove-images", ...images.map((image) => image.id)]),
+    body: images.map(line),
+    submit: (chosen) => {
+      const ids = images.map((image) => image.id).filter((id) => chosen[id]);
+      if (!ids.length) throw new Failure("No image is selected");
+      return free([...BACKEND, "remove-images", ...ids]);
+    },
   });
 }
 

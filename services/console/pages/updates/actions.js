@@ -12,6 +12,7 @@ import {
   notify,
   run,
   runJson,
+  select,
 } from "../common/kit.js";
 import { ctl, staged } from "./agent.js";
 import { changes } from "./changes.js";
@@ -131,6 +132,33 @@ export function reboot() {
     ),
     verb: "Reboot",
     submit: () => run(["locksmithctl", "reboot"], ADMIN),
+  });
+}
+
+export async function changeReboots() {
+  const backend = ["/usr/lib/strake/console", "reboots"];
+  const now = await runJson(backend, ADMIN);
+  const strategies = [
+    ["best-effort", "Automatic, with the reboot lock if etcd is configured"],
+    ["etcd-lock", "Automatic, with the reboot lock in etcd"],
+    ["reboot", "Automatic, without a lock"],
+    ["off", "Manual"],
+  ];
+  const isListed = strategies.some(([name]) => name === now.strategy);
+  return dialog({
+    title: "Reboots after an update",
+    body: [
+      select("strategy", "Strategy", isListed ? strategies : [now.strategy, ...strategies], {
+        value: now.strategy,
+      }),
+      field("start", "The window opens", {
+        value: now.start,
+        help: "For example Thu 23:00, or 04:00 for every day. Leave it empty for any time.",
+      }),
+      field("length", "It stays open for", { value: now.length, help: "For example 1h30m." }),
+    ],
+    submit: ({ strategy, start, length }) =>
+      run([...backend, "--", strategy, start.trim(), length.trim()], ADMIN),
   });
 }
 

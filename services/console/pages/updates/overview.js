@@ -177,7 +177,11 @@ function reboots(status) {
       ),
     );
   return card(
-    { title: "Reboots", id: "reboots" },
+    {
+      title: "Reboots",
+      id: "reboots",
+      actions: action("Change", actions.changeReboots, { id: "reboot-settings" }),
+    },
     held && alert("warning", "This machine still holds the reboot lock", reason, hint),
     facts(
       [

@@ -6,6 +6,7 @@ The parts, from top to bottom:
     build         `gear build` and `gear list-builds`
     install       `gear install`
     backup        `gear backup` and `gear restore`
+    compose       `gear up`, `gear down`, `gear pull` and `gear config`
     containers    the commands for installed containers and for environments
     copy          `gear copy`
     daemon        `gear daemon`
@@ -17,6 +18,7 @@ The parts, from top to bottom:
     trust         `gear trust`
     udp_flows     `gear reset-udp`, which the unit of a container with UDP ports runs after each
                   start
+    change_over   `gear change-over`, which replaces Quadlet files at boot
     version       `gear version`
     check_data    `gear check-data`, which the unit of a container with data runs before each
                   start

@@ -21,7 +21,7 @@ from services.containers.api.errors import Conflict
 from services.containers.client import Client
 from services.containers.lifecycle import data
 from services.containers.model.container import Container, Volume
-from services.containers.units.quadlet import REFUSED_STATUS
+from services.containers.units.definition import REFUSED_STATUS
 
 
 def check_data_arguments(parser: ArgumentParser) -> None:

@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from services.containers.api.errors import Conflict, NotFound
+from services.containers.api.errors import Conflict, Invalid, NotFound
 from services.containers.api.messages import Response
 from services.containers.cli.names import add_allow_shared, add_names, locators
 from services.containers.cli.output import print_json, print_stream, report_errors
@@ -22,6 +22,7 @@ from services.containers.client import (
     Host,
     Locator,
     Outcome,
+    logins,
     parse_host,
     parse_locator,
     projects,
@@ -84,8 +85,13 @@ def restart(args: Namespace, client: Client) -> int:
 
 
 def rollback(args: Namespace, client: Client) -> int:
-    """Return containers to the image and settings that they had before the last install."""
-    return show(_each(args, client, "POST", "/rollback"), args)
+    """Return containers to the image and settings that they had before the last install.
+
+    A Compose project or a service returns to the project's previous deployment.
+    """
+    _default_to_project(args, client)
+    others = _change_projects(args, client, rollback=True)
+    return show(_each(args, client, "POST", "/rollback", targets=others), args)
 
 
 def update_arguments(parser: ArgumentParser) -> None:
@@ -102,13 +108,20 @@ def update(args: Namespace, client: Client) -> int:
 
     All settings stay. If a new version is unhealthy, the old one comes back. But a new version that
     is still starting keeps running if it can write to a volume or a database, because it may be
-    migrating data. A Compose project is updated as by `gear deploy --pull`.
+    migrating data. A Compose project or a service is updated by a deployment, so its release steps
+    run. Edits to the project's file take `gear deploy --pull`.
     """
     _default_to_project(args, client)
-    # A scheduled update skips the project-wide deployment. None stands for all names in `args`.
-    others = None if args.scheduled else _change_projects(args, client, remove=False)
     query = _flags(scheduled=args.scheduled)
-    return show(_each(args, client, "POST", "/update", query=query, targets=others), args)
+
+    def send(target: Locator) -> Response:
+        path = f"/container/{check_name(target.name)}"
+        return logins.retried(
+            lambda login: client.request(target.host, "POST", f"{path}/update", login, query=query),
+            lambda: client.request(target.host, "GET", path).data["Image"],
+        )
+
+    return show(client.each(_change_projects(args, client, rollback=False), send), args)
 
 
 def status(args: Namespace, client: Client) -> int:
@@ -126,7 +139,7 @@ def delete_arguments(parser: ArgumentParser) -> None:
 
 def delete(args: Namespace, client: Client) -> int:
     """Stop and remove containers or Compose projects. Their images and volumes stay."""
-    others = _change_projects(args, client, remove=True)
+    others = _remove_projects(args, client)
     query = _flags(volumes=args.volumes)
     return report_errors(_each(args, client, "DELETE", "", query=query, targets=others))
 
@@ -141,25 +154,65 @@ def _default_to_project(args: Namespace, client: Client) -> None:
         args.names = found if len(found) == 1 else []
 
 
-def _change_projects(args: Namespace, client: Client, *, remove: bool) -> list[Locator]:
-    """Update or remove the projects among the names, and return the other names.
+def _change_projects(args: Namespace, client: Client, *, rollback: bool) -> list[Locator]:
+    """Update or roll back the projects and services among the names, and return the other names.
+
+    Each project gets one deployment, which is limited to the services that were named.
+    """
+    others, found = [], dict[Locator, tuple[Any, list[set[str]]]]()
+    for outcome in client.each(locators(args), lambda target: projects.find(client, target)):
+        if isinstance(outcome.error, Invalid):
+            raise outcome.error
+        # The caller's own request reports an unreachable host.
+        document, services = outcome.value or (None, set())
+        if not document:
+            others.append(outcome.item)
+        elif rollback or not args.scheduled or _is_active(client, outcome.item):
+            project = outcome.item._replace(name=document["Name"])
+            found.setdefault(project, (document, []))[1].append(services)
+    for project, (document, selections) in found.items():
+        from services.containers.cli.commands import deploy  # It is slow to load.
+
+        named = frozenset().union(*selections) if all(selections) else frozenset()
+        is_scheduled = not rollback and args.scheduled
+        deploy.change_project(
+            args,
+            client,
+            project,
+            document,
+            rollback=rollback,
+            pull=not rollback,
+            services=named,
+            is_scheduled=is_scheduled,
+        )
+    return others
+
+
+def _is_active(client: Client, target: Locator) -> bool:
+    first = projects.members(client, target, services=True)[:1] or [target]
+    status = client.request(target.host, "GET", f"/container/{first[0].name}/status").data
+    return bool(status["ActiveState"] != "inactive")
+
+
+def _remove_projects(args: Namespace, client: Client) -> list[Locator]:
+    """Remove the projects among the names, and return the other names.
 
     A project that has been removed already counts only for `gear delete --volumes`, which then
     removes the volumes that the project has left.
     """
-    targets = locators(args, stopping=remove)
     hosts = dict.fromkeys(parse_locator(name).host for name in args.names)
-    # An unreachable host is not reported here. Its names are returned as those of containers, and
-    # the caller's requests for them then fail with the same error.
+    # The caller's own request reports an unreachable host.
     outcomes = client.each(hosts, lambda host: projects.records(client, host))
     records = {outcome.item: outcome.value or {} for outcome in outcomes}
     others = []
-    for target in targets:
+    for target in locators(args, stopping=True):
         document = records.get(target.host, {}).get(target.name)
-        if document and projects.is_project(document, or_removed=remove and args.volumes):
+        if document and projects.is_project(document, or_removed=args.volumes):
             from services.containers.cli.commands import deploy  # It is slow to load.
 
-            deploy.change_project(args, client, target, document, remove=remove)
+            deploy.change_project(
+                args, client, target, document, remove=True, remove_volumes=args.volumes
+            )
         else:
             others.append(target)
     return others
@@ -201,7 +254,7 @@ def ps(args: Namespace, client: Client) -> int:
     """List the containers of a Compose project or of a service, or all of this host."""
     target = parse_locator(args.name) if args.name else None
     args.hosts = [str(target.host)] if target and not target.host.is_local else []
-    outcomes = _on_hosts(args, client, "GET", "/containers", _flags(all=args.all))
+    outcomes = _on_hosts(args, client, "GET", "/containers", _flags(all=args.all, health=True))
     rows = _gathered(outcomes, "Containers")
     if target:
         members = projects.members(client, target, services=True)
@@ -209,11 +262,15 @@ def ps(args: Namespace, client: Client) -> int:
             client.request(target.host, "GET", f"/container/{check_name(target.name)}")
         wanted = members or [target]
         rows = [row for row in rows if target._replace(name=row["Id"]) in wanted]
-    return _list(args, outcomes, rows)
+    return _list(args, outcomes, rows, like_compose=True)
 
 
 def _list(
-    args: Namespace, outcomes: Sequence[Outcome[Host, Response]], rows: list[dict[str, Any]]
+    args: Namespace,
+    outcomes: Sequence[Outcome[Host, Response]],
+    rows: list[dict[str, Any]],
+    *,
+    like_compose: bool = False,
 ) -> int:
     _warn(outcomes)
     names = ["/".join(filter(None, (row.get("Server"), row["Id"]))) for row in rows]
@@ -227,9 +284,12 @@ def _list(
             states = (
                 row.get(key, "-") for key in ("ActiveState", "SubState", "LoadState", "JobType")
             )
-            ports = ",".join(str(documents.port_from_json(port)) for port in row["Ports"])
-            cells.append([name, *states, ports or "-", row["Image"]])
-        print(format_table([("ID", "ACTIVE", "SUB", "LOAD", "TYPE", "PORTS", "IMAGE"), *cells]))
+            ports = map(documents.port_from_json, row["Ports"])
+            texts = (port.in_compose_order if like_compose else str(port) for port in ports)
+            more = [row.get(key) or "-" for key in ("Health", "Name")] if like_compose else []
+            cells.append([name, *states, ",".join(texts) or "-", row["Image"], *more])
+        header = ["ID", "ACTIVE", "SUB", "LOAD", "TYPE", "PORTS", "IMAGE"]
+        print(format_table([[*header, "HEALTH", "NAME"] if like_compose else header, *cells]))
     return report_errors(outcomes)
 
 
@@ -237,6 +297,12 @@ def logs_arguments(parser: ArgumentParser) -> None:
     add_names(parser, about="containers, Compose projects or services")
     parser.add_argument(
         "--since", metavar="TIME", help="only lines since then: 1h30m, or an ISO 8601 time"
+    )
+    parser.add_argument(
+        "-t",
+        "--timestamps",
+        action="store_true",
+        help="as in Compose; lines always have their time",
     )
     parser.add_argument("-f", "--follow", action="store_true", help="wait for more lines")
     parser.add_argument(
@@ -421,11 +487,9 @@ def _project_members(client: Client, project: Locator, suffix: str) -> list[Loca
     `suffix` says which request it is:
 
     - Stop goes to all containers, in the reverse of their start order. Status goes to all too.
-    - Delete, whose suffix is "", goes to none, because `_change_projects` removes projects.
+    - Delete, whose suffix is "", goes to none, because `_remove_projects` removes projects.
     - If there is only one container, it gets any other request.
-    - Rollback of several containers goes to none. That takes `gear deploy --rollback`, which knows
-      which of them have changed.
-    - Start, restart and update skip the containers that have finished, which means that they exited
+    - Start and restart skip the containers that have finished, which means that they exited
       with status 0 during the deployment, as a database migration does.
     """
 
@@ -437,8 +501,6 @@ def _project_members(client: Client, project: Locator, suffix: str) -> list[Loca
         return members[::-1]
     if suffix == "/status" or len(members) == 1:
         return members
-    if suffix == "/rollback":
-        return []
     return [member for member in members if not has_finished(member)]
 
 

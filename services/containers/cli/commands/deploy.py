@@ -35,6 +35,7 @@ from services.containers.host import queries
 from services.containers.model.data_rules import Override
 from services.containers.model.names import check_name
 from services.lib.cli.table import format_table
+from services.lib.errors import StrakeError
 from services.lib.text.redaction import shown_location
 
 _DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
@@ -51,6 +52,7 @@ def deploy_arguments(parser: ArgumentParser) -> None:
     add("--rollback", action="store_true", help="return to the deployment's previous version")
     add("--remove", action="store_true", help="delete all its containers; their volumes stay")
     add("--volumes", action="store_true", help="with --remove, also remove its own volumes")
+    add("--build", action="store_true", help="as in Compose; images with a build are always built")
     add("--pull", action="store_true", help="pull the images even if the hosts have their tags")
     add(
         "--allow-empty",
@@ -101,13 +103,32 @@ def deploy(args: Namespace, client: Client) -> int:
     A Compose project runs on one host. To move it, name both hosts, and pass --move PROJECT=HOST.
     """
     if args.source is None:
-        args.source = _default_file()
+        args.source = default_file()
     request, file = _request(args, client)
+    if services := frozenset(getattr(args, "services", ())):
+        request = _limited(request, services)
     _run(args, client, request, is_compose=file.is_compose)
     return 0
 
 
-def _default_file() -> str:
+def _limited(request: DeployRequest, services: frozenset[str]) -> DeployRequest:
+    """Return a request in which all but some services, and what they need, are inactive."""
+    wanted = request.description
+    if unknown := services - wanted.components.keys():
+        raise Invalid(
+            f"the file has no active service {min(unknown)}", f"use {', '.join(wanted.components)}"
+        )
+    needed = services.union(*map(wanted.dependencies_of, services))
+    components = {
+        name: component for name, component in wanted.components.items() if name in needed
+    }
+    inactive = wanted.inactive | (wanted.components.keys() - needed)
+    return replace(
+        request, description=replace(wanted, components=components, inactive=frozenset(inactive))
+    )
+
+
+def default_file() -> str:
     """Return the file that Compose would choose in the working directory."""
     for name in _DEFAULT_FILES:
         if Path(name).exists():
@@ -116,40 +137,50 @@ def _default_file() -> str:
 
 
 def change_project(
-    args: Namespace, client: Client, project: Locator, document: Any, *, remove: bool
+    args: Namespace, client: Client, project: Locator, document: Any, **options: Any
 ) -> None:
-    """Remove a project, or deploy its stored version with new images, without its file.
+    """Update, roll back or remove a project without its file. `options` are the request's fields.
 
-    `document` is the JSON record that the project's host stores about it. Of `args`, only `volumes`
-    and `json` are read. With `json`, the text goes to stderr, which leaves stdout to the caller.
+    `document` is the JSON record that the project's host stores about it. With `args.json`, the
+    text goes to stderr, which leaves stdout to the caller.
     """
     stored = record.from_json(document)
     hosts = [] if project.host.is_local else [project.host]
-    description = (
-        Description(name=stored.name) if remove else replace(stored.deployed, instances=())
-    )
-    rollback_words = [
-        "gear",
-        "deploy",
-        "--rollback",
-        "--name",
-        stored.name,
-        stored.origin,
-        *map(str, hosts),
-    ]
+    rollback_words = ["gear", "deploy", "--rollback", "--name", stored.name, stored.origin]
     request = DeployRequest(
-        description,
+        replace(stored.deployed, name=stored.name, instances=()),
         stored.name,
         hosts,
-        remove=remove,
-        remove_volumes=remove and args.volumes,
-        pull=not remove,
         origin=stored.origin,
-        rollback_command=shlex.join(rollback_words),
+        rollback_command=shlex.join([*rollback_words, *map(str, hosts)]),
+        **options,
     )
-    options = Namespace(json=False, fleet=False, source=stored.origin)
+    if request.remove:
+        request = replace(request, description=Description(name=stored.name))
+    if request.pull and project.host.is_local and _is_edited(stored):
+        _warn(f"{stored.origin} differs from what is deployed; to apply it: gear deploy --pull")
+    flags = Namespace(json=False, fleet=False, source=stored.origin)
     with redirect_stdout(sys.stderr if getattr(args, "json", False) else sys.stdout):
-        _run(options, client, request, is_compose=True)
+        _run(flags, client, request, is_compose=True)
+
+
+def _is_edited(stored: record.Record) -> bool:
+    """Return whether a project's file now reads differently. One that cannot be read does not."""
+    if not stored.origin.startswith("/"):
+        return False
+    try:
+        wanted = source.read(stored.origin, name=stored.name, host_access=True).description
+    except StrakeError:
+        return False
+    old, new = (
+        {
+            component["Name"]: component
+            for component in file_format.to_json(version, stored=True)["Containers"]
+            if component["Name"] not in wanted.inactive
+        }
+        for version in (stored.deployed, wanted)
+    )
+    return old != new
 
 
 def _run(args: Namespace, client: Client, request: DeployRequest, *, is_compose: bool) -> None:
@@ -314,7 +345,11 @@ def _print(request: DeployRequest, report: Report, path: str) -> None:
         (
             instance.id,
             instance.on,
-            ",".join(map(str, plan.ports_of(report.deployed, instance))) or "-",
+            ",".join(
+                port.in_compose_order if report.deployed.is_project else str(port)
+                for port in plan.ports_of(report.deployed, instance)
+            )
+            or "-",
             ",".join(
                 f"{port.target.host}:{port.target.port}" for port in instance.ports if port.target
             )

@@ -13,7 +13,7 @@ from services.containers.api.messages import Response
 from services.containers.cli.commands.containers import add_env_file, read_variables, show
 from services.containers.cli.names import add_allow_shared
 from services.containers.cli.parser import Parser, UsageError
-from services.containers.client import Client, Locator, parse_locator
+from services.containers.client import Client, Locator, logins, parse_locator, projects
 from services.containers.model import documents, settings
 from services.containers.model.container import (
     DEFAULT_HEALTH_TIMEOUT_S,
@@ -84,7 +84,7 @@ def install_arguments(parser: Parser) -> None:
     add(
         "--slice",
         default="",
-        help=f"the slice whose limit it shares (default: {DEFAULT_SLICE}, or none with --memory)",
+        help=f"the slice whose limit it shares (default: {DEFAULT_SLICE}, which has none)",
     )
     add = parser.add_argument_group("health check").add_argument
     add("--health-cmd", default="", metavar="COMMAND", help="a shell command that must succeed")
@@ -139,15 +139,28 @@ def install(args: Namespace, client: Client) -> int:
     first = targets[:1] if args.release else []
 
     def put(target: Locator) -> Response:
+        _refuse_project_member(client, target)
         own: dict[str, Any] = {"SkipRelease": target not in first} if first else {}
         if args.network:
             own |= {"Networks": [{"Name": name, "Aliases": [target.name]} for name in args.network]}
-        return client.request(target.host, "PUT", f"/container/{target.name}", body | own)
+        path = f"/container/{target.name}"
+        return logins.retried(
+            lambda login: client.request(target.host, "PUT", path, body | own | login),
+            lambda: args.image,
+        )
 
     outcomes = client.each(first, put)
     if not any(outcome.error for outcome in outcomes):
         outcomes += client.each(targets[len(first) :], put)
     return show(outcomes, args)
+
+
+def _refuse_project_member(client: Client, target: Locator) -> None:
+    """Raise Conflict if an install would change a project past its release steps and its record."""
+    for name, record in projects.records(client, target.host).items():
+        if projects.service_of(target.name, record):
+            message = f"{target.name} belongs to the Compose project {name}"
+            raise Conflict(message, "change the project's file, and run `gear deploy`")
 
 
 def _settings(args: Namespace) -> dict[str, Any]:

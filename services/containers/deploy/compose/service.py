@@ -27,13 +27,15 @@ from services.containers.deploy.description import Build, Component, Description
 from services.containers.model import documents, settings
 from services.containers.model.container import (
     DEFAULT_HEALTH_TIMEOUT_S,
+    HEALTH_LABEL,
     NAME_LABEL,
-    UNLIMITED_SLICE,
 )
 from services.containers.model.names import check_name, podman_name
 
 _Fields = Mapping[str, Value]
 _SECRET_NAME = re.compile(r"PASS|PW|SECRET|TOKEN|KEY|AUTH|CREDENTIAL|DSN", re.IGNORECASE)
+_HEALTH_TIMES = {"start_period": 0.0, "interval": 30.0, "timeout": 30.0}
+_HEALTH_KEYS = ("test", "disable", "retries", "start_interval", *_HEALTH_TIMES)
 _LOWEST_PORT = "net.ipv4.ip_unprivileged_port_start"
 """Docker Engine lets every user of a container listen on any port, while podman does not.
 
@@ -268,7 +270,7 @@ def component(
     `derived_fields` are the fields that the caller has worked out from the whole project, such as
     `Image` and `DependsOn`. `Once` among them says that the service is a job, which runs and exits.
     """
-    translated: dict[str, Any] = {"SystemdSlice": UNLIMITED_SLICE, **derived_fields}
+    translated: dict[str, Any] = dict(derived_fields)
 
     def put(new: Mapping[str, object], place: Value) -> None:
         """Add fields that come from one place in the file, if they are valid and allowed."""
@@ -297,6 +299,8 @@ def component(
                 )
             elif not derived_fields["Once"]:  # A job's container is temporary, and gets no name.
                 translated["Labels"] = [*translated.get("Labels", ()), label]
+    if "HealthCheck" in translated and (timing := _health_timing(fields["healthcheck"])):
+        translated["Labels"] = [*translated.get("Labels", ()), HEALTH_LABEL + timing]
     ports = _ports(fields, translated.get("NetworkMode", ""))
     with fields.get("ports", value).collected():
         translated["PublicPorts"] = documents.ports_to_json(ports.distinct())
@@ -411,8 +415,7 @@ def _health(value: Value) -> dict[str, Any]:
     3 retries of 30 + 30 seconds, or 180 seconds. It is at least gear's default, and at most an
     hour.
     """
-    times = {"start_period": 0.0, "interval": 30.0, "timeout": 30.0}
-    fields = value.fields(("test", "disable", "retries", "start_interval", *times))
+    times, fields = dict(_HEALTH_TIMES), value.fields(_HEALTH_KEYS)
     times |= {key: fields[key].seconds() for key in times if key in fields}
     retries = fields["retries"].integer() if "retries" in fields else 3
     seconds = times["start_period"] + retries * (times["interval"] + times["timeout"])
@@ -432,6 +435,20 @@ def _health(value: Value) -> dict[str, Any]:
         case ["CMD-SHELL", _, *_]:
             return {"HealthCheck": check | {"Command": " ".join(words[1:])}}
     raise (test or value).error("a test's list starts with CMD or CMD-SHELL, and has a command")
+
+
+def _health_timing(value: Value) -> str:
+    """Return the timing that the key `healthcheck` states. As in Docker, 0 means the default."""
+    fields = value.fields(_HEALTH_KEYS)
+    if "start_interval" in fields:
+        fields["start_interval"].warn("podman checks at `interval` during the start period too")
+    seconds = {key: fields[key].seconds() for key in _HEALTH_TIMES if key in fields}
+    if seconds.get("timeout"):
+        seconds["timeout"] = max(seconds["timeout"], 1)  # podman takes no shorter one.
+    words = [f"{key.replace('_', '-')}={time:.3f}s" for key, time in seconds.items() if time > 0]
+    if "retries" in fields and fields["retries"].integer() > 0:
+        words.append(f"retries={fields['retries'].integer()}")
+    return " ".join(words).replace(".000s", "s")
 
 
 def _networks(

@@ -23,6 +23,7 @@ from services.containers.api.errors import Invalid
 from services.containers.deploy.compose.document import Value
 from services.containers.deploy.description import MountedFile
 from services.containers.deploy.local_files import LocalFiles
+from services.containers.host.storage import RUNTIME_TREES, is_system_path
 from services.containers.model import settings
 from services.containers.model.container import normal_path, parse_volumes
 
@@ -241,10 +242,10 @@ class Storage:
     ) -> None:
         """Add a bind mount. With `create`, the host makes the directory if it is missing.
 
-        There are two exceptions to `create`. A relative path that exists on this machine, such as
-        ./html, is not created, because an empty directory on another host must not take the place
-        of its files. A path that ends in .sock is not created either, because it is meant to be a
-        socket.
+        A missing path is made only for writing, because nothing else tells that a directory is
+        meant. A path of the system is not made, except in /run, and neither is one that ends in
+        .sock. A relative path that exists on this machine, such as ./html, is not made either,
+        because an empty directory on another host must not take the place of its files.
         """
         is_in_project = not source.startswith("/")
         path = str(files.path(source)) if is_in_project else source
@@ -254,7 +255,8 @@ class Storage:
         if read_only and is_small and has_plain_target:  # Another host gets a copy of the file.
             self.mounted_files.append(MountedFile(path, normal_path(target)))
         exists_in_project = is_in_project and os.path.exists(path)
-        if create and not exists_in_project and not path.endswith(".sock"):
+        is_system = is_system_path(os.path.normpath(path)) and not path.startswith(RUNTIME_TREES)
+        if create and not (read_only or is_system or exists_in_project or path.endswith(".sock")):
             self.create_paths.append(os.path.normpath(path))
         if is_in_project:
             with suppress(OSError):

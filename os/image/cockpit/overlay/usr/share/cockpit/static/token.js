@@ -37,17 +37,23 @@ async function logIn() {
   const key = `superuser:${user}`;
   const superuser = localStorage.getItem(key) ?? "any";
   const credentials = String.fromCharCode(...new TextEncoder().encode(`${user}:${token}`));
-  let response;
+  let response, hasSession;
   try {
+    // With the cookie of a session, Cockpit would ignore the token, and leave it usable.
+    hasSession = (await fetch("../login", { cache: "no-store" })).ok;
     response = await fetch("../login", {
       headers: { Authorization: `Basic ${btoa(credentials)}`, "X-Superuser": superuser },
       cache: "no-store",
+      credentials: hasSession ? "omit" : "same-origin",
     });
   } catch {
     return fail("The machine does not respond.");
   }
   if (!response.ok) {
     return fail(REASONS[response.status] ?? (await reasonOf(response)));
+  }
+  if (hasSession && localStorage.getItem("superuser-key") !== key) {
+    return fail(`This browser has another user's session, so the link for ${user} is spent. Log out first.`);
   }
   localStorage.setItem("superuser-key", key);
   localStorage.setItem(key, superuser);
