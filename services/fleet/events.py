@@ -1,17 +1,12 @@
-"""The input events of the scheduler: changes in the registry, and timers that have fired.
-
-A unit's *holder* is the machine that owns it, and an *assignment* tells a machine to load or run
-it. A *goal* is a rolling update or a rebalancing that an operator has asked for. A *move* takes
-a running unit to another machine.
-"""
+"""The input events of the scheduler: changes in the registry, and timers that have fired."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from services.fleet.goals import Goal
-from services.fleet.model import Assignment, FleetMachine, Unit, UnitState
+from services.fleet.goals import Goal, Origin
+from services.fleet.model import Assignment, Drain, FleetMachine, Unit, UnitState
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +37,14 @@ class MachineGone:
     """A machine's lease expired."""
 
     machine_id: str
+
+
+@dataclass(frozen=True, slots=True)
+class DrainOfDownMachine:
+    """The overrides of a machine that is down have changed. It may be drained for a reboot."""
+
+    machine_id: str
+    drain: Drain | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,6 +126,8 @@ Event = (
     | UnitGone
     | MachineSet
     | MachineGone
+    | DrainOfDownMachine
+    | Origin
     | AssignmentsObserved
     | UnitReleased
     | StateSet

@@ -1,12 +1,9 @@
 """The goals that an operator can give the scheduler, and the types that record their progress.
 
-A *goal* is a request that takes many steps: an `Update` of units, a `Rebalance`, or the drain of a
-machine. It is stored in etcd, so it outlasts the command that created it and the leader that began
-it. The API only creates goals. From then on, only the scheduler, which fleet calls the engine,
-changes them.
-
-An update or a rebalancing contains its own progress. A drain is stored with its machine, as a
-`model.Drain`, and its progress is a separate `DrainReport`.
+A goal is stored in etcd, so it outlasts the command that created it and the leader that began it.
+The API only creates goals, and from then on only the engine changes them. An `Update` or a
+`Rebalance` contains its own progress. A drain is stored with its machine, as a `model.Drain`, and
+its progress is a separate `DrainReport`.
 
 For example, `fleetctl start --replace web@1 web@2` creates an `Update` with two `UnitUpdate`s in
 the phase `WAITING`. The engine takes each through `UPDATING` to `UPDATED`, and then sets `done`. If
@@ -15,16 +12,21 @@ the phase `WAITING`. The engine takes each through `UPDATING` to `UPDATED`, and 
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
+from typing import NamedTuple
 
 from services.fleet.model import Drain, JobState, Unit
 
 MAX_UPDATE_BYTES = 1 << 20
 """The limit for what one step of an update writes, which has to fit into one request to etcd."""
-_BYTES_PER_STEP = 200
+_BYTES_PER_STEP = 300
 """The estimated size of one `UnitUpdate` without its unit files."""
+MAX_PARALLEL = 50
+"""The units of one batch are stored in one transaction, which etcd limits to 128 operations."""
+STAYS_WITH_DATA, STILL_RUNNING = "stays with its data", "is still running"
+"""How a `RemainingUnit.reason` ends for a unit with local data, and for a job that may finish."""
 
 
 class Progress(StrEnum):
@@ -112,6 +114,18 @@ class Version:
     """Whether a `RunOnce=` unit has already run successfully."""
 
 
+class Wishes(NamedTuple):
+    """The parts of a unit that an operator's command changes."""
+
+    hash: str
+    desired: JobState
+    restarted: float
+
+    @classmethod
+    def of(cls, unit: Unit) -> Wishes:
+        return cls(unit.hash, unit.desired, unit.restarted)
+
+
 @dataclass(frozen=True, slots=True)
 class Failure:
     """Why a unit is not up."""
@@ -126,12 +140,16 @@ class Failure:
 
 @dataclass(frozen=True, slots=True)
 class UnitUpdate:
-    """One unit of an update. The fields after `phase` are set when the unit's turn comes."""
+    """One unit of an update. The fields from `old` on are set when the unit's turn comes."""
 
     name: str
     new: Version
     phase: Phase = Phase.WAITING
+    at_request: Wishes | None = None
+    """What operators had asked of the unit when the update was requested."""
     old: Version | None = None
+    revision: int = 0
+    """The unit's etcd revision before the update last stored it."""
     was_up: bool = False
     """Whether the unit was launched and healthy on some machine before the update."""
     had_machine: bool = False
@@ -146,7 +164,7 @@ class UnitUpdate:
 
 @dataclass(frozen=True, slots=True)
 class Update:
-    """The goal of replacing units with new versions, one at a time."""
+    """The goal of giving units new unit files, `parallel` instances of a template at a time."""
 
     id: str
     """Later updates have higher IDs."""
@@ -156,12 +174,35 @@ class Update:
     done: bool = False
     revision: int = field(default=0, compare=False)
     """The etcd revision at which the goal was last written, or 0 for a new goal."""
+    parallel: int = 1
+    templates: tuple[str, ...] = ()
+    """The templates, such as `web`, whose instances are all updated, even those created later."""
+
+    @classmethod
+    def requested(
+        cls, units: Sequence[Unit], stored: Mapping[str, Unit], timeout: float, parallel: int
+    ) -> Update:
+        """Return the update, still without an ID, that gives `stored` units new versions."""
+        steps = tuple(
+            UnitUpdate(
+                new.name, Version(new.contents, new.desired), at_request=Wishes.of(stored[new.name])
+            )
+            for new in units
+        )
+        # A template is updated as a whole if all its instances are to end with the same file.
+        named = {new.name: new for new in units}
+        files: dict[str, set[str]] = {template(name): set() for name in named if "@" in name}
+        for name, unit in {**stored, **named}.items():
+            is_unnamed_template = "@." in name and name not in named
+            if "@" in name and template(name) in files and not is_unnamed_template:
+                files[template(name)].add(unit.contents)
+        templates = tuple(name for name, found in files.items() if len(found) == 1)
+        return cls("", steps, timeout, parallel=parallel, templates=templates)
 
     @property
-    def current(self) -> UnitUpdate | None:
-        """The unit that is being updated or restored."""
-        active = (Phase.UPDATING, Phase.RESTORING)
-        return next((unit for unit in self.units if unit.phase in active), None)
+    def current(self) -> list[UnitUpdate]:
+        """The units that are being updated or restored."""
+        return [unit for unit in self.units if unit.phase in (Phase.UPDATING, Phase.RESTORING)]
 
     @property
     def failed(self) -> UnitUpdate | None:
@@ -171,14 +212,15 @@ class Update:
 
     @property
     def is_too_large(self) -> bool:
-        """Whether the update and one of its units may not fit into one transaction.
+        """Whether the update and a batch of its units may not fit into one transaction.
 
-        A step writes the whole update, which has each distinct unit file once, and also one unit.
-        The estimate assumes that this unit is the largest.
+        A step writes the whole update, which has each distinct unit file once, and also one batch
+        of units. The estimate assumes that these units are the largest.
         """
         versions = (version for unit in self.units for version in (unit.new, unit.old) if version)
         sizes = [len(text.encode()) for text in {version.contents for version in versions}]
-        return sum(sizes) + max(sizes) + _BYTES_PER_STEP * len(self.units) > MAX_UPDATE_BYTES
+        batch = max(sizes) * min(self.parallel, len(self.units))
+        return sum(sizes) + batch + _BYTES_PER_STEP * len(self.units) > MAX_UPDATE_BYTES
 
 
 Goal = Update | Rebalance
@@ -215,10 +257,8 @@ class GoalChange:
     """
 
     goal: Goal
-    unit: Unit | None = None
-    """A unit to store in the same transaction."""
-    unit_revision: int = 0
-    """The etcd revision at which `unit` was read. The write fails if it has changed since."""
+    units: tuple[tuple[Unit, int], ...] = ()
+    """The units to store in the same transaction, unless one has changed since its revision."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -228,4 +268,20 @@ class GoalExpiry:
     goal_id: str
 
 
-GoalDecision = GoalChange | GoalExpiry | DrainReport
+@dataclass(frozen=True, slots=True)
+class Origin:
+    """The machines that a unit may have to return to. The engine stores this for later leaders."""
+
+    unit: str
+    home: str = ""
+    """The machine that has the unit's data."""
+    source: str = ""
+    """The machine on which the unit has stopped for a move that has not ended."""
+
+
+GoalDecision = GoalChange | GoalExpiry | DrainReport | Origin
+
+
+def template(name: str) -> str:
+    """Return the part of a unit name before the `@`, or the whole name if it has no `@`."""
+    return name.partition("@")[0]

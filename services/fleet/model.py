@@ -1,10 +1,6 @@
 """The data model shared by all fleet components: units, machines, assignments and unit states.
 
 All types are frozen dataclasses or enums, so instances can be shared safely.
-
-The *registry* is the cluster's state in etcd. The *engine* is the scheduler, and assigns units to
-machines. The *agent* on each machine runs them through systemd, and reports their states. A unit's
-*holder* is the one machine that owns it, even while an old copy still runs on another.
 """
 
 from __future__ import annotations
@@ -18,6 +14,8 @@ VERSION = "1.0.0"
 """The fleet release whose commands and API this package implements."""
 MIN_HEALTHY_S = 3.0
 """The time that a unit must stay up after it starts before it counts as healthy."""
+START_TIMEOUT_S = 900.0
+"""The time that a unit has to get ready on a machine. It may have to pull a large image."""
 
 
 class JobState(StrEnum):
@@ -39,6 +37,18 @@ class CutOff(StrEnum):
     """Stop the unit before the machine's lease expires and the engine reschedules the unit."""
     STAY = "stay"
     """Keep the unit running and never reschedule it automatically."""
+
+
+class Data(StrEnum):
+    """Where a unit keeps its data, as `Data=` declares it or as the unit file shows."""
+
+    NONE = ""
+    LOCAL = "local"
+    """On its machine, so no planned move takes the unit away."""
+    SHARED = "shared"
+    DISPOSABLE = "disposable"
+    AS_IMAGE = "as-image"
+    """On its machine if its image declares a volume, which only that machine can tell."""
 
 
 class Outcome(StrEnum):
@@ -146,6 +156,7 @@ class Requirements:
     """`After=` in `[Unit]`: start only after these units have started or failed, on any machine."""
     run_once: bool = False
     """`RunOnce=`: after the unit has ended successfully, do not start it on another machine."""
+    data: Data = Data.NONE
 
 
 @dataclass(frozen=True)
@@ -182,9 +193,9 @@ class Drain:
     id: str
     """Unique to each request. A new ID makes the engine retry the moves that have failed."""
     force: bool = False
-    """Whether to stop the units that no other machine can take, and jobs that are running."""
+    """Whether to move units away from their data, and to stop jobs and what fits nowhere else."""
     keep_single_writers: bool = False
-    """Whether to leave units with `CutOff=stay` on the machine, with their data."""
+    """Whether units stay with their data even with `force`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -235,6 +246,8 @@ class UnitState:
     """The ports at that address, such as `http:80/tcp` and `7000/udp`."""
     last_run: float = 0.0
     """For a calendar timer, the Unix time at which its last completed run began."""
+    has_volumes: bool = False
+    """Whether the machine keeps volumes for the unit, because its image declares them."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,7 +24,7 @@ from services.containers.model.environment import Variables
 from services.containers.model.link import ANNOTATION, podman_arguments
 from services.containers.units import options, syntax
 from services.containers.units.options import UID_COUNT
-from services.fleet.client import dns_label
+from services.fleet.client import dns_label, volume_options
 
 FIRST_UIDS = range(0x78000000, 0x7FFE0000, UID_COUNT)
 """The host's UIDs at which the user namespace of an isolated unit can start.
@@ -87,7 +87,7 @@ def text(
             *([f"TimeoutStopSec={process.stop_timeout + 60}"] if process.stop_timeout > 30 else []),
             *options.limits(container),
         ],
-        "X-Fleet": [*_fleet_options(container), *_own_options(component)],
+        "X-Fleet": [*_fleet_options(container, component), *_own_options(component)],
     }
     return "\n".join(
         f"[{key}]\n" + "\n".join(lines) + "\n" for key, lines in sections.items() if lines
@@ -173,9 +173,7 @@ def _options(container: Container, variables: Variables) -> Iterator[str]:
     yield from (f"--env={name}={value}" for name, value in variables.items())
     if container.isolate:
         yield from (f"--{kind}map=0:{container.first_uid}:{UID_COUNT}" for kind in ("uid", "gid"))
-    for path, source, read_only in container.mounts:
-        mode = ("ro" if read_only else "rw") + (",idmap" if container.isolate else "")
-        yield f"--volume={source}:{path}:{mode}"
+    yield from (f"--volume={volume}" for volume in _volumes(container))
     if command := container.health.command:
         yield f"--health-cmd={json.dumps(['CMD-SHELL', command])}"
         yield f"--health-interval={_HEALTH_INTERVAL_S}s"
@@ -185,14 +183,19 @@ def _options(container: Container, variables: Variables) -> Iterator[str]:
     yield from ["--no-healthcheck"] if container.settings.no_health_check else []
 
 
-def _fleet_options(container: Container) -> Iterator[str]:
+def _volumes(container: Container) -> Iterator[str]:
+    for path, source, read_only in container.mounts:
+        mode = ("ro" if read_only else "rw") + (",idmap" if container.isolate else "")
+        yield f"{source}:{path}:{mode}"
+
+
+def _fleet_options(container: Container, component: Component) -> Iterator[str]:
     """Yield the `[X-Fleet]` options for a container's ports, its data and its health check."""
     if container.ports:
         yield f"Ports={' '.join(str(port.external) for port in container.ports)}"
         names = (f"port{port.internal}:{port.internal}" for port in container.ports)
         yield f"PortNames={' '.join(names)}"
-    if any(not volume.read_only for volume in container.volumes):
-        yield SINGLE_WRITER  # fleet does not move data, so the unit stays with it.
+    yield from volume_options(_volumes(container), component.fleet_options)
     if port := container.health.port:
         # The container's own address reaches ports that are not published, too.
         template = "{{.NetworkSettings.IPAddress}}"

@@ -7,6 +7,7 @@ The parts, from top to bottom:
     unit_manager          performs the actions through systemd's D-Bus API
     unit_states           tracks the states of units
     timer_runs            lets a timer go on from its last run on another machine
+    image_volumes         keeps the volumes that the image of a generated unit declares
     ownership             keeps fleet away from the machine's own units
     stopping, containers  end a unit together with its containers
     diagnosis, outcomes   find the cause of a problem

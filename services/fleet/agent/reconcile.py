@@ -2,10 +2,8 @@
 
 It is stateless, so a restarted agent continues from the current state of the machine.
 
-An *assignment* is the instruction of the engine, fleet's scheduler, to this machine about one unit.
 The engine takes a unit away by setting its assignment to `inactive`, and marks the assignment
-`graceful` if the move is planned, as in a drain. The agent then unloads the unit and *releases* it,
-which deletes the assignment.
+`graceful` if the move is planned, as in a drain. The agent then unloads the unit and releases it.
 
 An assignment's `restarted` is the time of the last request to restart or stop the unit. A state's
 `since` is the time at which fleet started the unit, or 0 if it has not. So a launched unit with
@@ -17,11 +15,11 @@ does about that is each unit's `CutOff` policy. A `STOP` unit is stopped early e
 by then. A `KEEP` unit keeps running, and so may run twice. A `STAY` unit keeps running too, but no
 other machine starts it.
 
-A planned change does not cut a timer's run short. If backup.timer moves while its *job*,
-backup.service, is running, the timer is stopped at once. But both are released only when the run
-has ended and has been reported.
+A planned move or a new unit file does not cut a job short. If backup.timer moves while
+backup.service is running, the timer is stopped at once. But both are released only when the run has
+ended and has been reported.
 
-If another copy can take a service's requests, the service *lingers* before it stops or restarts. It
+If another copy can take a service's requests, the service lingers before it stops or restarts. It
 is reported as stopping, which withdraws its DNS record, but goes on serving for `LINGER_S`.
 """
 
@@ -78,6 +76,8 @@ class LocalUnit:
     """For a timer, the name of the unit that it starts."""
     is_triggered: bool = False
     """Whether that unit is in the middle of a run."""
+    is_job: bool = False
+    """Whether the unit has done its work when its program ends."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -178,7 +178,7 @@ def reconcile(
         return plan
     for name in sorted(local.keys() - assigned.keys() - busy - cut_off_units - kept):
         plan.steps[name] = [Stop(), Unload()]
-    held = _held_by_timers(assigned, local, reported)
+    held = _held_by_timers(assigned, local, reported) | _unfinished_jobs(assigned, local, reported)
     for name in sorted(assigned.keys() - busy - cut_off_units - kept - held):
         entry, installed = assigned[name], local.get(name)
         if installed is None and entry.assignment.desired is JobState.INACTIVE:
@@ -241,6 +241,24 @@ def _held_by_timers(
         follows_timer = job.assignment.graceful and is_leaving
         if follows_timer or (timer.is_triggered and (job.assignment.graceful or is_replaced)):
             held.add(timer.job)
+    return held
+
+
+def _unfinished_jobs(
+    assigned: Mapping[str, AssignedUnit],
+    local: Mapping[str, LocalUnit],
+    reported: Mapping[str, UnitState],
+) -> set[str]:
+    """Return the jobs that move or get a new file only once they have ended and reported that."""
+    held = set()
+    for name, job in local.items():
+        if not (job.is_job and name in assigned):
+            continue
+        assignment, state = assigned[name].assignment, job.state
+        is_replaced = assignment.desired is JobState.LAUNCHED and assignment.hash != state.hash
+        is_running = state.active in RUNNING and state.sub not in ("exited", "auto-restart")
+        if (assignment.graceful or is_replaced) and (is_running or reported.get(name) != state):
+            held.add(name)
     return held
 
 

@@ -7,6 +7,7 @@
     /run/fleet/started/NAME  the Unix time of the last start. It is 0 while the unit is being
                              stopped, and is deleted afterwards
     /run/fleet/runs/NAME     JSON: what became of the unit, and the last stop request it has obeyed
+    /run/fleet/volumes/NAME  the variable and, in NAME.conf, the mounts from `image_volumes`
     /run/fleet/registry      JSON: what `continuity` remembers about the registry
     /run/fleet/lease         the expiry time of the machine's lease, on the clock of `now`
 
@@ -43,8 +44,8 @@ class UnitFiles:
     def __init__(self, state_dir: Path = STATE_DIR, links: Path = SYSTEMD_UNIT_DIR) -> None:
         self._state_dir, self._links = state_dir, links
         self._units, self._started = state_dir / "units", state_dir / "started"
-        self._runs = state_dir / "runs"
-        for directory in (self._units, self._started, self._runs):
+        self._runs, self._volumes = state_dir / "runs", state_dir / "volumes"
+        for directory in (self._units, self._started, self._runs, self._volumes):
             directory.mkdir(parents=True, exist_ok=True)
 
     def units(self) -> Iterator[tuple[str, str]]:
@@ -55,6 +56,10 @@ class UnitFiles:
     def path(self, name: str) -> Path:
         """Return the path at which a unit's file is installed."""
         return self._units / name
+
+    def volumes(self, name: str) -> Path:
+        """Return the path of a file that exists if the unit's image declares volumes."""
+        return self._volumes / name
 
     def has(self, name: str) -> bool:
         """Return whether a unit is installed."""
@@ -95,6 +100,8 @@ class UnitFiles:
             (self._links / f"{name}.d").rmdir()  # Fails if the machine has its own drop-ins there.
         self.record_stop(name)
         (self._runs / name).unlink(missing_ok=True)
+        self.volumes(name).unlink(missing_ok=True)
+        self.volumes(f"{name}.conf").unlink(missing_ok=True)
         self.path(name).unlink(missing_ok=True)
 
     def _unlink(self, name: str, links: list[Path]) -> None:

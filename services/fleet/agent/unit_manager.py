@@ -14,9 +14,8 @@ Each unit has an `Entry`. Its `since` is the time at which fleet started the uni
 its name, and *pulled in* if a timer, a socket or another unit has started it. An *override* is a
 drop-in on the machine that replaces the unit's `ExecStart=`, and fleet does not start such a unit.
 
-The machine's *lease* in etcd tells the cluster that it is alive, and lasts `agent_ttl` after each
-renewal. A unit with `CutOff=stop` must be gone before the lease expires, because the cluster then
-starts it elsewhere.
+A unit with `CutOff=stop` must be gone before the lease expires, because the cluster then starts it
+elsewhere.
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ from functools import partial
 
 from services.fleet import unit as units
 from services.fleet.agent import containers as container_support
-from services.fleet.agent import timer_runs
+from services.fleet.agent import image_volumes, timer_runs
 from services.fleet.agent.containers import ContainerError, Containers
 from services.fleet.agent.outcomes import RunHistory
 from services.fleet.agent.ownership import Ownership
@@ -226,6 +225,8 @@ class UnitManager:
         changed = before is None or bool(before.refusal) or before.unit.contents != unit.contents
         self._files.write(name, unit.contents)
         self._files.write_drop_in(name, _drop_in(unit, options))
+        volumes = image_volumes.drop_in(unit, options, self._files.volumes(name))
+        self._files.write_drop_in(name, volumes, "-volumes")
         # systemd may already have loaded the units that `[Install]` adds dependencies to.
         links = units.links(name, unit.contents) if changed else ()
         adds_dependencies = any(not link.startswith(_BOOT_TARGET) for link in links)
@@ -355,6 +356,7 @@ def _entry(unit: Unit, options: tuple[Option, ...]) -> Entry:
     return Entry(
         unit,
         ends=unit.requirements.run_once or service.is_oneshot(options),
+        is_job=unit.requirements.run_once or service.is_job(options),
         required=required,
         restarts_always=service.setting(options, "Restart") == "always",
         timer=_timer(unit),

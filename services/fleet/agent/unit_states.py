@@ -2,12 +2,6 @@
 
 A D-Bus signal about a unit queues a refresh. A refresh reads the unit's status from systemd, finds
 the cause of any problem, and publishes the result in `local`, from which the agent reports it.
-
-A unit is *displaced* if its name now belongs to a unit of the machine itself, and *overridden* if a
-drop-in on the machine changes its `ExecStart=`. Either is reported as `Outcome.REFUSED`.
-
-A timer's *job* is the unit that the timer starts, such as backup.service for backup.timer. A queued
-start or stop is always called a *systemd job* here.
 """
 
 from __future__ import annotations
@@ -25,7 +19,7 @@ from services.fleet.agent.reconcile import RUNNING, LocalUnit
 from services.fleet.agent.timer_runs import TimerRuns
 from services.fleet.agent.unit_files import UnitFiles, now
 from services.fleet.agent.usage import UsageMeter
-from services.fleet.model import NEVER_RAN, Outcome, Resources, Unit, UnitState
+from services.fleet.model import NEVER_RAN, Data, Outcome, Resources, Unit, UnitState
 from services.lib.systemd.manager import JobEnded, Signal, Systemd, UnitStatus
 
 _POLL_S = 5.0
@@ -42,6 +36,8 @@ class Entry:
     unit: Unit
     ends: bool = False
     """Whether the unit's program is meant to end."""
+    is_job: bool = False
+    """Whether it has then done its work, unlike a service that only sets something up."""
     required: frozenset[str] = frozenset()
     """The units whose failure or stop keeps this unit from running."""
     restarts_always: bool = False
@@ -238,6 +234,8 @@ class UnitStates:
             cause=cause,
             restarts=run.restarts,
             last_run=timer.last_run if timer else 0.0,
+            has_volumes=unit.requirements.data is Data.AS_IMAGE
+            and self._files.volumes(unit.name).exists(),
         )
         # The reconciler stops a unit if the cluster's request is later than this time. Until a stop
         # has succeeded, -1 makes every request look new, so that a failed stop is tried again.
@@ -246,6 +244,7 @@ class UnitStates:
             *(self.amend(unit, state), unit.requirements.cut_off, stop_request, unit.contents),
             job=timer.settings.job if timer else "",
             is_triggered=timer is not None and timer.is_triggered,
+            is_job=entry.is_job and not entry.stopping,
         )
         self._save(entry)
         if local != published:

@@ -1,8 +1,6 @@
 """The backend interface of the API, and the types that it exchanges.
 
-The routes call a `Backend`, which is either the registry in etcd or a mock in memory. Drains,
-rolling updates and rebalancings are *goals*: the backend only stores them, and the scheduler
-carries them out afterwards.
+The routes call a `Backend`, which is either the registry in etcd or a mock in memory.
 """
 
 from __future__ import annotations
@@ -11,7 +9,7 @@ from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from services.fleet.goals import DrainReport, Intent, PlannedMove, UnitUpdate, Update
+from services.fleet.goals import DrainReport, Intent, PlannedMove, Update
 from services.fleet.model import FleetMachine, JobState, Unit, UnitState
 from services.fleet.registry.members import MemberHealth
 from services.lib.errors import StrakeError
@@ -135,17 +133,18 @@ class Backend(Protocol):
     ) -> DrainReport:
         """Cordon a machine, have its non-global units moved, and return the first report.
 
-        A unit stays if no other machine fits it, unless `force` is set. With `keep_single_writers`,
-        the units with `CutOff=stay` stay too, because their data is on this machine. If the
-        report's `request` is empty, the scheduler is of an older release, and no further reports
-        follow.
+        The options are those of `model.Drain`. If the report's `request` is empty, the scheduler is
+        of an older release, and no further reports follow.
         """
 
     async def drain_report(self, machine: str) -> DrainReport | None:
         """Return the latest report on a machine's drain, or None if there is none."""
 
-    async def update(self, units: Sequence[UnitUpdate], timeout: float) -> Update:
-        """Have existing units replaced, one at a time."""
+    async def is_moving(self, name: str) -> bool:
+        """Return whether a unit is in a move, or a rebalancing that moves it has not ended."""
+
+    async def update(self, update: Update) -> Update:
+        """Have an update carried out, and return it with its ID."""
 
     async def find_update(self, update_id: str) -> Update | None:
         """Return an update with its progress, or None if it is unknown."""

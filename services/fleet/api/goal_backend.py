@@ -13,6 +13,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from typing import TypeVar
 
 from services.fleet.api.backend import Unavailable
@@ -28,7 +29,6 @@ from services.fleet.goals import (
     Progress,
     Rebalance,
     RemainingUnit,
-    UnitUpdate,
     Update,
 )
 from services.fleet.model import Drain, Removal
@@ -145,9 +145,9 @@ class GoalBackend:
 
     # Updates
 
-    async def update(self, units: Sequence[UnitUpdate], timeout: float) -> Update:
+    async def update(self, update: Update) -> Update:
         """Store an update, and return it. Raises RequestError if it is too large."""
-        goal = Update(goal_keys.new_id(), tuple(units), timeout)
+        goal = replace(update, id=goal_keys.new_id())
         if goal.is_too_large:
             raise RequestError(413, "the update is too large", "replace fewer units at a time")
         await self._refuse_older_leader()
@@ -210,4 +210,5 @@ def _explain(goal: Update) -> list[str]:
         return [f"its latest update {result}: {describe(failed.name, failed.failure)}"]
     if goal.done:
         return []
-    return ["an update is in progress" + (f", now of {goal.current.name}" if goal.current else "")]
+    names = ", ".join(unit.name for unit in goal.current)
+    return ["an update is in progress" + (f", now of {names}" if names else "")]

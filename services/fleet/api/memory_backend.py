@@ -19,16 +19,16 @@ from services.fleet.api.backend import (
     UnitQuery,
 )
 from services.fleet.goals import (
+    STAYS_WITH_DATA,
     DrainReport,
     Intent,
     Phase,
     PlannedMove,
     Progress,
     RemainingUnit,
-    UnitUpdate,
     Update,
 )
-from services.fleet.model import CutOff, FleetMachine, JobState, Unit, UnitState
+from services.fleet.model import Data, FleetMachine, JobState, Unit, UnitState
 from services.fleet.registry.members import MemberHealth
 from services.fleet.unit import unit as parsed_unit
 
@@ -129,8 +129,10 @@ class MemoryBackend:
         for name, scheduled in list(self._units.items()):
             if scheduled.machine != machine:
                 continue
-            if keep_single_writers and scheduled.unit.requirements.cut_off is CutOff.STAY:
-                staying[name] = f"{name} stays with its data"
+            if scheduled.unit.requirements.data is Data.LOCAL and (
+                keep_single_writers or not force
+            ):
+                staying[name] = f"{name} {STAYS_WITH_DATA}"
             elif force or self._choose(scheduled.unit):
                 self._reconcile(replace(scheduled, machine=""))
             else:
@@ -141,10 +143,15 @@ class MemoryBackend:
     async def drain_report(self, machine: str) -> DrainReport | None:
         return None  # A drain has ended by the time that it returns.
 
-    async def update(self, units: Sequence[UnitUpdate], timeout: float) -> Update:
+    async def is_moving(self, name: str) -> bool:
+        return False
+
+    async def update(self, update: Update) -> Update:
+        units = update.units
         for step in units:
             await self.put(parsed_unit(step.name, step.new.contents, step.new.desired))
-        return Update("", tuple(replace(step, phase=Phase.UPDATED) for step in units), done=True)
+        updated = tuple(replace(step, phase=Phase.UPDATED) for step in units)
+        return replace(update, units=updated, done=True)
 
     async def find_update(self, update_id: str) -> Update | None:
         return None
@@ -175,6 +182,8 @@ class MemoryBackend:
         moves: list[PlannedMove] = []
         for scheduled in sorted(self._units.values(), key=lambda scheduled: scheduled.unit.name):
             target = self._choose(scheduled.unit) if scheduled.machine else ""
+            if scheduled.unit.requirements.data is Data.LOCAL:
+                continue
             if target and self._load(target) + 1 < self._load(scheduled.machine):
                 reason = "other machines have fewer units"
                 moves.append(PlannedMove(scheduled.unit.name, scheduled.machine, target, reason))

@@ -1,8 +1,7 @@
 """The API backend that reads and writes the registry, which is fleet's state in etcd.
 
-Every machine can serve it, whether or not it leads the scheduler. It only writes what is wanted:
-the units' desired states, and *goals*, which are drains, rolling updates and rebalancings. The
-scheduler and the machines' agents then act on that.
+Every machine can serve it, whether or not it leads the scheduler. It only writes desired states and
+goals. The scheduler and the machines' agents then act on those.
 
 It reads these keys directly:
 
@@ -42,10 +41,10 @@ from services.fleet.api.backend import (
 )
 from services.fleet.api.events import EventTranslator, as_scheduled, holder_keys
 from services.fleet.api.goal_backend import NO_LEADER, GoalBackend
-from services.fleet.engine import ClusterState, explain, step
+from services.fleet.engine import ClusterState, explain, moves, step
 from services.fleet.engine.explain import global_targets
 from services.fleet.events import Ready
-from services.fleet.goals import DrainReport, Intent, PlannedMove, UnitUpdate, Update
+from services.fleet.goals import DrainReport, Intent, PlannedMove, Rebalance, Update
 from services.fleet.model import FleetMachine, JobState, Removal, Unit, UnitState
 from services.fleet.registry import (
     Change,
@@ -262,9 +261,18 @@ class RegistryBackend:
         with _translate_errors():
             return await self._goals.rebalance()
 
-    async def update(self, units: Sequence[UnitUpdate], timeout: float) -> Update:
+    async def is_moving(self, name: str) -> bool:
         with _translate_errors():
-            return await self._goals.update(units, timeout)
+            view = await self._read_snapshot()
+        rebalancings = (goal for goal in view.goals.values() if isinstance(goal, Rebalance))
+        planned = (move for goal in rebalancings if not goal.done for move in goal.moves or ())
+        if name not in view.jobs:
+            return False
+        return moves.is_moving(view, view.jobs[name]) or any(move.name == name for move in planned)
+
+    async def update(self, update: Update) -> Update:
+        with _translate_errors():
+            return await self._goals.update(update)
 
     async def find_update(self, update_id: str) -> Update | None:
         with _translate_errors():

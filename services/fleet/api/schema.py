@@ -9,7 +9,7 @@ from typing import Any
 
 from services.fleet.api.backend import Event, ScheduledUnit
 from services.fleet.engine import failures
-from services.fleet.goals import DrainReport, Failure, Update
+from services.fleet.goals import MAX_PARALLEL, DrainReport, Failure, Update
 from services.fleet.model import FleetMachine, JobState, Option, Resources, UnitState
 from services.fleet.unit import parse
 from services.lib.errors import StrakeError
@@ -91,6 +91,7 @@ def state_json(state: UnitState) -> Json:
         cause=failures.cause(state),
         restarts=state.restarts,
         health=state.health,
+        hasVolumes=state.has_volumes,
     )
 
 
@@ -120,7 +121,9 @@ def update_json(update: Update, obstacle: str = "") -> Json:
         )
         for unit in update.units
     ]
-    return _without_empty(id=update.id, units=units, done=update.done, obstacle=obstacle)
+    return _without_empty(
+        id=update.id, units=units, done=update.done, parallel=update.parallel, obstacle=obstacle
+    )
 
 
 def _failure_json(failure: Failure | None) -> Json:
@@ -200,6 +203,14 @@ def read_update(body: bytes) -> tuple[list[tuple[str, tuple[Option, ...], JobSta
             raise BodyError(f'unit "{name}" must be listed once, with a desiredState')
         units[name] = name, options, desired
     return list(units.values()), timeout
+
+
+def read_parallel(body: bytes) -> int:
+    """Decode how many instances an update replaces at a time. Raises BodyError."""
+    parallel = _object(read_json(body), "the body").get("parallel", 1)
+    if not isinstance(parallel, int) or not 1 <= parallel <= MAX_PARALLEL:
+        raise BodyError(f"parallel must be a number from 1 to {MAX_PARALLEL}")
+    return parallel
 
 
 def _unit(value: object) -> tuple[str, tuple[Option, ...], JobState | None]:

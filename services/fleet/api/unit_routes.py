@@ -41,6 +41,7 @@ class UnitRoutes:
             Route("PUT", "units/*", Role.OPERATOR, self._set_unit),
             Route("DELETE", "units/*", Role.OPERATOR, self._delete_unit),
             Route("GET", "units/*/reasons", Role.VIEWER, self._explain_unit),
+            Route("GET", "units/*/move", Role.VIEWER, self._show_move),
             Route("GET", "units/*/journal", Role.VIEWER, self._show_journal),
             Route("GET", "units/*/status", Role.VIEWER, self._show_status),
             Route("POST", "units/*/restart", Role.OPERATOR, self._restart_unit),
@@ -100,13 +101,15 @@ class UnitRoutes:
         request.require_json()
         rows, timeout = schema.read_update(request.body)
         units = [unit(name, dump(options), desired) for name, options, desired in rows]
+        parallel = schema.read_parallel(request.body)
+        stored = {found.unit.name: found.unit for found in await self._cluster.units()}
         for new in units:
-            if await self._cluster.unit(new.name) is None:
+            if new.name not in stored:
                 raise RequestError(409, f"unit {new.name} does not exist", "submit it instead")
-        versions = [UnitUpdate(new.name, Version(new.contents, new.desired)) for new in units]
         for new in units:
             await self._launch_wants(new)
-        return reply(schema.update_json(await self._cluster.update(versions, timeout)), 202)
+        update = Update.requested(units, stored, timeout, parallel)
+        return reply(schema.update_json(await self._cluster.update(update)), 202)
 
     async def _preview_update(self, request: Request) -> HttpResponse:
         """List the units that a rolling update would interrupt."""
@@ -196,6 +199,12 @@ class UnitRoutes:
         if scheduled.unit.requirements.is_global:
             found["machineIDs"] = sorted(await cluster.global_targets(name))
         return reply(found)
+
+    async def _show_move(self, request: Request) -> HttpResponse:
+        """Tell whether the scheduler is moving a unit."""
+        moving = await self._cluster.is_moving(request.name)
+        obstacle = await self._cluster.obstacle() if moving else ""
+        return reply({"moving": moving} | ({"obstacle": obstacle} if obstacle else {}))
 
     async def _show_journal(self, request: Request) -> HttpResponse:
         """Return lines of a unit's journal, from its machine."""

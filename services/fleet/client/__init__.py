@@ -26,9 +26,16 @@ fleetd spend no time or memory on that module just by importing this package.
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from services.fleet.client.deployment import Cluster, FleetError, Unit, dns_label, normalized
+    from services.fleet.client.deployment import (
+        Cluster,
+        FleetError,
+        Unit,
+        dns_label,
+        normalized,
+        volume_options,
+    )
 
-__all__ = ["Cluster", "FleetError", "Unit", "dns_label", "normalized"]
+__all__ = ["Cluster", "FleetError", "Unit", "dns_label", "normalized", "volume_options"]
 
 
 def __getattr__(name: str) -> object:

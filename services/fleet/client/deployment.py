@@ -19,8 +19,9 @@ from services.fleet.client.endpoint import connect
 from services.fleet.client.errors import FleetError
 from services.fleet.client.submission import Submission, submit
 from services.fleet.unit.dns_names import label as dns_label
+from services.fleet.unit.volumes import fleet_options as volume_options
 
-__all__ = ["Cluster", "FleetError", "Unit", "dns_label", "normalized"]
+__all__ = ["Cluster", "FleetError", "Unit", "dns_label", "normalized", "volume_options"]
 
 
 class Unit(NamedTuple):
@@ -82,6 +83,8 @@ class Cluster:
             changes = [] if is_same and is_settled else [Submission(name, contents, old)]
             outcomes = submit(client, changes, "start", wait, alone=True)
             found = units.find(client, [name])
+            if [units.unit_contents(unit) for unit in found] != [contents]:
+                raise FleetError(f"Unit {name} was destroyed or changed by another command")
             lifecycle.activate(client, found, outcomes, "start", wait)
             # An update succeeds for a unit that had no machine before and still has none. This
             # method promises a running unit, so that is an error here.

@@ -18,13 +18,17 @@ from services.fleet.client.api import Client, Json
 from services.fleet.client.endpoint import connect
 from services.fleet.client.errors import ApiError, FleetError
 from services.fleet.client.options import Options
-from services.fleet.goals import Progress
+from services.fleet.goals import STILL_RUNNING, Progress
+from services.fleet.model import START_TIMEOUT_S
 
 SOCKET = Path("/run/fleet.sock")
 DRAIN_TIMEOUT_S = 120.0
+"""How long a reboot waits for a job. A move ends by the scheduler's own deadlines."""
 
 _REQUEST_TIMEOUT_S = 30.0
 _POLL_S = 0.5
+_STALLED_S = START_TIMEOUT_S + DRAIN_TIMEOUT_S
+"""A drain whose report has not changed for this long is not going to end."""
 
 
 class StillMovingError(FleetError):
@@ -34,8 +38,7 @@ class StillMovingError(FleetError):
 class MachineDrain:
     """A drain that has been requested. `units` lists the units last known to be on the machine.
 
-    A unit stays if no other machine fits it, unless `force` is set. With `keep_single_writers`, the
-    units with `CutOff=stay` stay too, because their data is on the machine.
+    The options are those of `model.Drain`.
     """
 
     def __init__(
@@ -48,9 +51,9 @@ class MachineDrain:
         self.interruptions: Json = self._first.get("interruptions", {})
         """Why a healthy unit is down during its move, by name."""
         self.units: list[Json] = self._first.get("units", [])
-        self._has_reports = "id" in self._first
+        self.has_reports = "id" in self._first
         """Whether the server keeps a report on this drain. An older one gives the drain no ID."""
-        if not self._has_reports:
+        if not self.has_reports:
             self.units = self._work_out()
 
     @property
@@ -65,7 +68,7 @@ class MachineDrain:
 
     def refresh(self) -> None:
         """Update `units`, from the server's report if there is one."""
-        if not self._has_reports:
+        if not self.has_reports:
             self.units = self._work_out()
             return
         try:
@@ -109,18 +112,22 @@ class LocalMachine:
     def drain(self, timeout: float = DRAIN_TIMEOUT_S) -> list[str]:
         """Cordon the machine and wait for its units to move. Return those that cannot move.
 
-        Raises StillMovingError if a unit is on its way after `timeout`, because stopping the
-        machine could take a service's last healthy copy away, or cut a job short.
+        Raises StillMovingError if a job is still running after `timeout`, or if the drain stalls.
+        Stopping the machine could then cut the job short, or stop a service's last healthy copy.
         """
         with self._connected() as client:
-            # fleet does not move data, so a unit whose data is here stays, and is down during the
-            # reboot.
             drain = MachineDrain(client, self.machine_id, force=False, keep_single_writers=True)
-            end = time.monotonic() + timeout
-            while drain.under_way and time.monotonic() < end:
+            began = changed = time.monotonic()
+            while left := drain.under_way:
+                awaits_job = any(unit["reason"].endswith(STILL_RUNNING) for unit in left)
+                has_deadlines = drain.has_reports and not awaits_job
+                if time.monotonic() >= (changed + _STALLED_S if has_deadlines else began + timeout):
+                    break
                 time.sleep(_POLL_S)
                 drain.refresh()
-        for unit in drain.under_way:
+                if drain.under_way != left:
+                    changed = time.monotonic()
+        for unit in sorted(drain.under_way, key=lambda unit: STILL_RUNNING not in unit["reason"]):
             message = f"{unit['name']} has not left this machine yet: {unit['reason']}"
             raise StillMovingError(message, command=f"fleetctl explain {unit['name']}")
         return sorted(unit["name"] for unit in drain.units)

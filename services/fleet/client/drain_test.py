@@ -50,11 +50,18 @@ def test_drain_reads_all_pages_and_does_not_wait_for_units_that_stay(monkeypatch
     assert not replies
 
 
-def test_a_unit_that_is_still_on_its_way_postpones_the_reboot(monkeypatch, tmp_path):
-    moving = {"name": "web.service", "progress": "moving", "reason": "it is starting on b"}
-    serve(monkeypatch, {"machines/me/drain": {"id": "1", "units": [moving]}})
-    with pytest.raises(StillMovingError, match="it is starting on b"):
+def test_a_running_job_postpones_the_reboot(monkeypatch, tmp_path):
+    job = {"name": "a.service", "progress": "waiting", "reason": "a.service is still running"}
+    serve(monkeypatch, {"machines/me/drain": {"id": "1", "units": [job]}})
+    with pytest.raises(StillMovingError, match="is still running"):
         LocalMachine("me", tmp_path / "none").drain(timeout=0)
+
+
+def test_a_unit_that_is_starting_elsewhere_is_awaited_beyond_the_timeout(monkeypatch, tmp_path):
+    moving = {"name": "web.service", "progress": "moving", "reason": "it is starting on b"}
+    reports = [{"id": "1"}, {"id": "1", "units": [moving]}]
+    monkeypatch.setattr(Client, "call", lambda *_, **__: reports.pop())
+    assert LocalMachine("me", tmp_path / "none").drain(timeout=0) == []
 
 
 def test_missing_socket_is_an_error(tmp_path):

@@ -7,10 +7,10 @@ from fnmatch import fnmatchcase
 
 from services.fleet.client.api import Client, Json
 from services.fleet.client.labels import machine_label
-from services.fleet.model import Option, Requirements
+from services.fleet.model import Data, Option, Requirements
 from services.fleet.unit import check_name, dump, from_argument, service
 from services.fleet.unit.errors import UnitError
-from services.fleet.unit.fleet_section import requirements
+from services.fleet.unit.fleet_section import relies_on_defaults, requirements
 
 _GLOB = "*?["
 
@@ -49,6 +49,12 @@ def desired(unit: Json) -> str:
 def is_global(unit: Json) -> bool:
     """Return whether a unit has `Global=true`."""
     return requirements_of(unit).is_global
+
+
+def has_unpinned_data(unit: Json) -> bool:
+    """Return whether a generated unit has a volume, and does not say that it has to stay there."""
+    is_local = desired(unit) != "inactive" and requirements_of(unit).data is Data.LOCAL
+    return is_local and relies_on_defaults(check_name(unit["name"]), options(unit))
 
 
 def depends_on_order(unit: Json) -> bool:

@@ -50,9 +50,12 @@ def begin(client: Client, units: Sequence[Json], wait: Wait) -> Json:
     """Request an update of units, and return it."""
     request = {"units": units, "timeout": max(0, wait.attempts) * waiting.ATTEMPT_S}
     try:
-        return client.call("POST", "updates", request)
+        update = client.call("POST", "updates", request | {"parallel": wait.parallel})
     except ApiError as error:
         raise FleetError(f"Error replacing units: {error.message}", error.hint) from error
+    if update.get("parallel", 1) != wait.parallel:
+        client.warn("WARNING: this member of the cluster replaces only one instance at a time")
+    return update
 
 
 def follow(client: Client, update: Json, announced: Collection[str]) -> None:
@@ -95,6 +98,8 @@ def _report(client: Client, unit: Json) -> None:
     name = unit["name"]
     if unit["phase"] == Phase.UPDATED and (stored := client.unit(name)):
         waiting.report_state(client, stored)
+    elif unit["phase"] == Phase.OVERWRITTEN:
+        client.warn(f"Unit {name} was destroyed or changed by another command, and is left alone")
     elif unit["phase"] == Phase.UNSCHEDULED:
         waiting.explain(client, name)
         client.warn(f"Unit {name} has the new unit file, and goes on waiting")

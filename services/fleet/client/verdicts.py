@@ -32,6 +32,7 @@ class Verdict(Enum):
     LOOPING = "is in a restart loop"
     ENDED = "did not stay up"
     UNHEALTHY = "is unhealthy"
+    NOT_READY = "did not get ready in time"
 
     @property
     def is_failure(self) -> bool:

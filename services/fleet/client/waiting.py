@@ -21,7 +21,15 @@ from services.fleet.client.api import Client, Json
 from services.fleet.client.errors import ApiError, FleetError
 from services.fleet.client.units import is_global, machine_label_for, requirements_of
 from services.fleet.client.verdicts import ExpectedState, Verdict, is_running, judge
-from services.fleet.model import CANNOT_STOP, MIN_HEALTHY_S, NEVER_RAN, CutOff, Outcome
+from services.fleet.model import (
+    CANNOT_STOP,
+    MIN_HEALTHY_S,
+    NEVER_RAN,
+    START_TIMEOUT_S,
+    CutOff,
+    Health,
+    Outcome,
+)
 from services.lib.runtime.retry import Backoff
 
 ATTEMPT_S = 2.0
@@ -42,9 +50,11 @@ class Wait(NamedTuple):
     """How long an operation waits for its result."""
 
     attempts: int = 0
-    """The limit, in attempts of `ATTEMPT_S`. 0 means none."""
+    """The limit, in attempts of `ATTEMPT_S`. With 0, only `START_TIMEOUT_S` applies."""
     block: bool = True
     """Whether the operation waits for the machines at all."""
+    parallel: int = 1
+    """How many instances an update replaces before it waits."""
 
 
 class Deadline:
@@ -224,6 +234,8 @@ def for_goals(client: Client, wait: Wait, goals: Mapping[str, ExpectedState]) ->
         is_new_attempt = deadline.new_attempt()
         for name, states in client.cache.states(watches).items():
             try:
+                if not wait.attempts:
+                    watches[name].check_readiness(states)
                 if watches[name].is_done(states, deadline.attempts, is_new_attempt):
                     del watches[name]
             except FleetError as error:
@@ -261,9 +273,20 @@ class _Watch:
         """When and how often the unit has started on each machine. A change resets `up_since`."""
         self._targets: Collection[str] | None = None
         """The machines on which a global unit is expected, if the server has named them."""
+        self._starting_since: dict[str, float] = {}
+        """For each machine, the monotonic time at which the unit first awaited its health check."""
         self._explained, self._unplaced_attempts = False, 0
         if goal.is_global:
             self._targets = reasons(client, name).get("machineIDs")
+
+    def check_readiness(self, states: Sequence[Json]) -> None:
+        """Raise FleetError if the unit's health check has not passed within `START_TIMEOUT_S`."""
+        now = time.monotonic()
+        for state in states:
+            if state.get("health") == Health.STARTING:
+                since = self._starting_since.setdefault(state.get("machineID", ""), now)
+                if now > since + START_TIMEOUT_S:
+                    raise self._failure(state, Verdict.NOT_READY)
 
     def is_done(self, states: Sequence[Json], attempts: float, is_new_attempt: bool) -> bool:
         """Return whether the unit has reached its goal on all its machines. Raises FleetError.
@@ -328,6 +351,35 @@ class _Watch:
         ran = state.get("outcome") not in NEVER_RAN
         command = f"fleetctl {'journal' if ran else 'explain'} {self._name}"
         return FleetError(f"Unit {self._name} {verdict.value} on {where}{cause}", command=command)
+
+
+def for_moves(client: Client, wait: Wait, sources: Mapping[str, str]) -> None:
+    """Wait until the moves of units have ended. `sources` has the machine that each is leaving.
+
+    Raises:
+        FleetError: a unit is back on its machine, or the deadline passed.
+    """
+    deadline, leader, returned = Deadline(client, wait), LeaderWatch(), list[str]()
+    for name, source in sources.items():
+        try:
+            while (move := client.call("GET", f"units/{quote(name)}/move"))["moving"]:
+                leader.check(move)
+                if not deadline.pause():
+                    raise FleetError(f"timed out while waiting for {name}; its move goes on")
+                time.sleep(ATTEMPT_S / 4)
+        except ApiError as error:
+            if error.code != 404:
+                raise
+            return  # A server of base 2027-01-04 cannot tell.
+        where = (client.unit(name) or {}).get("machineID")
+        if where == source:
+            explain(client, name)
+            returned.append(name)
+        elif where:
+            client.say(f"Unit {name} moved to {machine_label_for(client, where)}")
+    if returned:
+        message = f"These units have not moved: {', '.join(returned)}"
+        raise FleetError(message, command=f"fleetctl explain {returned[0]}")
 
 
 def for_stopped(client: Client, wait: Wait, names: Sequence[str], gone: bool) -> None:

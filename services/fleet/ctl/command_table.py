@@ -16,8 +16,13 @@ NO_LEGEND = Flag("no-legend", "Do not print column headers", boolean)
 JSON = Flag("json", "Print the API objects as JSON instead of a table", boolean)
 NO_BLOCK = Flag("no-block", "Do not wait for the operation to finish", boolean)
 ATTEMPTS = Flag(
-    "block-attempts", "Give up after N attempts of 2 seconds each; 0 waits forever", numeric(int), 0
+    "block-attempts",
+    "Give up after N attempts of 2 seconds each; with 0, only a unit that is not ready after 15"
+    " minutes ends the wait",
+    numeric(int),
+    0,
 )
+PARALLEL = Flag("parallel", "With --replace, update N instances at a time", numeric(int), 1)
 REPLACE = Flag("replace", "Replace a submitted unit if the local unit file differs", boolean)
 SSH_PORT = Flag("ssh-port", "SSH port of the machines", numeric(int), 22)
 MACHINE_COLUMNS = "machine,ip,metadata"
@@ -83,11 +88,13 @@ COMMANDS = (
         "Cordon machines and move their units to other machines",
         "draining:drain",
         (
-            Flag("force", "Also stop the units that no other machine can take", boolean),
             Flag(
-                "keep-single-writers",
-                "Do not move units with CutOff=stay, the default of SingleWriter units",
+                "force",
+                "Also move units away from their data, and stop jobs and units that cannot move",
                 boolean,
+            ),
+            Flag(
+                "keep-single-writers", "Leave units with their data; this is the default", boolean
             ),
             ATTEMPTS,
             NO_BLOCK,
@@ -211,6 +218,7 @@ COMMANDS = (
         "",
         "Move units to spread each template's instances and the number of units evenly",
         "maintenance:rebalance",
+        (ATTEMPTS, NO_BLOCK),
     ),
     Command(
         "recover",
@@ -275,6 +283,11 @@ COMMANDS = (
                 short="e",
             ),
             Flag("volume", "Mount a volume, as HOST_PATH:CONTAINER_PATH", repeated=True),
+            Flag(
+                "data",
+                "Let the unit move: its volumes are `shared` by all machines, or `disposable`",
+                default="",
+            ),
             Flag("memory", "Memory limit, such as 512M; also used for placement", default=""),
             Flag("cpu", "CPU limit, such as 0.5; also used for placement", default=""),
             Flag("metadata", "Require machine metadata, as KEY=VALUE", repeated=True),
@@ -310,7 +323,7 @@ COMMANDS = (
         "UNIT...",
         "Schedule and start units, submitting them first if necessary",
         "lifecycle:start",
-        (ATTEMPTS, NO_BLOCK, REPLACE, SIGN),
+        (ATTEMPTS, NO_BLOCK, REPLACE, PARALLEL, SIGN),
     ),
     Command(
         "status",

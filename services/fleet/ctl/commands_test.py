@@ -337,17 +337,26 @@ def test_drain_names_what_stays_and_what_leaves_its_data(transcript, tmp_path):
         Triggered unit db.service start
         Triggered unit ssd.service start
         $ fleetctl drain 113f
+        ! Unit db.service stays on 113f16a7.../172.17.8.103: db.service stays with its data
         ! Unit ssd.service stays on 113f16a7.../172.17.8.103: no other machine fits ssd.service
-        ! WARNING: db.service is a single writer, and its data stays on 113f16a7.../172.17.8.103
         ! Machine 113f16a7.../172.17.8.103 is cordoned, but not drained
         ! hint: remove the causes above and try again, or pass --force to stop these units
-        Unit db.service moved to d16f9669.../10.0.33.214
         [1]
+        $ fleetctl unload ssd
+        ! Successfully unloaded units [ssd.service].
+        Unit ssd.service inactive
+        $ fleetctl drain 113f
+        ! Unit db.service stays on 113f16a7.../172.17.8.103: db.service stays with its data
+        Machine 113f16a7.../172.17.8.103 drained and cordoned; only global units and units with local data remain
+        $ fleetctl drain --force 113f
+        ! WARNING: db.service moves without its data, which stays on 113f16a7.../172.17.8.103
+        Unit db.service moved to d16f9669.../10.0.33.214
+        Machine 113f16a7.../172.17.8.103 drained and cordoned; only global units remain
         $ fleetctl list-machines
         MACHINE		IP		METADATA		STATUS
         113f16a7...	172.17.8.103	disk=ssd,region=eu	cordoned
         d16f9669...	10.0.33.214	-			-
-    """)
+    """)  # noqa: E501
 
 
 def test_kept_units_are_named(transcript, cluster):
@@ -492,6 +501,7 @@ def test_machine_maintenance(transcript):
         Machine 113f16a7.../172.17.8.103 uncordoned
         $ fleetctl rebalance
         Unit hello.service is moving off d16f9669.../10.0.33.214: other machines have fewer units
+        Unit hello.service moved to 113f16a7.../172.17.8.103
         $ fleetctl start --no-block all
         Unit all.service inactive
         Triggered global unit all.service start

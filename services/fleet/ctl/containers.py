@@ -12,10 +12,10 @@ from services.fleet.client.lifecycle import await_started
 from services.fleet.client.units import options_json
 from services.fleet.ctl.discovery import print_name
 from services.fleet.ctl.flags import Arguments, wait_of
-from services.fleet.model import Option
-from services.fleet.unit import UnitError, discovery, dump, from_argument, parse, unit
+from services.fleet.model import START_TIMEOUT_S, Option
+from services.fleet.unit import UnitError, discovery, dump, from_argument, parse, unit, volumes
+from services.fleet.unit.text import quoted
 
-_PLAIN = re.compile(r"[\w@+=:,./-]+", re.ASCII)
 _IMAGE = re.compile(r"[\w.:/@+-]+", re.ASCII)
 _HUB = "docker.io"
 
@@ -27,7 +27,7 @@ def run(client: Client, flags: Arguments) -> int:
         raise FleetError(what, command="fleetctl run --image IMAGE [-- COMMAND]")
     name = from_argument(flags.name or _name(flags.image))
     try:
-        text = unit(name, dump(_options(flags))).contents
+        text = unit(name, dump(_options(flags, name))).contents
     except UnitError as error:
         raise FleetError(f"{name}: {error.message}", error.hint) from error
     if flags.dry_run:
@@ -53,22 +53,18 @@ def full_image(image: str) -> str:
     return f"{_HUB}/{image}" if slash else f"{_HUB}/library/{image}"
 
 
-def quoted(argument: str) -> str:
-    """Quote one argument for a systemd `ExecStart=` line."""
-    argument = argument.replace("%", "%%").replace("$", "$$")
-    if _PLAIN.fullmatch(argument):
-        return argument
-    escaped = argument.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
-    return f'"{escaped}"'
-
-
 def _name(image: str) -> str:
     """Derive a unit name from an image, such as `nginx` from docker.io/library/nginx:1.27."""
     last = image.rpartition("/")[2].partition("@")[0].partition(":")[0]
     return re.sub(r"[^\w.-]", "-", last, flags=re.ASCII)
 
 
-def _options(flags: Arguments) -> Iterator[Option]:
+def _named(volume: str, unit_name: str) -> str:
+    """Give a name to an anonymous volume, such as `/data`, so that `--rm` does not delete it."""
+    return volume if ":" in volume else f"{volumes.name_for(unit_name, volume)}:{volume}"
+
+
+def _options(flags: Arguments, unit_name: str) -> Iterator[Option]:
     yield Option("Unit", "Description", f"Container {flags.image}".replace("%", "%%"))
     yield Option("Unit", "Wants", "network-online.target")
     yield Option("Unit", "After", "network-online.target")
@@ -85,7 +81,8 @@ def _options(flags: Arguments) -> Iterator[Option]:
     argv += ["--detach"]
     argv += [f"--publish={port}" for port in flags.publish]
     argv += [f"--env={pair}" for pair in flags.env]
-    argv += [f"--volume={volume}" for volume in flags.volume]
+    mounts = [_named(volume, unit_name) for volume in flags.volume]
+    argv += [f"--volume={volume}" for volume in mounts]
     argv += [f"--memory={flags.memory}"] if flags.memory else []
     argv += [f"--cpus={flags.cpu}"] if flags.cpu else []
     argv += _health_arguments(flags)
@@ -104,8 +101,11 @@ def _options(flags: Arguments) -> Iterator[Option]:
             yield Option("X-Fleet", name, value)
     for pair in (pair.strip() for text in flags.metadata for pair in text.split(",")):
         yield Option("X-Fleet", "MachineMetadata", pair)
+    own = [f"Data={flags.data}"] if flags.data else []
     if getattr(flags, "global"):
-        yield Option("X-Fleet", "Global", "true")
+        own.append("Global=true")
+    for line in (*volumes.fleet_options(mounts, own), *own):
+        yield Option("X-Fleet", *line.split("=", 1))
 
 
 def _health_arguments(flags: Arguments) -> list[str]:
@@ -122,7 +122,7 @@ def _health_arguments(flags: Arguments) -> list[str]:
     return [
         f"--health-cmd={flags.health_cmd}",
         f"--health-interval={seconds:g}s",
-        f"--health-start-period={discovery.START_PERIOD_S:g}s",
+        f"--health-start-period={START_TIMEOUT_S:g}s",
     ]
 
 

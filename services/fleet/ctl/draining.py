@@ -1,11 +1,4 @@
-"""`fleetctl drain`, which states the goal and shows how the engine gets on with it.
-
-The *engine* is the cluster's scheduler, which moves the units. Time is counted in *attempts* of two
-seconds. A *single writer* is a unit with `CutOff=stay`, whose data is on its machine.
-
-Creating a `MachineDrain`, the `goal`, asks the engine for the drain. Its `units` are those that are
-still on the machine. Each of them is either `under_way`, or `staying` because it cannot move.
-"""
+"""`fleetctl drain`, which states the goal and shows how the engine gets on with it."""
 
 from __future__ import annotations
 
@@ -20,14 +13,13 @@ from services.fleet.client.units import desired, machine_label_for, requirements
 from services.fleet.client.verdicts import ExpectedState, is_up
 from services.fleet.ctl.flags import Arguments, UsageError, wait_of
 from services.fleet.ctl.maintenance import interruption_warning, machines_of
-from services.fleet.model import CutOff
+from services.fleet.goals import STAYS_WITH_DATA
+from services.fleet.model import Data
 
 _PLACEMENT_ATTEMPTS = 60
 """A drain fails if a unit that has stopped has no machine after this many attempts."""
 _QUIET_ATTEMPTS = 5
 """After this many attempts without progress, a drain says what it is waiting for."""
-_BY_CHOICE = "stays with its data"
-"""How the reason ends for a unit that `--keep-single-writers` leaves. That is no failure."""
 
 
 def drain(client: Client, flags: Arguments) -> int:
@@ -53,22 +45,25 @@ class _Display:
         """The units that were on the machine at the start. `_follow` removes those that arrive."""
         states = client.cache.states(self._leaving)
         self._were_up = {name for name, found in states.items() if any(map(is_up, found))}
+        self._with_data = {
+            name
+            for name, unit in self._leaving.items()
+            if requirements_of(unit).data is Data.LOCAL
+            or any(state.get("hasVolumes") for state in states[name])
+        }
         self._restarted: list[str] = []
         """The units that were up and have moved. At the end, the drain waits for them to be up."""
 
     def run(self) -> bool:
         """Return whether nothing is left that should have moved. Raises FleetError."""
         flags = self._flags
-        request = {"force": flags.force, "keepSingleWriters": flags.keep_single_writers}
+        request = {"force": flags.force, "keepSingleWriters": not flags.force}
         # Warn before the drain begins, of the units that the server expects to take down.
         expected = self._client.preview(f"machines/{self._machine_id}/preview-drain", request)
         self._warn_of_interruptions(expected)
         self._warn_of_data(expected)
         goal = MachineDrain(
-            self._client,
-            self._machine_id,
-            force=flags.force,
-            keep_single_writers=flags.keep_single_writers,
+            self._client, self._machine_id, force=flags.force, keep_single_writers=not flags.force
         )
         self._announce(goal)
         moving = self._leaving.keys() - {unit["name"] for unit in goal.staying}
@@ -79,12 +74,12 @@ class _Display:
             self._follow(goal)
             self._require_up()
         staying = goal.staying
-        if any(not unit["reason"].endswith(_BY_CHOICE) for unit in staying):
+        if any(not unit["reason"].endswith(STAYS_WITH_DATA) for unit in staying):
             hint = "remove the causes above and try again, or pass --force to stop these units"
             self._warn(f"Machine {self._label} is cordoned, but not drained\nhint: {hint}")
             return False
         if not flags.no_block:
-            left = "global units and single writers" if staying else "global units"
+            left = "global units and units with local data" if staying else "global units"
             print(f"Machine {self._label} drained and cordoned; only {left} remain")
         return True
 
@@ -141,7 +136,7 @@ class _Display:
         """Raise FleetError if the machine is down, because its units may then still be running."""
         if all(machine["id"] != self._machine_id for machine in self._client.machines()):
             message = f"Machine {self._label} has gone down, so its units may still run there"
-            hint = "it stays cordoned, and its units start elsewhere unless they have CutOff=stay"
+            hint = "it stays cordoned, and its units start elsewhere unless they have local data"
             raise FleetError(message, hint)
 
     def _announce(self, goal: MachineDrain) -> None:
@@ -156,11 +151,8 @@ class _Display:
             self._warn(interruption_warning(name, reason))
 
     def _warn_of_data(self, moving: Collection[str]) -> None:
-        for name, unit in self._leaving.items():
-            if name in moving and requirements_of(unit).cut_off is CutOff.STAY:
-                self._warn(
-                    f"WARNING: {name} is a single writer, and its data stays on {self._label}"
-                )
+        for name in sorted(self._with_data.intersection(moving)):
+            self._warn(f"WARNING: {name} moves without its data, which stays on {self._label}")
 
     def _say_why(self, units: Iterable[Json]) -> None:
         for unit in units:

@@ -64,4 +64,5 @@ def wait_of(flags: Arguments) -> Wait:
     """Return what `--block-attempts` and `--no-block` ask for, if the command has them."""
     from services.fleet.client.waiting import Wait  # Most commands do not need it.
 
-    return Wait(getattr(flags, "block_attempts", 0), not getattr(flags, "no_block", False))
+    attempts, parallel = getattr(flags, "block_attempts", 0), getattr(flags, "parallel", 1)
+    return Wait(attempts, not getattr(flags, "no_block", False), parallel)

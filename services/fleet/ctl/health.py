@@ -24,7 +24,7 @@ from services.fleet.client.endpoint import connect, is_local
 from services.fleet.client.errors import ApiError, FleetError, too_old
 from services.fleet.client.labels import machine_label
 from services.fleet.client.options import Options
-from services.fleet.client.units import is_global
+from services.fleet.client.units import has_unpinned_data, is_global
 from services.fleet.cluster.ca import certificate, grants, wire
 from services.fleet.cluster.health import diagnosis
 from services.fleet.cluster.health.diagnosis import decode, encode
@@ -226,8 +226,13 @@ def _examine_registry(client: Client, found: _Health) -> None:
     found.machines = attempt("the machines", client.machines)
     if found.machines is not None and is_writable:
         found.problems += diagnosis.of_machines(found.machines)
-        units = [unit for unit in attempt("the units", client.units) or () if not is_global(unit)]
-        found.problems += diagnosis.of_units(units, found.machines)
+        units = attempt("the units", client.units) or []
+        placed = [unit for unit in units if not is_global(unit)]
+        found.problems += diagnosis.of_units(placed, found.machines)
+        states = attempt("the units' states", client.states) or []
+        found.problems += diagnosis.of_states(units, states, time.time())
+        if unpinned := [unit["name"] for unit in placed if has_unpinned_data(unit)]:
+            found.problems.append(diagnosis.unpinned_data(unpinned))
     if configs:
         found.problems += _of_configs(configs)
     if (found.secure is not False) and (enrolled := get("cluster/machines")):

@@ -23,7 +23,7 @@ GOOD, LOST, DOWN = State.HEALTHY, State.NO_QUORUM, State.DOWN
 
 
 @contextmanager
-def server(*states):
+def server(*states, backend=None):
     """Without `states`, it is a server of an older release."""
     members = [EtcdMember(state=s, host=f"10.0.0.{n}") for n, s in enumerate(states, 1)]
     report = {"cluster": None, "members": [each.to_json() for each in members]}
@@ -34,7 +34,7 @@ def server(*states):
         return reply(report)
 
     routes = [Route("GET", path, Role.VIEWER, respond) for path in ("health", "problems") if states]
-    with serving(Api(MemoryBackend(MACHINES), more_routes=routes)) as url:
+    with serving(Api(backend or MemoryBackend(MACHINES), more_routes=routes)) as url:
         yield url
 
 
@@ -104,3 +104,24 @@ def test_an_expired_certificate_is_not_blamed_on_the_members(run, monkeypatch):
         pass
     status, out, _ = run(closed, "health")
     assert status == 1 and out.count("hint:") == 1 and "hint: get new credentials" in out
+
+
+@pytest.mark.parametrize("is_global", ["--global=false", "--global"])
+def test_a_cluster_with_a_failed_unit_is_not_healthy(run, is_global):
+    backend = MemoryBackend(MACHINES, lambda unit: ("failed", "failed"))
+    with server(GOOD, GOOD, GOOD, backend=backend) as url:
+        run(url, "run", "--no-block", is_global, "--image", "db")
+        status, out, _ = run(url, "health")
+        assert status == 1 and "error: units have failed: db.service" in out
+        run(url, "stop", "db")
+        assert run(url, "health")[0] == 0
+
+
+def test_a_generated_unit_that_does_not_ask_to_stay_is_named(run, tmp_path):
+    with server(GOOD, GOOD, GOOD) as url:
+        text = run(url, "run", "--dry-run", "--image", "db", "--volume", "/srv/db:/data")[1]
+        (tmp_path / "new.service").write_text(text)
+        (tmp_path / "old.service").write_text(text.replace("SingleWriter=true", ""))
+        run(url, "start", "--no-block", *map(str, tmp_path.iterdir()))
+        status, out, _ = run(url, "health")
+    assert status == 0 and "do not ask for it: old.service\n" in out

@@ -17,7 +17,7 @@ from services.fleet.client.units import (
     matches,
 )
 from services.fleet.ctl import unit_sources
-from services.fleet.ctl.flags import Arguments, wait_of
+from services.fleet.ctl.flags import Arguments, UsageError, wait_of
 from services.fleet.unit import from_argument
 
 
@@ -146,12 +146,31 @@ def _selects(argument: str, name: str) -> bool:
 def _activate(client: Client, flags: Arguments, command: str) -> int:
     if not _warn_if_empty(flags.args):
         is_update = flags.replace and not flags.no_block
+        if wait_of(flags).parallel != 1 and not flags.replace:
+            raise UsageError("--parallel needs --replace")
+        before = find(client, flags.args) if is_update else []
         outcomes = unit_sources.submit(client, flags, command)
         units = find(client, flags.args)
+        if Outcome.REPLACED in outcomes.values() and is_update:
+            outcomes |= _overruled(before, units, outcomes)
         if is_update and len(units) > 1:
             outcomes |= _left_waiting(client, units, outcomes, STATES[command])
         lifecycle.activate(client, units, outcomes, command, wait_of(flags))
     return 0
+
+
+def _overruled(
+    before: Sequence[Json], units: Sequence[Json], outcomes: Mapping[str, Outcome]
+) -> dict[str, Outcome]:
+    """Return the units that another command has created, started or stopped during an update.
+
+    They get the outcome `REPLACED`, which makes `lifecycle.activate` skip them.
+    """
+    expected = dict.fromkeys(outcomes, "inactive") | {
+        unit["name"]: desired(unit) for unit in before
+    }
+    changed = (unit["name"] for unit in units if desired(unit) != expected.get(unit["name"]))
+    return dict.fromkeys(changed, Outcome.REPLACED)
 
 
 def _left_waiting(

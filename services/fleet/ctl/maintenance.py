@@ -1,7 +1,7 @@
 """The maintenance commands: cordon, uncordon, rebalance and recover.
 
 When etcd has been emptied or restored from a backup, the registry may lack units that are running.
-The machines do not stop those units, but *keep* them. `recover` lists the kept units. With `--keep`
+The machines do not stop those units, but keep them. `recover` lists the kept units. With `--keep`
 it writes them back into the registry, and with `--discard` it lets the registry's state apply.
 """
 
@@ -17,7 +17,7 @@ from services.fleet.client.errors import FleetError
 from services.fleet.client.labels import machine_label
 from services.fleet.client.units import machine_label_for, matches
 from services.fleet.client.waiting import Wait
-from services.fleet.ctl.flags import Arguments, UsageError
+from services.fleet.ctl.flags import Arguments, UsageError, wait_of
 from services.fleet.ctl.remote import find_machine
 from services.lib.cli.table import table_lines
 
@@ -64,6 +64,10 @@ def rebalance(client: Client, flags: Arguments) -> int:
         print(f"Unit {move['name']} is moving off {where}: {move.get('reason', '')}")
     if not moves:
         print("Nothing to move")
+    elif not flags.no_block:
+        sys.stdout.flush()
+        sources = {move["name"]: move["machineID"] for move in moves}
+        waiting.for_moves(client, wait_of(flags), sources)
     return 0
 
 

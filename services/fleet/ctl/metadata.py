@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
+from services.fleet.client import waiting
 from services.fleet.client.api import Client, Json
 from services.fleet.client.errors import FleetError
 from services.fleet.client.labels import machine_label
-from services.fleet.client.units import is_global, requirements_of
-from services.fleet.ctl.command_table import Command
-from services.fleet.ctl.flags import Arguments, UsageError
+from services.fleet.client.units import requirements_of
+from services.fleet.ctl.command_table import ATTEMPTS, NO_BLOCK, Command
+from services.fleet.ctl.flags import Arguments, UsageError, wait_of
 from services.fleet.ctl.maintenance import interruption_warning
 from services.fleet.ctl.remote import find_machine
+from services.fleet.goals import STAYS_WITH_DATA
+from services.fleet.model import Data
 from services.fleet.unit import metadata
+
+_NOTICE_ATTEMPTS = 5
 
 COMMANDS = (
     Command(
@@ -21,12 +26,14 @@ COMMANDS = (
         "MACHINE KEY...",
         "Remove metadata from a machine, even if its token or fleet.conf sets it",
         "metadata:remove",
+        (ATTEMPTS, NO_BLOCK),
     ),
     Command(
         "set",
         "MACHINE KEY=VALUE...",
         "Set metadata on a machine; it overrides the machine's token and fleet.conf",
         "metadata:set_values",
+        (ATTEMPTS, NO_BLOCK),
     ),
 )
 
@@ -35,7 +42,7 @@ def set_values(client: Client, flags: Arguments) -> int:
     if len(flags.args) < 2:
         raise UsageError("expected a machine, and at least one KEY=VALUE")
     values = parse_pairs(flags.args[1:])
-    return _change(client, _find(client, flags.args[0]), values)
+    return _change(client, flags, _find(client, flags.args[0]), values)
 
 
 def remove(client: Client, flags: Arguments) -> int:
@@ -51,7 +58,7 @@ def remove(client: Client, flags: Arguments) -> int:
                 f"Machine {_label(machine)} has no metadata key {key}, so nothing was removed",
                 command="fleetctl list-machines",
             )
-    return _change(client, machine, dict.fromkeys(keys, ""))
+    return _change(client, flags, machine, dict.fromkeys(keys, ""))
 
 
 def parse_pairs(lists: Iterable[str]) -> dict[str, str]:
@@ -80,29 +87,48 @@ def _find(client: Client, text: str) -> Json:
     return named[0] if len(named) == 1 else find_machine(client, text)
 
 
-def _change(client: Client, machine: Json, values: Mapping[str, str]) -> int:
+def _change(client: Client, flags: Arguments, machine: Json, values: Mapping[str, str]) -> int:
     """Set or, with an empty value, remove keys. Print the metadata that the cluster then has."""
-    _warn_of_moves(client, machine["id"], {**machine.get("metadata", {}), **values})
+    leaving = _warn_of_moves(client, machine["id"], {**machine.get("metadata", {}), **values})
     client.change_metadata(machine["id"], values)
     now = find_machine(client, machine["id"]).get("metadata", {})
     if unchanged := [key for key, value in values.items() if now.get(key, "") != value]:
         raise FleetError(f"The server has not changed {unchanged[0]}", "try again")
     text = ",".join(f"{key}={value}" for key, value in sorted(now.items()))
     print(f"Machine {_label(machine)} has {f'the metadata {text}' if text else 'no metadata'}")
+    if leaving and not flags.no_block:
+        _await_first_steps(client, machine["id"], leaving)
+        waiting.for_moves(client, wait_of(flags), dict.fromkeys(leaving, machine["id"]))
     return 0
 
 
-def _warn_of_moves(client: Client, machine_id: str, new: Mapping[str, str]) -> None:
-    """Warn of the units that the `new` metadata drives off a machine, and of their downtime."""
+def _await_first_steps(client: Client, machine_id: str, names: Sequence[str]) -> None:
+    """Give the scheduler a moment to notice the new metadata, and to take the units away."""
+    deadline = waiting.Deadline(client, waiting.Wait(_NOTICE_ATTEMPTS))
+    for name in names:
+        while (client.unit(name) or {}).get("machineID") == machine_id and deadline.pause():
+            pass
+
+
+def _warn_of_moves(client: Client, machine_id: str, new: Mapping[str, str]) -> list[str]:
+    """Warn of the units that the `new` metadata drives off a machine, and return their names."""
+    leaving, states = list[str](), client.states()
+    with_volumes = {state["name"] for state in states if state.get("hasVolumes")}
     for unit in client.units():
-        if unit.get("machineID") == machine_id and not is_global(unit):
-            needed = requirements_of(unit).metadata
-            if any(new.get(key) not in needed[key] for key in needed):
-                warning = f"{unit['name']} leaves this machine, because of its MachineMetadata="
-                print(f"WARNING: {warning}", file=sys.stderr)
+        name, needed = unit["name"], requirements_of(unit)
+        fits = all(new.get(key) in values for key, values in needed.metadata.items())
+        if fits or unit.get("machineID") != machine_id:
+            continue
+        if needed.data is Data.LOCAL or name in with_volumes:
+            warning = f"{name} {STAYS_WITH_DATA}, against its MachineMetadata="
+        else:
+            warning = f"{name} leaves this machine, because of its MachineMetadata="
+            leaving.append(name)
+        print(f"WARNING: {warning}", file=sys.stderr)
     request = {"metadata": {key: value for key, value in new.items() if value}}
     for name, reason in client.preview(f"machines/{machine_id}/preview-metadata", request).items():
         print(interruption_warning(name, reason), file=sys.stderr)
+    return leaving
 
 
 def _label(machine: Json) -> str:

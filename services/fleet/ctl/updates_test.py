@@ -1,6 +1,7 @@
 """Metadata, updates and drains, with the real engine."""
 
 import asyncio
+import re
 import sys
 import threading
 import time
@@ -340,7 +341,7 @@ def test_an_older_cluster_is_drained_but_refuses_an_update(fleetctl, tmp_path, m
     if older == "server":
         testkit.serve_only(monkeypatch, lambda path: "update" not in path and "preview" not in path)
     else:
-        monkeypatch.setattr(leader, "MOVER", "")
+        monkeypatch.setattr(leader, "MARKERS", ())
         monkeypatch.setattr(leader, "pursue", lambda cluster: ())
         monkeypatch.setattr(goal_backend, "TAKEOVER_S", 0.0)
     (tmp_path / "a.service").write_text(OLD)
@@ -409,3 +410,53 @@ def test_a_machine_that_goes_down_is_not_called_drained(fleetctl, tmp_path, monk
     output = fleetctl(f"drain {label}", 1)
     assert "has gone down, so its units may still run there" in output
     assert "drained" not in output and "stays on" not in output
+
+
+def test_instances_are_updated_in_batches(fleetctl, tmp_path, hold):
+    (tmp_path / "a@.service").write_text(OLD)
+    fleetctl("start a@1 a@2 a@3")
+    (tmp_path / "a@.service").write_text(NEW)
+    assert "from 1 to 50" in fleetctl("start --replace --parallel 0 a@*", 1)
+    fleetctl("start --parallel 2 a@*", 2)
+    hold()
+    begin_update(fleetctl, "a@1 a@2 a@3 --parallel 2")
+    assert "now of a@1.service, a@2.service\n" in fleetctl("explain a@1")
+
+
+def test_a_sick_machine_is_not_held_against_a_version(fleetctl, tmp_path, monkeypatch):
+    (tmp_path / "a.service").write_text(OLD)
+    fleetctl("start a")
+    break_on(monkeypatch, lambda key, text: MACHINES[1].id in key)
+    (tmp_path / "a.service").write_text(NEW)
+    assert "10.0.0.3" in fleetctl("start --replace a")
+
+
+@pytest.mark.parametrize("command", ["drain 10.0.0.1", "metadata set m1 zone=b", "rebalance"])
+@pytest.mark.parametrize("cut_off", ["keep", "stop"])
+@pytest.mark.parametrize("sick", [(1,), (1, 2)])
+def test_a_move_ends_on_a_good_machine_or_fails(
+    fleetctl, tmp_path, monkeypatch, command, cut_off, sick
+):
+    text = f"{OLD}[X-Fleet]\nCutOff={cut_off}\nMachineMetadata=zone=a\n"
+    (tmp_path / "db@.service").write_text(text)
+    fleetctl("cordon 10.0.0.2 10.0.0.3")
+    fleetctl("start db@1 db@2" if command == "rebalance" else "start db@1")
+    fleetctl("uncordon 10.0.0.2 10.0.0.3")
+    break_on(monkeypatch, lambda key, text: any(MACHINES[n].id in key for n in sick))
+    output = fleetctl(command, 1 if 2 in sick else 0)
+    assert ("failed on" if 2 in sick else "db@1.service moved to 33333333") in output
+    wanted = f"10.0.0.{1 if 2 in sick else 3}"
+    while not re.search(rf"db@1.*{wanted}\s+active", fleetctl("list-units")):
+        time.sleep(0.05)
+
+
+def test_a_container_with_a_volume_stays_with_it(fleetctl):
+    assert "10.0.0.1" in fleetctl("run --image db --volume /srv/db:/data --metadata zone=a")
+    assert "stays with its data" in fleetctl("drain 10.0.0.1")
+    fleetctl("uncordon 10.0.0.1")
+    assert "stays with its data" in fleetctl("metadata set m1 zone=b")
+    fleetctl("destroy db")
+    fleetctl("run --image web")  # Now other machines have fewer units.
+    assert "10.0.0.1" in fleetctl("run --image db:2 --volume /data")
+    assert "--volume=fleet-db-data:/data" in fleetctl("cat db")
+    assert "moves without its data" in fleetctl("drain --force 10.0.0.1")

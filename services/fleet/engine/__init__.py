@@ -8,19 +8,21 @@
         ...
     explain(cluster, "web@1.service")
 
-The engine is the only part of fleet that moves units. The API only stores *goals*, which are
-drains, rolling updates and rebalancings, and `pursue` carries them out.
+The engine is the only part of fleet that moves units. Its record of a unit is a `Job`, and that of
+a machine is called a host. A *group* is a unit with those that `MachineOf=` ties to it, and
+*siblings* are the instances of one template.
 
 The parts, from top to bottom:
 
     leader         runs leader election and connects the core to the registry
     preview        predicts which units a goal would interrupt
     mover          advances the goals, using the next three
-    updates        replaces units one at a time, and rolls back if one fails
+    updates        replaces units in batches, and rolls back if one fails
     drains, rebalancing
                    empty a machine; spread the units evenly
     scheduler      turns the `services.fleet.events` into decisions
-    moves          the rules by which a running unit gets to another machine
+    handover       carries out a move, and ends it on a new machine or on the old one
+    moves          plans where and how a running unit gets to another machine
     explain        describes placements to users
     heap_freezer   shortens garbage collection pauses
     state          the state and its indexes

@@ -3,14 +3,13 @@
 The engine calls `advance` after each batch of events, until the machine is uncordoned. So a unit
 that fits nowhere else moves as soon as another machine has capacity. Global units are not moved.
 
-Units that `MachineOf=` ties together are a *group*, and move together. Each unit that is still on
-the machine is reported in one of three ways:
+Each unit that is still on the machine, or may have to return to it, is reported in one of three
+ways:
 
 - `MOVING`: its new copy is starting on another machine, or its old copy is stopping.
-- `WAITING`: an update or another move has to end first, such as that of a *sibling*, which is
-  another instance of the same template.
-- `STAYING`: it cannot move, for example because no other machine fits it or its new copy has
-  failed. In those two cases, a drain with `force` stops the unit instead.
+- `WAITING`: a job, an update or another move has to end first.
+- `STAYING`: it has local data, no other machine fits it, or it has failed on the others. A drain
+  with `force` moves or stops the unit instead.
 
 For example, machine A has `web@1`, `web@2`, and `db` with `MachineID=A`. The first pass starts
 `web@1` on B, lets `web@2` wait for it, and reports that `db` stays. A later pass moves `web@2`.
@@ -20,13 +19,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from services.fleet.engine import failures, moves
+from services.fleet.engine import failures, handover, moves
 from services.fleet.engine.moves import Move
 from services.fleet.engine.records import Job, MachineRecord
 from services.fleet.engine.scheduler import Scheduler
 from services.fleet.engine.state import SHORT_ID_LENGTH, Reservations
-from services.fleet.goals import DrainReport, Progress, RemainingUnit
-from services.fleet.model import CANNOT_STOP, CutOff, Drain
+from services.fleet.goals import STILL_RUNNING, DrainReport, Progress, RemainingUnit
+from services.fleet.model import CANNOT_STOP, Drain
 
 REASON = "its machine is being drained"
 
@@ -39,6 +38,9 @@ def advance(scheduler: Scheduler, host: MachineRecord, drain: Drain) -> DrainRep
         for job in [cluster.jobs[name] for name in sorted(host.jobs)]:
             if job.unit.name not in found and not job.unit.requirements.is_global:
                 found |= {unit.name: unit for unit in draining.advance(job)}
+    for name, job in host.departed.items():
+        if name not in found and moves.is_moving(cluster, job):
+            found[name] = RemainingUnit(name, Progress.MOVING, _arrival(job))
     # A machine may keep running a unit that the registry lacks, as after etcd was restored from an
     # older backup. The engine cannot move such a unit.
     for name in host.machine.kept:
@@ -76,12 +78,10 @@ class _Draining:
         group = moves.group_of(self._cluster, job)
         if busy := self._other_work(group):
             return _all(group, Progress.WAITING, busy)
-        single_writers = [job for job in group if job.unit.requirements.cut_off is CutOff.STAY]
-        if single_writers and self._drain.keep_single_writers:
-            return _all(
-                group, Progress.STAYING, f"{single_writers[0].unit.name} stays with its data"
-            )
-        move = moves.plan(self._cluster, job, self._host)
+        keeps_data = self._drain.keep_single_writers or not self._drain.force
+        if keeps_data and (reason := moves.reason_to_stay(self._cluster, group)):
+            return _all(group, Progress.STAYING, reason)
+        move = moves.plan(self._cluster, job, self._host, force=True)
         if isinstance(move, str):
             return self._without_target(group, move)
         return self._begin_or_wait(move)
@@ -106,7 +106,7 @@ class _Draining:
             for job in move.group:
                 self._reservations.add(move.target, job)
             return _all(move.group, Progress.WAITING, reason)
-        self._scheduler.begin(move, REASON)
+        handover.begin(self._scheduler, move, REASON)
         return _all(move.group, Progress.MOVING, f"it moves to {_short(move.target)}")
 
     def _reason_to_wait(self, move: Move) -> str:
@@ -126,14 +126,17 @@ class _Draining:
                 stops_first = job in move.stopping_first
                 if sibling := moves.awaited_sibling(self._cluster, job, until_up=stops_first):
                     return f"it waits until {sibling.unit.name} is up"
+        # An agent lets a running job finish before it stops it. One of base 2027-01-04 does so only
+        # for a timer's job, and an earlier one, which reports no `last_run` of timers, never does.
+        at_risk = [job for job in move.group if job.unit.requirements.run_once]
         for timer, job in moves.timer_jobs(move.group):
-            # Suppose that backup.service is running, started by backup.timer. A current agent
-            # lets the service finish before it stops it, but an older agent kills it. Only a
-            # current agent reports the timer's `last_run`, so without that, the move waits.
             timer_state = timer.states.get(self._host.machine.id)
-            may_kill = timer_state is not None and not timer_state.last_run
-            if may_kill and job.is_running_on(self._host) and not self._drain.force:
-                return f"{job.unit.name} is still running"
+            at_risk = [other for other in at_risk if other is not job]
+            if timer_state is not None and not timer_state.last_run:
+                at_risk.append(job)
+        for job in at_risk:
+            if job.is_running_on(self._host) and not self._drain.force:
+                return f"{job.unit.name} {STILL_RUNNING}"
         return ""
 
     def _without_target(self, group: list[Job], reason: str) -> list[RemainingUnit]:
@@ -163,32 +166,37 @@ class _Draining:
         name, state = job.unit.name, job.states.get(self._host.machine.id)
         if state is not None and state.cause.startswith(CANNOT_STOP):
             return RemainingUnit(name, Progress.STAYING, state.cause)
-        # A unit with `RunOnce=` may finish its run first. So may one without a start time in
-        # `since`, such as a timer's service. With `force`, the run is cut short.
-        may_finish = state is not None and (job.unit.requirements.run_once or not state.since)
+        # A job may finish its run first. A timer's service has no start time in `since`, and a
+        # oneshot service is activating while it runs. With `force`, the run is cut short.
+        may_finish = state is not None and (
+            job.unit.requirements.run_once or not state.since or state.active == "activating"
+        )
         if not (may_finish and job.is_running_on(self._host)):
             return RemainingUnit(name, Progress.MOVING, "it is stopping")
         if self._drain.force:
             self._scheduler.unassign(job, self._host, REASON)
-        return RemainingUnit(name, Progress.MOVING, f"{name} is still running")
+        return RemainingUnit(name, Progress.MOVING, f"{name} {STILL_RUNNING}")
 
     def _old_copy(self, job: Job) -> RemainingUnit:
         """Report on a copy that keeps running here until the new machine's copy is healthy."""
         name, holder = job.unit.name, job.holder
-        if holder is None:
-            return RemainingUnit(name, Progress.MOVING, "it waits for a machine")
-        failure = moves.failure_of(job, holder)
+        failure = holder and moves.failure_of(job, holder)
         if failure is None or name in self._cluster.updating:
-            reason = f"it is starting on {_short(holder)}"
-            state = job.states.get(holder.machine.id)
-            if cause := state and failures.cause(state):
-                reason += f": {cause}"
-            return RemainingUnit(name, Progress.MOVING, reason)
+            return RemainingUnit(name, Progress.MOVING, _arrival(job))
         reason = f"the new copy of {moves.describe(name, failure)}"
         # The new copy has failed. The old copy stays if it is healthy, unless the drain is forced.
         if self._drain.force or not job.is_serving(self._host):
             return self._force(job, reason)
         return RemainingUnit(name, Progress.STAYING, reason)
+
+
+def _arrival(job: Job) -> str:
+    """Say how far a unit has got on its new machine."""
+    if job.holder is None:
+        return "it waits for a machine"
+    state = job.states.get(job.holder.machine.id)
+    cause = state and failures.cause(state)
+    return f"it is starting on {_short(job.holder)}" + (f": {cause}" if cause else "")
 
 
 def _all(group: Sequence[Job], progress: Progress, reason: str) -> list[RemainingUnit]:

@@ -1,9 +1,4 @@
-"""Human-readable explanations of scheduling outcomes, for `fleetctl explain`.
-
-A *job* is a unit with its scheduling state. Its `holder` is the machine that owns the unit, or None
-if the unit is global or has no machine yet. Its `assignments` say, by machine ID, which state each
-machine has been told to give the unit. `cut_off` is the unit's setting for a machine that is down.
-"""
+"""Human-readable explanations of scheduling outcomes, for `fleetctl explain`."""
 
 from __future__ import annotations
 
@@ -34,8 +29,15 @@ def explain(cluster: ClusterState, name: str) -> tuple[str, ...]:
             return (f"{name} is waiting for {machine_id} to stop it",)
         if job.holder.alive:
             return (f"{name} is on {machine_id}: {job.reason or 'placed by a previous leader'}",)
-        if job.unit.requirements.cut_off is CutOff.STAY:
+        if job.unit.requirements.cut_off is CutOff.STAY or cluster.has_local_data(job):
             return (f"{name} stays on {machine_id}, which is down: it is only moved manually",)
+    if home := cluster.home_of(job):
+        reason = cluster.infeasible_reason(home, job) or "not the machine of its MachineOf="
+        return (
+            f"{name} waits for {home.machine.id[:SHORT_ID_LENGTH]}, which has its data: {reason}",
+            "to start without that data, set Data=disposable or MachineID=; or, while that machine"
+            " is down, unload the unit and start it again",
+        )
     return (
         f"{name} is waiting for a machine",
         *_unmet_dependencies(cluster, name),

@@ -3,9 +3,8 @@
 A new leader rebuilds its state from the registry. Each decision is guarded by the leader key, so a
 former leader cannot commit anything.
 
-A leader of an older release would ignore the drains and rolling updates that operators ask for. To
-tell the two apart, a leader of this release writes the leader key's value to a second key, `MOVER`.
-If this engine finds a leader that has not done so, it takes over at once.
+A leader of an older release would move units away from their data, or ignore goals altogether. If
+this engine finds a leader that has not written the `MARKERS`, it takes over at once.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ from services.fleet.metrics import Metrics
 from services.fleet.model import MIN_HEALTHY_S, Placement, Removal
 from services.fleet.registry import Guard, Registry, StoreError
 from services.fleet.registry.election import campaign
-from services.fleet.registry.goal_keys import LEADER, MOVER
+from services.fleet.registry.goal_keys import LEADER, MARKERS
 from services.fleet.registry.retry import Retry
 from services.fleet.scoped_tasks import TaskScope
 
@@ -66,7 +65,7 @@ class Engine:
         while True:
             try:
                 store = self._registry.store
-                await campaign(store, LEADER, self._machine_id, self._ttl, self._run_term, MOVER)
+                await campaign(store, LEADER, self._machine_id, self._ttl, self._run_term, MARKERS)
             except StoreError as error:
                 if retry.is_news(error):
                     log.warning("engine paused by a registry error: %s", error)

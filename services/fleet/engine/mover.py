@@ -17,7 +17,7 @@ KEEP_FINISHED_S = 3600.0
 
 def pursue(cluster: ClusterState) -> tuple[Decision | GoalDecision, ...]:
     """Return the decisions that bring the goals closer. Call it after each batch of events."""
-    if not (cluster.ready and (cluster.goals or cluster.drained)):
+    if not (cluster.ready and (cluster.goals or cluster.drained or cluster.unsaved_origins)):
         return ()
     scheduler, decisions = Scheduler(cluster), list[GoalDecision]()
 
@@ -31,15 +31,25 @@ def pursue(cluster: ClusterState) -> tuple[Decision | GoalDecision, ...]:
             cluster.decided[subject] = revision, decision
             decisions.append(decision)
 
+    def advance(goals: list[Goal]) -> None:
+        for goal in goals:
+            decide(goal.id, goal.revision, _advance(scheduler, goal))
+            scheduler.settle()  # Schedule the units that this step affects, before the next goal.
+
+    # Drains go before the goals, so that they get their turn between two steps of an update. The
+    # exception is a goal whose step has been decided, but has not been read back from etcd yet.
     cluster.index_updates()
-    for _, goal in sorted(cluster.goals.items()):
-        decide(goal.id, goal.revision, _advance(scheduler, goal))
-        scheduler.settle()  # Schedule the units that this step affects, before the next goal.
+    goals = [goal for _, goal in sorted(cluster.goals.items())]
+    revisions = {subject: revision for subject, (revision, _) in cluster.decided.items()}
+    in_step = {goal.id for goal in goals if revisions.get(goal.id) == goal.revision}
+    advance([goal for goal in goals if goal.id in in_step])
     for machine_id, host in cluster.drained.items():
         if drain := host.machine.drain:
             decide(machine_id, 0, drains.advance(scheduler, host, drain))
             scheduler.settle()
-    return *scheduler.decisions, *decisions
+    advance([goal for goal in goals if goal.id not in in_step])
+    origins, cluster.unsaved_origins = cluster.unsaved_origins, {}
+    return *origins.values(), *scheduler.decisions, *decisions
 
 
 def _advance(scheduler: Scheduler, goal: Goal) -> GoalDecision | None:

@@ -1,24 +1,18 @@
 """Plan how a running unit moves to another machine, for drains, rebalancing and updates.
 
-A `Job` is the engine's record of any unit, and its *holder* is the machine that owns the unit.
-
 The rules:
 
-1. Units that `MachineOf=` ties together form a *group*. A group moves as a whole, and only to a
-   machine that fits all of it.
-2. A unit starts on the new machine first, and its old copy runs until the whole group is healthy
-   there. If the new copy fails, the scheduler returns the group to the old machine.
-3. A unit stops first if it is down anyway, or if it must not run twice. The latter applies to units
-   with `CutOff=stop`, `CutOff=stay` or `RunOnce=`, and to timers and the units that they start. A
-   unit that names such a unit in `MachineOf=` stops first too.
-4. The instances of one template, which are called *siblings*, move one at a time.
+1. A group moves as a whole, and only to a machine that fits all of it.
+2. A group with local data does not move, unless the operator forces it.
+3. A unit starts on the new machine first, unless it is down anyway or must not run twice. The
+   latter applies to units with `CutOff=stop`, `CutOff=stay`, `RunOnce=` or local data, and to
+   timers and the units that they start. A unit that names such a unit in `MachineOf=` stops first
+   too.
+4. The instances of one template move one at a time.
 
 For example, `web@1.service`, its sidekick `announce@1.service`, and `report.timer` with
 `MachineOf=web@1.service` leave machine A. The two services start on B while A still serves. Once
 both are healthy, A stops all three, and the timer starts on B. `web@2.service` waits for that.
-
-A move needs no record of its own: it is a unit whose holder is B, and which still has an assignment
-on A. So any leader can finish it, even one of an older release.
 """
 
 from __future__ import annotations
@@ -31,12 +25,10 @@ from services.fleet.engine import failures
 from services.fleet.engine.explain import infeasible_reasons
 from services.fleet.engine.records import Job, MachineRecord
 from services.fleet.engine.state import SHORT_ID_LENGTH, ClusterState
-from services.fleet.goals import Failure
-from services.fleet.model import CANNOT_STOP, Health, JobState
+from services.fleet.goals import STAYS_WITH_DATA, Failure
+from services.fleet.model import CANNOT_STOP, CutOff, Data, Health, JobState
 from services.fleet.unit import timers
 
-START_TIMEOUT_S = 900.0
-"""A new copy that is not healthy after this time has failed. It may have to pull a large image."""
 MAX_ATTEMPTS = 3
 """A unit is tried on this many machines before it stays where it is."""
 
@@ -62,22 +54,54 @@ def group_of(cluster: ClusterState, job: Job) -> list[Job]:
         followers = cluster.followers.get(member.unit.name, ())
         for name in (*member.unit.requirements.machine_of, *followers):
             peer = cluster.jobs.get(name)
-            if peer and peer.holder is job.holder and peer.is_placed and peer not in group:
-                group.append(peer)
+            if peer and peer.holder is job.holder and peer not in group:
+                has_lost_machine = peer.holder is not None and not peer.holder.alive
+                if peer.is_placed or has_lost_machine:
+                    group.append(peer)
     return group
 
 
 def plan(
-    cluster: ClusterState, job: Job, source: MachineRecord, target: MachineRecord | None = None
+    cluster: ClusterState,
+    job: Job,
+    source: MachineRecord,
+    target: MachineRecord | None = None,
+    *,
+    force: bool = False,
 ) -> Move | str:
     """Return the move of a unit's group to `target` or the best machine, or why there is none."""
     group = group_of(cluster, job)
-    found = _find_target(cluster, group, source, target)
-    if isinstance(found, str):
-        return found
+    if not force and (reason := reason_to_stay(cluster, group)):
+        return reason
+    found = find_target(cluster, group, source, target)
+    return found if isinstance(found, str) else between(cluster, group, source, found)
+
+
+def between(
+    cluster: ClusterState, group: list[Job], source: MachineRecord, target: MachineRecord
+) -> Move:
     stopping = _stopping_first(cluster, group, source)
     starting = tuple(member for member in group if member not in stopping)
-    return Move(source, found, starting, tuple(stopping))
+    return Move(source, target, starting, tuple(stopping))
+
+
+def reason_to_stay(cluster: ClusterState, group: list[Job]) -> str:
+    """Return which unit's data holds a group on its machine, or "" if none does."""
+    names = (job.unit.name for job in group if cluster.has_local_data(job))
+    return next((f"{name} {STAYS_WITH_DATA}" for name in names), "")
+
+
+def waits_for_machine(cluster: ClusterState, job: Job) -> bool:
+    """Return whether a unit whose holder is down waits for it, and does not start elsewhere.
+
+    Local data holds a hand-written unit only while the machine is drained, as for a reboot.
+    """
+    requirements = job.unit.requirements
+    has_volumes = requirements.data is Data.AS_IMAGE and cluster.has_local_data(job)
+    if requirements.cut_off is CutOff.STAY or has_volumes:
+        return True
+    is_drained = job.holder is not None and job.holder.machine.drain is not None
+    return is_drained and bool(reason_to_stay(cluster, group_of(cluster, job)))
 
 
 def interruption(move: Move, job: Job) -> str:
@@ -105,7 +129,9 @@ def awaited_sibling(cluster: ClusterState, job: Job, *, until_up: bool = False) 
 
 
 def is_moving(cluster: ClusterState, job: Job) -> bool:
-    """Return whether an old copy of a unit is stopping, or waits for the new copy to be healthy."""
+    """Return whether an old copy of a unit is stopping, or a new copy has yet to get healthy."""
+    if job.source is not None and (job.holder.alive if job.holder else job.pending_key is None):
+        return True
     if job.holder is None or not job.holder.alive or not job.should_be_scheduled:
         return False
     if any(_is_stopping(job, host) for host in cluster.hosts_of(job)):
@@ -190,6 +216,7 @@ def _stopping_first(cluster: ClusterState, group: list[Job], source: MachineReco
             or job.assignments[source.machine.id].exclusive
             or job.unit.requirements.run_once
             or job.unit.name in cluster.keepers
+            or cluster.has_local_data(job)
         )
         is_timed = timers.is_timer(job.unit.name) or job in started_by_timers
         # A unit counts as down only if its machine has reported a state. A machine that has just
@@ -211,15 +238,16 @@ def _stopping_first(cluster: ClusterState, group: list[Job], source: MachineReco
     return sorted(stopping, key=lambda job: not timers.is_timer(job.unit.name))
 
 
-def _find_target(
-    cluster: ClusterState, group: list[Job], source: MachineRecord, wanted: MachineRecord | None
+def find_target(
+    cluster: ClusterState,
+    group: list[Job],
+    source: MachineRecord,
+    wanted: MachineRecord | None = None,
 ) -> MachineRecord | str:
     """Return a machine that fits the whole group, or the reason why there is none.
 
-    `wanted` limits the choice to one machine. A *pin* is a machine on which a unit has to be,
-    because of `MachineID=`, or of `MachineOf=` with a unit outside the group. A pin overrides
-    `wanted`. The group cannot move if it is pinned to `source`, to an unknown machine, or to two
-    different machines.
+    `wanted` limits the choice to one machine. `MachineID=`, or `MachineOf=` with a unit outside the
+    group, pins the group to a machine, and overrides `wanted`.
 
     A machine is not tried if it still has a copy of one of the units, or if an earlier move to it
     has failed. After failures on `MAX_ATTEMPTS` machines, no further machine is tried. If a move
@@ -230,6 +258,7 @@ def _find_target(
         return pins.get(source) or next(iter(pins.values()))
     failed = {machine_id: why for job in group for machine_id, why in job.failed_moves.items()}
     taken = {*failed, *(machine_id for job in group for machine_id in job.assignments)}
+    taken |= {job.source.machine.id for job in group if job.source}
     if len(failed) < MAX_ATTEMPTS:
         required = next(iter(pins), wanted)
         hosts = (required,) if required else _candidates(cluster, group, source, taken)
@@ -245,6 +274,15 @@ def _find_target(
     if details := infeasible_reasons(cluster, hardest):
         reason += f": {', '.join(details)}"
     return reason
+
+
+def can_return(cluster: ClusterState, job: Job, source: MachineRecord) -> bool:
+    """Return whether a unit can run on the machine that it has left, even against a cordon."""
+    if not source.alive or source.machine.id in job.failed_moves:
+        return False
+    if not cluster.scheduling_class(job).matches_metadata(source.machine.metadata):
+        return bool(job.failed_moves)  # Otherwise it would be evicted again.
+    return source.machine.cordoned or not cluster.infeasible_reason(source, job)
 
 
 def _pins(cluster: ClusterState, group: list[Job]) -> Iterator[tuple[MachineRecord | None, str]]:

@@ -6,7 +6,7 @@ from services.fleet.engine import pursue, step
 from services.fleet.engine.testkit import Harness, machine, moves, unit
 from services.fleet.events import GoalSet, MachineSet, StateSet, UnitSet
 from services.fleet.goals import Progress, Rebalance
-from services.fleet.model import Affinity, CutOff, Drain, JobState, Resources, UnitState
+from services.fleet.model import Affinity, CutOff, Data, Drain, JobState, Resources, UnitState
 
 
 def running(harness, *units):
@@ -45,7 +45,7 @@ def test_a_failed_move_tries_the_other_machines_and_then_names_the_cause():
     harness, web = Harness(machine("a"), machine("b"), machine("c")), unit("web")
     running(harness, web)
     assert drain(harness, "a") == ["web>b"]
-    assert fail(harness, web, "b") == ["web>a", "web<b", "web>c"]
+    assert fail(harness, web, "b") == ["web>c", "web<b"]
     assert fail(harness, web, "c") == ["web>a", "web<c"]
     reason = "the new copy of web.service failed on c"
     assert left(harness, "a", Progress.STAYING) == {"web": reason}
@@ -101,10 +101,10 @@ def test_units_stay_if_their_group_has_nowhere_to_go():
         unit("main"),
         unit("side", machine_of=("main.service",), metadata={"disk": "ssd"}),
         unit("pinned", machine="a"),
-        unit("db", cut_off=CutOff.STAY),
+        unit("db", cut_off=CutOff.STAY, data=Data.LOCAL),
     )
     harness.send(MachineSet(machine("b", Resources(cpu=3))))
-    assert drain(harness, "a", keep_single_writers=True) == ["big@1>b"]
+    assert drain(harness, "a") == ["big@1>b"]
     found = left(harness, "a", Progress.STAYING)
     assert sorted(found) == ["big@2", "db", "main", "pinned", "side"]
     assert "1 machine without 2 free CPUs" in found["big@2"]
@@ -177,7 +177,7 @@ def planned(harness):
 def test_rebalance_moves_only_what_gains_from_it():
     harness = Harness(machine("a", disk="ssd"))
     harness.submit(
-        unit("a-db", cut_off=CutOff.STAY),
+        unit("a-db", cut_off=CutOff.STAY, data=Data.LOCAL),
         unit("b-ssd", metadata={"disk": "ssd"}),
         unit("c"),
         unit("d"),

@@ -53,6 +53,8 @@ def _of_metadata(view: ClusterState, intent: MetadataRequest) -> dict[str, str]:
         for job in held:
             if job.unit.name in found or not Scheduler(view).eviction_reason(job, host):
                 continue
+            if moves.reason_to_stay(view, moves.group_of(view, job)):
+                continue
             move = moves.plan(view, job, host)
             for member in moves.group_of(view, job):
                 if isinstance(move, str):

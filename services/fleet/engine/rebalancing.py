@@ -6,7 +6,7 @@ The plan is made once, and stored in the `Rebalance` goal. It has two parts:
 2. A machine with more units than the average, rounded up, gives units to machines that have at
    least two fewer. Such a move never undoes the first part.
 
-Units with `MachineID=` or `CutOff=stay`, and those that `MachineOf=` ties together, do not move.
+Units with `MachineID=` or local data, and those that `MachineOf=` ties together, do not move.
 Cordoned machines neither give nor take units.
 
 For example, A has `web@1`, `web@2`, `api` and `cache`, and B is empty. The first part moves `web@1`
@@ -17,13 +17,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from services.fleet.engine import moves
+from services.fleet.engine import handover, moves
 from services.fleet.engine.moves import Move
 from services.fleet.engine.records import Job, MachineRecord
 from services.fleet.engine.scheduler import Scheduler
 from services.fleet.engine.state import ClusterState, Reservations
 from services.fleet.goals import GoalChange, PlannedMove, Rebalance
-from services.fleet.model import CutOff
 
 MAX_MOVES = 2000
 """The limit for one rebalancing, whose plan has to fit into one key."""
@@ -83,11 +82,13 @@ def _advance_move(scheduler: Scheduler, planned: PlannedMove) -> bool:
         return True
     if job.holder is not source or not job.is_placed:  # It has moved, or has lost its machine.
         return False
+    if job.failed_moves:  # It has come back.
+        return False
     move = moves.plan(cluster, job, source, cluster.host(planned.target))
     if isinstance(move, str):  # The move has become impossible.
         return False
     if not moves.awaited_sibling(cluster, job, until_up=bool(move.stopping_first)):
-        scheduler.begin(move, planned.reason)
+        handover.begin(scheduler, move, planned.reason)
     return True
 
 
@@ -136,8 +137,8 @@ class _Planner:
         requirements = job.unit.requirements
         has_followers = bool(self._cluster.followers.get(job.unit.name))
         is_tied = requirements.machine or requirements.machine_of or has_followers
-        is_settled = job.is_placed and len(job.assignments) == 1
-        return is_settled and not is_tied and requirements.cut_off is not CutOff.STAY
+        is_settled = job.is_placed and len(job.assignments) == 1 and not job.source
+        return is_settled and not is_tied and not self._cluster.has_local_data(job)
 
     def _evens_out(self, job: Job, move: Move) -> bool:
         """Return whether a move evens out the numbers of units, and keeps instances apart.

@@ -1,9 +1,4 @@
-"""The scheduler's records: `MachineRecord` for a machine, or host, and `Job` for a unit.
-
-An *assignment* tells one machine to load or run a unit. A unit that is moving has two, and a global
-unit has one for each machine that it fits. A machine *releases* its assignment when it has been
-told to, and has stopped the unit.
-"""
+"""The scheduler's records: `MachineRecord` for a machine, or host, and `Job` for a unit."""
 
 from __future__ import annotations
 
@@ -93,6 +88,8 @@ class MachineRecord:
     """For each template, the number of its instances on this host."""
     interruptions: dict[str, str] = field(default_factory=dict)
     """For each unit that the machine's current drain takes down during its move, the reason."""
+    departed: dict[str, Job] = field(default_factory=dict)
+    """The units that have this machine as their `source`, by name."""
 
     def instances_of(self, job: Job) -> int:
         """Return the number of instances of a unit's template here, which may include the unit."""
@@ -206,6 +203,8 @@ class Job:
     """Why the unit got its latest assignment, in the words that users are shown."""
     destination: MachineRecord | None = None
     """The machine on which the unit is to start once it has stopped on its current one."""
+    source: MachineRecord | None = None
+    """The machine on which the unit has stopped for a move, until that move has ended."""
     failed_moves: dict[str, str] = field(default_factory=dict)
     """Why a move to each machine has failed, by machine ID. A new request to move clears it."""
 

@@ -1,31 +1,23 @@
 """The scheduler's state machine, which turns one event into placement and removal decisions.
 
-A `Job` is the engine's record of a unit. An *assignment* tells one machine to load or run the unit.
-During a move, two machines have one, and the *holder* is the one that owns the unit. A *goal* is a
-drain, an update or a rebalancing that an operator has asked for.
-
-A unit's `CutOff` policy says what happens when its machine loses contact with etcd. With `KEEP`,
-the unit keeps running, and a second copy may start elsewhere. With `STOP`, the machine stops the
-unit before it is rescheduled. With `STAY`, the unit keeps running and is not rescheduled. A unit
-with `STOP` or `STAY` is *exclusive*: it must never run twice.
-
 The rules, in order of priority:
 
 1. A healthy unit is not moved, unless a goal or its own requirements demand it. A new leader that
    reads a converged registry makes no decisions.
 2. A unit has one holder. The holder changes when it has stopped and released the unit, when it has
-   gone down, or when a move starts the unit on another machine first. In a move, the old copy runs
-   until the new copy is healthy. If the new copy fails, the old machine becomes the holder again.
-3. The units of a machine that goes down are rescheduled at once, except with `CutOff.STAY`. With
-   `CutOff.KEEP`, the old assignment remains until the unit runs elsewhere, so a machine that
-   returns before then keeps running the unit without interruption.
-4. Units with `MachineOf=` follow the unit that they name. Together they are a *group*.
+   gone down, or when a move starts the unit on another machine first.
+3. The units of a machine that goes down are rescheduled at once, unless they wait for it; see
+   `moves.waits_for_machine`. With `CutOff.KEEP`, the old assignment remains until the unit runs
+   elsewhere, so a machine that returns before then keeps running the unit without interruption.
+4. Units with `MachineOf=` follow the unit that they name.
 5. A new version of a unit starts on another feasible machine, and the old version runs until the
-   new one is healthy. Pinned units and exclusive units are updated in place.
+   new one is healthy. A unit that cannot move, or must not run twice, is updated in place.
 6. A unit with `After=` is only loaded until its dependencies have started or failed. Once it has
    been launched, its dependencies no longer affect it.
 7. If a machine has kept a unit running while the registry was lost, the unit is placed there.
    `cluster.keepers` has that machine for each such unit.
+8. A unit that is unloaded or destroyed, and then started again, returns to its local data. Only
+   if that machine is down when the unit is unloaded or destroyed, the data is given up.
 
 For example, `web.service` runs on A, and a `UnitSet` brings a new version. That gives a `Placement`
 on B, which becomes the holder. B reports the unit as active with a `StateSet`, which sets a timer.
@@ -39,7 +31,7 @@ from collections import deque
 from collections.abc import Iterable
 from dataclasses import replace
 
-from services.fleet.engine import moves
+from services.fleet.engine import handover, moves
 from services.fleet.engine.failures import UP
 from services.fleet.engine.moves import Move
 from services.fleet.engine.records import Job, MachineRecord
@@ -48,6 +40,7 @@ from services.fleet.engine.state import SHORT_ID_LENGTH, ClusterState
 from services.fleet.events import (
     AssignmentsObserved,
     DeadlinePassed,
+    DrainOfDownMachine,
     Event,
     GoalGone,
     GoalSet,
@@ -60,10 +53,20 @@ from services.fleet.events import (
     UnitReleased,
     UnitSet,
 )
-from services.fleet.goals import Failure
-from services.fleet.model import Assignment, CutOff, JobState, Placement, Removal, Unit, UnitState
+from services.fleet.goals import Origin
+from services.fleet.model import (
+    Assignment,
+    Data,
+    JobState,
+    Outcome,
+    Placement,
+    Removal,
+    Unit,
+    UnitState,
+)
 
 Decision = Placement | Removal
+_WRONG_METADATA = "the machine does not match its MachineMetadata="
 
 
 def step(cluster: ClusterState, event: Event) -> tuple[Decision, ...]:
@@ -94,6 +97,7 @@ class Scheduler:
                 if name in self.cluster.jobs:
                     job = self.cluster.jobs[name]
                     job.gone = True
+                    self.give_up_lost_data(job)
                     self.queue.append(job)
             case MachineSet(machine):
                 self.on_machine_up(self.cluster.set_machine(machine))
@@ -116,6 +120,10 @@ class Scheduler:
                 self.cluster.pass_deadline(event)
                 if subject in self.cluster.jobs:
                     self.enqueue([subject])
+            case DrainOfDownMachine():
+                self.on_drain_of_down_machine(event)
+            case Origin():
+                self.cluster.restore_origin(event)
             case Ready():
                 self.cluster.ready = True
                 self.queue.extend(self.cluster.jobs.values())
@@ -148,7 +156,10 @@ class Scheduler:
         else:
             self.cluster.clear_pending(job)
             if unit.contents != job.unit.contents:
-                job.failed_moves.clear()
+                for member in moves.group_of(self.cluster, job):
+                    member.failed_moves.clear()
+            if unit.desired is JobState.INACTIVE and job.should_be_scheduled:
+                self.give_up_lost_data(job)
             if unit.requirements != job.unit.requirements:
                 for machine_id in job.assignments:
                     self.mark_freed(self.cluster.hosts[machine_id])
@@ -158,6 +169,17 @@ class Scheduler:
         self.enqueue(self.cluster.pending.get(unit.name, ()))
         self.enqueue_successors(job)
         return job
+
+    def give_up_lost_data(self, job: Job) -> None:
+        home = self.cluster.homes.get(job.unit.name)
+        if home is not None and not home.alive:
+            self.cluster.set_home(job, None)
+
+    def on_drain_of_down_machine(self, event: DrainOfDownMachine) -> None:
+        if event.drain or event.machine_id in self.cluster.drained:
+            host = self.cluster.host(event.machine_id)
+            self.cluster.set_drain(host, event.drain)
+            self.enqueue(host.jobs)
 
     def on_machine_up(self, host: MachineRecord) -> None:
         self.enqueue(host.jobs)
@@ -241,9 +263,18 @@ class Scheduler:
         if job.rollout is not None:
             if state.machine in job.rollout.in_progress and self.check_healthy(job, state.machine):
                 self.on_rollout_healthy(job, job.rollout, state.machine)
-        elif len(job.assignments) > 1 and not job.unit.requirements.is_global:
+        elif job.source or (len(job.assignments) > 1 and not job.unit.requirements.is_global):
             self.queue.append(job)
+        if job.unit.requirements.data and job.holder is host:
+            self.note_data(job, host, state)
         self.enqueue_successors(job)
+
+    def note_data(self, job: Job, host: MachineRecord, state: UnitState) -> None:
+        """Record where a unit's data is, once the unit has run there."""
+        data = job.unit.requirements.data
+        if state.active in UP or state.outcome is Outcome.FINISHED:
+            has_data = data is Data.LOCAL or (data is Data.AS_IMAGE and state.has_volumes)
+            self.cluster.set_home(job, host if has_data else None)
 
     def on_health_timer(self, event: HealthTimerFired) -> None:
         """Count a copy as healthy if it still works, and has not restarted meanwhile."""
@@ -286,17 +317,20 @@ class Scheduler:
             return  # The job was removed while it waited in the queue.
         if not job.should_be_scheduled:
             cluster.clear_pending(job)
+            cluster.set_source(job, None)
+            job.destination = None
             for machine_id in list(job.assignments):
                 self.unassign(job, cluster.hosts[machine_id], "it is inactive or destroyed")
             if job.gone and not job.assignments:
                 cluster.remove_job(job)
         elif job.unit.requirements.is_global:
+            cluster.set_source(job, None)
             self.reconcile_global(job)
         elif job.holder is None:
             self.schedule(job)
         elif job.holder.alive:
             self.reconcile_placed(job, job.holder)
-        elif job.unit.requirements.cut_off is not CutOff.STAY:
+        elif not moves.waits_for_machine(cluster, job):
             self.schedule(job)
 
     def reconcile_placed(self, job: Job, host: MachineRecord) -> None:
@@ -305,7 +339,12 @@ class Scheduler:
         machine_id = host.machine.id
         assignment = job.assignments.get(machine_id)
         if assignment is None or assignment.desired is JobState.INACTIVE:
+            state = job.states.get(machine_id)
+            if state and state.since and job.unit.desired is JobState.LOADED:
+                self.unassign(job, host, "it was stopped")  # A running job need not finish.
             return  # Reconciled again once the machine has released the unit.
+        if job.source is host:  # It has returned, which ends its move.
+            self.cluster.set_source(job, None)
         is_outdated = assignment.hash != job.unit.hash
         if is_outdated and self.start_replacement(job, host, assignment):
             return
@@ -317,42 +356,37 @@ class Scheduler:
             is_updating = is_outdated and job.unit.name in self.cluster.updating
             # In place of a move, `moves.plan` returns a string that says why there is none.
             will_roll_back = is_updating and isinstance(moves.plan(self.cluster, job, host), str)
-            if not will_roll_back:
-                self.evict(job, host, reason)
-            return
+            if will_roll_back or self.evict(job, host, reason):
+                return
         wanted, _ = self.assignment_for(job, machine_id)
         if assignment != wanted:
             self.assign(job, host, job.reason or "it is already running there", previous=host)
-        if len(job.assignments) > 1:
-            self.end_overlap(job, host)
+        if job.source or len(job.assignments) > 1:
+            handover.follow(self, job, host)
 
     # Moves
 
-    def begin(self, move: Move, reason: str) -> None:
-        """Begin a move: place the units that start first, and stop those that stop first.
+    def evict(self, job: Job, host: MachineRecord, reason: str) -> bool:
+        """Take a unit off a machine that it should not be on. Return False if it stays after all.
 
-        There is one exception. Suppose that `web` starts first, and `report.timer` with
-        `MachineOf=web` stops first. The timer is not stopped yet, because the new copy of `web` may
-        still fail, and the move would then be undone. It is stopped along with the old `web`.
+        A unit stays against the machine's metadata if its data is there, or if it has failed on the
+        other machines. `MachineID=` names a machine, and so moves a unit even away from its data.
         """
-        source = move.source.machine.id[:SHORT_ID_LENGTH]
-        for job in move.starting_first:
-            self.place(job, move.target, f"it has moved from {source}: {reason}")
-        starting = {job.unit.name for job in move.starting_first}
-        for job in move.stopping_first:
-            job.destination = move.target
-            is_main = not job.unit.requirements.machine_of
-            if is_main or not starting:
-                self.unassign(job, move.source, reason, graceful=True)
-
-    def evict(self, job: Job, host: MachineRecord, reason: str) -> None:
-        """Take a unit off a machine on which it may not stay. If possible, start a copy first."""
-        if job.holder is host and job.is_serving(host):
-            move = moves.plan(self.cluster, job, host)
-            if isinstance(move, Move) and job in move.starting_first:
-                self.begin(move, reason)
-                return
+        cluster, requirements = self.cluster, job.unit.requirements
+        if job.holder is host and job.is_placed:
+            move = moves.plan(cluster, job, host, force=bool(requirements.machine))
+            if isinstance(move, str):
+                has_data = moves.reason_to_stay(cluster, moves.group_of(cluster, job))
+                if (has_data or job.failed_moves) and reason == _WRONG_METADATA:
+                    return False
+            else:
+                starts_first = job in move.starting_first
+                is_follower = bool(requirements.machine_of)
+                if (starts_first and job.is_serving(host)) or not (starts_first or is_follower):
+                    handover.begin(self, move, reason)
+                    return True
         self.unassign(job, host, reason, graceful=True)
+        return True
 
     def start_replacement(self, job: Job, host: MachineRecord, assignment: Assignment) -> bool:
         """Start a unit's new version on another machine while the old version keeps running.
@@ -374,14 +408,13 @@ class Scheduler:
             found = job.assignments[other.machine.id]
             if (found.hash, found.desired) == (target.hash, target.desired):
                 self.place(job, other, "it kept running there")
-                self.queue.append(job)
                 return True
         if moves.old_hosts(self.cluster, job) or state is None or state.active not in UP:
             return False
         move = self.plan_update(job, host)
         if isinstance(move, str):
             return False
-        self.begin(move, "the new version starts while the old one runs")
+        handover.begin(self, move, "the new version starts while the old one runs")
         return True
 
     def plan_update(self, job: Job, host: MachineRecord) -> Move | str:
@@ -406,88 +439,8 @@ class Scheduler:
         for other in moves.old_hosts(self.cluster, job):
             if all(self.current_host(peer) is other for peer in job.unit.requirements.machine_of):
                 self.place(job, other, "it kept running there")
-                self.queue.append(job)
                 return True
         return False
-
-    def end_overlap(self, job: Job, host: MachineRecord) -> None:
-        """Stop a group's old copies once the new ones are healthy, or go back if one has failed."""
-        machine_id = host.machine.id
-        group = [
-            member for member in moves.group_of(self.cluster, job) if len(member.assignments) > 1
-        ]
-        launched = [member for member in group if member.unit.desired is JobState.LAUNCHED]
-        not_yet_healthy = [
-            member for member in launched if not self.check_healthy(member, machine_id)
-        ]
-        if not_yet_healthy:
-            self.go_back_on_failure(group, not_yet_healthy, host)
-        else:
-            self.stop_old_copies(group, host)
-
-    def stop_old_copies(self, group: list[Job], host: MachineRecord) -> None:
-        reason = f"it runs on {host.machine.id[:SHORT_ID_LENGTH]}"
-        for member in group:
-            self.cluster.clear_deadline(member.unit.name)
-            # This also runs after a move from A to B has failed, and the unit has gone back to A.
-            # B has then been told to release the unit, so it is not among the `old_hosts`. The
-            # failure on B must be remembered, so that the unit is not sent there again.
-            if moves.old_hosts(self.cluster, member):
-                member.failed_moves.clear()
-            for other in self.cluster.hosts_of(member):
-                if other is not host:
-                    self.unassign(member, other, reason, graceful=True)
-
-    def go_back_on_failure(
-        self, group: list[Job], not_yet_healthy: list[Job], host: MachineRecord
-    ) -> None:
-        """Decide whether a group whose new copies on `host` are not all healthy goes back.
-
-        If the new copies have another version than the old ones, the move belongs to an update. The
-        update does its own rollback, so nothing is decided here. In any other move, for a new copy
-        that is not healthy:
-
-        - If it has failed and its old copy is healthy, the group goes back.
-        - If it has failed and its old copy is down too, the move waits, because either may recover.
-        - Once the move's deadline has passed, the group goes back in any case, so that the move
-          ends.
-
-        The exception is a group with a unit that is healthy on `host`, but not on the old machine.
-        Going back would take that unit down. Such a group waits until the deadline, and then stays
-        on `host`.
-        """
-        if not all(member.has_one_version for member in group):
-            return
-        machine_id = host.machine.id
-        for job in not_yet_healthy:
-            old_hosts = moves.old_hosts(self.cluster, job)
-            if not old_hosts:
-                continue
-            old = next(filter(job.is_serving, old_hosts), old_hosts[0])
-            is_overdue = self.cluster.is_overdue(job.unit.name, machine_id, moves.START_TIMEOUT_S)
-            failure = moves.failure_of(job, host)
-            if not (is_overdue or (failure and job.is_serving(old))):
-                continue
-            would_lose_copy = any(
-                member.is_serving(host) and not member.is_serving(old) for member in group
-            )
-            if not would_lose_copy:
-                failure = failure or Failure("did not come up in time", machine_id)
-                reason = f"the new copy of {moves.describe(job.unit.name, failure)}"
-                self.go_back(group, host, old, reason)
-                return
-            if is_overdue:
-                self.stop_old_copies(group, host)
-                return
-
-    def go_back(
-        self, group: list[Job], host: MachineRecord, old: MachineRecord, reason: str
-    ) -> None:
-        """Make `old` the holder of a group again, and stop the new copies on `host`."""
-        for member in [job for job in group if job.is_wanted_on(old)]:
-            member.failed_moves[host.machine.id] = reason
-            self.place(member, old, f"it kept running there, because {reason}")
-            self.unassign(member, host, reason)
 
     # Global units
 
@@ -559,7 +512,7 @@ class Scheduler:
         if requirements.machine and self.cluster.find_host(requirements.machine) is not host:
             return f"it requires MachineID={requirements.machine}"
         if not self.cluster.scheduling_class(job).matches_metadata(host.machine.metadata):
-            return "the machine does not match its MachineMetadata="
+            return _WRONG_METADATA
         for name in requirements.machine_of:
             peer = self.cluster.jobs.get(name)
             # Suppose that this unit has `MachineOf=web`, and web is moving from A to B, so that it
@@ -589,8 +542,8 @@ class Scheduler:
         2. A machine has kept the unit running while the registry was lost (rule 7).
         3. The unit and a placed unit name each other in `Replaces=`. The unit waits, because the
            two would evict each other forever.
-        4. `MachineID=` or `MachineOf=` pins the unit.
-        5. A move has stopped the unit, and its `destination` still fits.
+        4. `MachineID=`, `MachineOf=` or local data pins the unit.
+        5. A move has stopped the unit, and a machine is left for that move.
         6. The unit goes to the best machine, or waits for one.
         """
         cluster, requirements = self.cluster, job.unit.requirements
@@ -609,14 +562,14 @@ class Scheduler:
         if mutual_replacement := cluster.mutual_replacement(job):
             cluster.set_pending(job, mutual_replacement)
             return
-        if requirements.machine or requirements.machine_of:
-            self.schedule_pinned(job)
+        # A unit that still has a holder is failing over, and one with a source was forced to move.
+        may_go_home = cluster.homes and not (job.holder or job.source or requirements.machine)
+        home = cluster.home_of(job) if may_go_home else None
+        if requirements.machine or requirements.machine_of or home:
+            self.schedule_pinned(job, home)
             return
-        if job.destination is not None:
-            destination, job.destination = job.destination, None
-            if not cluster.infeasible_reason(destination, job):
-                self.place(job, destination, "it was moved there")
-                return
+        if (job.destination or job.source) and self.continue_move(job):
+            return
         best = cluster.best_host(job)
         if best is None:
             # Units with the same requirements share a queue; see `retry_pending_on`.
@@ -627,10 +580,29 @@ class Scheduler:
         strategy = "most loaded" if requirements.pack else "least loaded"
         self.place(job, host, f"{strategy} of {candidates} eligible machines")
 
-    def schedule_pinned(self, job: Job) -> None:
-        """Place a unit that is pinned by `MachineID=` or `MachineOf=`."""
+    def continue_move(self, job: Job) -> bool:
+        """Place a unit that has stopped for a move. Return False if no machine is left for that."""
+        cluster, source, target = self.cluster, job.source, job.destination
+        job.destination = None
+        if target is None or target is source or cluster.infeasible_reason(target, job):
+            found = moves.find_target(cluster, [job], source) if source else ""
+            target = None if isinstance(found, str) or target is source else found
+        if target is not None:
+            self.place(job, target, "it was moved there")
+        elif source is not None and moves.can_return(cluster, job, source):
+            failure = next(reversed(job.failed_moves.values()), "no other machine fits it")
+            self.place(job, source, f"it has returned there, because {failure}")
+        else:
+            cluster.set_source(job, None)
+            return False
+        return True
+
+    def schedule_pinned(self, job: Job, home: MachineRecord | None) -> None:
+        """Place a unit that is pinned by `MachineID=`, by `MachineOf=`, or by its data."""
         cluster, requirements = self.cluster, job.unit.requirements
         hosts = {self.current_host(peer) for peer in requirements.machine_of}
+        if home is not None:
+            hosts.add(home)
         if requirements.machine:
             hosts.add(cluster.find_host(requirements.machine))
         host = hosts.pop()
@@ -638,11 +610,16 @@ class Scheduler:
         if pins_disagree or host is None:
             # The unit is retried when a peer moves, or when the machine with this ID joins.
             cluster.set_pending(job, requirements.machine[:SHORT_ID_LENGTH])
-        elif cluster.infeasible_reason(host, job):
+            return
+        is_returning = host is job.source and moves.can_return(cluster, job, host)
+        if cluster.infeasible_reason(host, job) and not is_returning:
             cluster.set_pending(job, host.machine.id[:SHORT_ID_LENGTH])
+            return
+        job.destination = None
+        if peers := ", ".join(requirements.machine_of):
+            self.place(job, host, f"colocated with {peers}")
         else:
-            peers = ", ".join(requirements.machine_of)
-            self.place(job, host, f"colocated with {peers}" if peers else "pinned by MachineID=")
+            self.place(job, host, "its data is there" if home else "pinned by MachineID=")
 
     def place(self, job: Job, host: MachineRecord, reason: str) -> None:
         """Make `host` the holder of a unit, and evict the units that it replaces there."""
@@ -656,7 +633,10 @@ class Scheduler:
         job.holder = host
         self.assign(job, host, reason, previous)
         for other in self.replaced_jobs(job, host):
+            other.failed_moves.clear()
             self.evict(other, host, f"it is replaced by {job.unit.name}")
+        if job.source or len(job.assignments) > 1:
+            self.queue.append(job)  # Its move gets a deadline, even if the machine never reports.
         self.enqueue_dependents(job)
 
     def assign(

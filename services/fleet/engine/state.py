@@ -1,12 +1,7 @@
 """The scheduler's in-memory view of the cluster, with its indexes. Only the engine modifies it.
 
-A *job* is the record of a unit, and a *host* is that of a machine. An *assignment* tells a host to
-load or run a unit, and the unit's *holder* is the host that owns it. Each assignment counts the
-unit's resources, ports and conflicts on its host, so choosing a host needs no scan of the units.
-
-A *goal* is an operator's request that takes many steps, such as a rolling update. A *scheduling
-class* stands for all units that have the same constraints. The *machine index* keeps, for each
-class, a *ranking* of the hosts that fit. `_index.offer(host)` ranks a host again after a change.
+Each assignment counts the unit's resources, ports and conflicts on its host, so choosing a host
+needs no scan of the units. `_index.offer(host)` ranks a host again after a change.
 
 There is no clock here. A timeout is an event in `timers` or `new_deadlines`, which the caller
 delivers when its time is up.
@@ -23,8 +18,8 @@ from services.fleet.engine.machine_index import Key, MachineIndex
 from services.fleet.engine.patterns import Patterns, is_glob
 from services.fleet.engine.records import Job, MachineRecord, SchedulingClass, count
 from services.fleet.events import DeadlinePassed, HealthTimerFired
-from services.fleet.goals import Goal, UnitUpdate, Update
-from services.fleet.model import Assignment, FleetMachine, Resources, Unit
+from services.fleet.goals import Goal, Origin, UnitUpdate, Update, template
+from services.fleet.model import Assignment, Data, Drain, FleetMachine, Resources, Unit
 
 SHORT_ID_LENGTH = 8
 """The length of an abbreviated machine ID."""
@@ -58,13 +53,17 @@ class ClusterState:
         For example, etcd is restored from a backup that is older than web.service. The host that
         runs web.service keeps it running, and lists it in `FleetMachine.kept`.
         """
+        self.homes: dict[str, MachineRecord] = {}
+        """Maps a unit name to the host on which the unit has last run with local data."""
+        self.unsaved_origins: dict[str, Origin] = {}
+        """The changes of `homes` and of `Job.source` that have yet to be stored, by unit name."""
         self.goals: dict[str, Goal] = {}
         """The updates and rebalancings, by ID."""
         self.drained: dict[str, MachineRecord] = {}
         """The machines that have a drain, by ID."""
         self.updating: dict[str, UnitUpdate] = {}
         """The units that an update is replacing or restoring now."""
-        self.decided: dict[str, object] = {}
+        self.decided: dict[str, tuple[int, object]] = {}
         """The last decision about each goal and each drained machine, so that none is repeated."""
         self.new_deadlines: list[DeadlinePassed] = []
         """Events that the caller of `step` must remove and deliver after their `seconds`."""
@@ -126,11 +125,13 @@ class ClusterState:
         if job.template:
             del self._instances[job.template][job.unit.name]
 
+    def instances(self, template_name: str) -> Iterable[Job]:
+        """Return the instances of a template, with the template itself if it is stored."""
+        return self._instances.get(template_name, {}).values()
+
     def siblings(self, job: Job) -> Iterator[Job]:
         """Yield the other instances of a unit's template."""
-        return (
-            other for other in self._instances.get(job.template, {}).values() if other is not job
-        )
+        return (other for other in self.instances(job.template) if other is not job)
 
     def hosts_of(self, job: Job) -> list[MachineRecord]:
         """Return the machines to which a unit is assigned."""
@@ -248,16 +249,64 @@ class ClusterState:
             new += peers
         return other in known
 
+    # Origins
+
+    def has_local_data(self, job: Job) -> bool:
+        data = job.unit.requirements.data
+        return data is Data.LOCAL or (data is Data.AS_IMAGE and job.unit.name in self.homes)
+
+    def home_of(self, job: Job) -> MachineRecord | None:
+        """Return the host with the data of a unit, or with that of a unit which follows it."""
+        names = (job.unit.name, *self.followers.get(job.unit.name, ()))
+        for name in filter(self.homes.__contains__, names):
+            if self.jobs[name].should_be_scheduled and self.has_local_data(self.jobs[name]):
+                return self.homes[name]
+        return None
+
+    def set_home(self, job: Job, host: MachineRecord | None) -> None:
+        if self.homes.get(job.unit.name) is host:
+            return
+        if host is None:
+            del self.homes[job.unit.name]
+        else:
+            self.homes[job.unit.name] = host
+        self._note_origin(job)
+
+    def set_source(self, job: Job, host: MachineRecord | None) -> None:
+        if job.source is host:
+            return
+        if job.source is not None:
+            del job.source.departed[job.unit.name]
+        if host is not None:
+            host.departed[job.unit.name] = job
+        job.source = host
+        self._note_origin(job)
+
+    def restore_origin(self, origin: Origin) -> None:
+        """Take over what an earlier leader has stored."""
+        if origin.home:
+            self.homes[origin.unit] = self.host(origin.home)
+        if origin.source and (job := self.jobs.get(origin.unit)):
+            job.source = self.host(origin.source)
+            job.source.departed[origin.unit] = job
+
+    def _note_origin(self, job: Job) -> None:
+        name = job.unit.name
+        ids = (host.machine.id if host else "" for host in (self.homes.get(name), job.source))
+        self.unsaved_origins[name] = Origin(name, *ids)
+
     # Goals and deadlines
 
     def index_updates(self) -> None:
         """Derive `updating` from the goals."""
         updates = (goal for goal in self.goals.values() if isinstance(goal, Update))
-        current = (goal.current for goal in updates if not goal.done)
-        self.updating = {unit.name: unit for unit in current if unit}
+        batches = (goal.current for goal in updates if not goal.done)
+        self.updating = {unit.name: unit for batch in batches for unit in batch}
 
     def remove_goal(self, goal_id: str) -> None:
-        self.goals.pop(goal_id, None)
+        goal = self.goals.pop(goal_id, None)
+        for unit in goal.units if isinstance(goal, Update) else ():
+            self.clear_deadline(f"{goal_id}/{unit.name}")
         self.decided.pop(goal_id, None)
         self.clear_deadline(goal_id)
         self.index_updates()
@@ -319,7 +368,10 @@ class ClusterState:
         else:
             self._full_disks.discard(machine.id)
         if machine.drain != host.machine.drain:
-            self._set_drain(host, machine)
+            self.set_drain(host, machine.drain)
+        if machine.metadata != host.machine.metadata:
+            for job in jobs:
+                job.failed_moves.clear()
         host.machine, host.alive = machine, True
         for job in jobs:
             self._count_spread(host, job, 1)
@@ -327,15 +379,16 @@ class ClusterState:
         self._index.offer(host)
         return host
 
-    def _set_drain(self, host: MachineRecord, machine: FleetMachine) -> None:
+    def set_drain(self, host: MachineRecord, drain: Drain | None) -> None:
         """Record that a drain has begun, has ended or was requested again.
 
         The results of the previous drain are forgotten, so that a new one retries the failed moves.
         """
-        if machine.drain:
-            self.drained[machine.id] = host
+        host.machine = replace(host.machine, drain=drain)
+        if drain:
+            self.drained[host.machine.id] = host
         else:
-            del self.drained[machine.id]
+            del self.drained[host.machine.id]
         host.interruptions.clear()
         for name in host.jobs:
             self.jobs[name].failed_moves.clear()
@@ -543,8 +596,3 @@ class Reservations:
         for host, job, used in self._removed:
             self._cluster.add_to_host(host, job)
             self._cluster.record_usage(host, job, used)
-
-
-def template(name: str) -> str:
-    """Return the part of a unit name before the `@`, or the whole name if it has no `@`."""
-    return name.partition("@")[0]

@@ -1,9 +1,4 @@
-"""Carry out a rolling update: replace units one at a time, and roll back if one fails.
-
-The update and its progress are stored in etcd, and are called the *goal*. A `Job` is the engine's
-record of a unit, and its *holder* is the machine that owns the unit. A *copy* is one unit on one
-machine. Where possible, a new version starts on another machine, and the old copy is stopped once
-the new copy is healthy. A unit's *group* is the unit and those that `MachineOf=` ties to it.
+"""Carry out a rolling update: give units new unit files, and roll back if one fails.
 
 The rules:
 
@@ -12,15 +7,17 @@ The rules:
 2. All instances of a template are updated before the next template. Instances that are down go
    last, because their failure would say nothing about the new version. The template's own file is
    replaced after its instances.
-3. If a unit fails, it and the updated instances of its template get their old versions back, and
-   the remaining units are skipped.
-4. Two failures are *excused*, and cause no rollback. One is that of an instance that was down
-   before, if the new version already works in another instance. The other concerns a global unit,
-   which runs on many machines: if it was up on machine A and down on B, a failure on B is excused.
-5. Two updates of one template do not run at the same time: the later one waits. But if `api@1` is
+3. The operator's latest command wins. A unit that was stopped or started since the request keeps
+   its desired state, and one that was destroyed or given another file is left alone. An instance
+   that was created from the old file joins the update.
+4. A version that fails on a new machine is tried on others, as in any move. If it fails there too,
+   the unit and its updated siblings get their old versions back, and the rest is skipped.
+5. A failure causes no rollback where the unit was down before, and the new version works in a
+   sibling or, for a global unit, on another machine.
+6. Two updates of one template do not run at the same time: the later one waits. But if `api@1` is
    being updated to v2, and a waiting update has v3 for `api@1`, the update to v2 is rolled back, so
    that the update to v3 can begin.
-6. A unit that already has the new version when its turn comes is only checked.
+7. A unit that already has the new version when its turn comes is only checked.
 
 For example, `api@1` and `api@2` are updated, and the new `api@2` never gets healthy. Its old copy
 has kept running, so restoring it only stops the new one. `api@1` is then replaced with its old
@@ -34,25 +31,34 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from services.fleet.engine import moves, rebalancing
+from services.fleet.engine import handover, moves, rebalancing
 from services.fleet.engine.explain import infeasible_reasons
 from services.fleet.engine.records import Job, MachineRecord
 from services.fleet.engine.scheduler import Scheduler
-from services.fleet.engine.state import template
-from services.fleet.goals import Failure, GoalChange, Phase, UnitUpdate, Update, Version
-from services.fleet.model import CutOff, JobState, Outcome, Unit
+from services.fleet.goals import (
+    Failure,
+    GoalChange,
+    Phase,
+    UnitUpdate,
+    Update,
+    Version,
+    Wishes,
+    template,
+)
+from services.fleet.model import START_TIMEOUT_S, CutOff, JobState, Outcome, Unit
 from services.fleet.registry import changes
 from services.fleet.registry.feed import decode_unit
 
 _FITS_NO_MACHINE = "fits no machine"
+_PASSED = (Phase.UPDATED, Phase.OVERWRITTEN)
 _HAS_NEW_VERSION = (Phase.UPDATED, Phase.UNSCHEDULED, Phase.STILL_DOWN)
 
 
 def advance(scheduler: Scheduler, goal: Update) -> GoalChange | None:
     """Return the next change of an update, or None if it has to wait."""
     updating = _Updating(scheduler, goal)
-    if current := goal.current:
-        return updating.follow(current)
+    if batch := goal.current:
+        return next(filter(None, map(updating.follow, batch)), None)
     if failed := goal.failed:
         return updating.go_back(failed)
     return updating.go_on()
@@ -83,17 +89,53 @@ class _Updating:
         """Begin to update the next unit, or finish."""
         if not _has_begun(self._goal) and any(map(self._goes_first, self._other_updates())):
             return None
+        if late := self._late_instances():
+            return self._change(*late)
         waiting = [unit for unit in self._goal.units if unit.phase is Phase.WAITING]
         # After the last unit, instances that have come to share a machine are moved apart.
         if not waiting:
             return None if self._separate_instances() else self._finish()
         next_template = template(waiting[0].name)
-        candidates = (unit for unit in waiting if template(unit.name) == next_template)
-        unit = min(candidates, key=self._rank)
+        candidates = [unit for unit in waiting if template(unit.name) == next_template]
+        if overruled := list(filter(self._is_overruled, candidates)):
+            return self._change(*(replace(unit, phase=Phase.OVERWRITTEN) for unit in overruled))
+        candidates.sort(key=self._rank)
+        rank = self._rank(candidates[0])
+        batch = [unit for unit in candidates[: self._goal.parallel] if self._rank(unit) == rank]
+        if any(self._awaits_move(self._cluster.jobs[unit.name]) for unit in batch):
+            return None
+        return self._begin(batch)
+
+    def _late_instances(self) -> list[UnitUpdate]:
+        """Return a step for each instance that has been created from a file that is replaced."""
+        steps = {unit.name: unit for unit in self._goal.units}
+        successors = {
+            (template(unit.name), unit.at_request.hash): unit.new.contents
+            for unit in self._goal.units
+            if unit.at_request and template(unit.name) in self._goal.templates
+        }
+        types = {(template(name), name.rpartition(".")[2]) for name in steps if "@" in name}
+        found = []
+        for prefix, unit_type in sorted(types):
+            for job in self._cluster.instances(f"{prefix}@.{unit_type}"):
+                step, new = steps.get(job.unit.name), successors.get((prefix, job.unit.hash))
+                is_outdated = new not in (None, job.unit.contents) and not job.gone
+                if new and is_outdated and (step is None or step.phase in _PASSED):
+                    version = Version(new, job.unit.desired)
+                    found.append(UnitUpdate(job.unit.name, version, at_request=Wishes.of(job.unit)))
+        return found
+
+    def _is_overruled(self, unit: UnitUpdate) -> bool:
+        """Return whether a unit was destroyed since the request, or given a file by hand."""
         job = self._cluster.jobs.get(unit.name)
         if job is None or job.gone:
-            return self._change(replace(unit, phase=Phase.OVERWRITTEN, failure=_destroyed()))
-        return None if self._awaits_move(job) else self._begin(unit, job)
+            return True
+        if unit.at_request is None or unit.at_request.hash == job.unit.hash:
+            return False
+        updates = (goal for goal in self._cluster.goals.values() if isinstance(goal, Update))
+        steps = (step for goal in updates for step in goal.units)
+        siblings = (step for step in steps if template(step.name) == template(unit.name))
+        return not any(_has_file(job, step.new) or _has_file(job, step.old) for step in siblings)
 
     def go_back(self, failed: UnitUpdate) -> GoalChange | None:
         """Begin to restore the next instance of the template that has failed, or finish."""
@@ -101,7 +143,7 @@ class _Updating:
             is_sibling = "@" in unit.name and template(unit.name) == template(failed.name)
             if is_sibling and unit.phase in _HAS_NEW_VERSION:
                 job = self._cluster.jobs.get(unit.name)
-                if job is None or not _has_version(job, unit.new):
+                if job is None or not _has_file(job, unit.new):
                     return self._change(replace(unit, phase=Phase.OVERWRITTEN, failure=None))
                 if self._awaits_move(job):
                     return None
@@ -141,31 +183,37 @@ class _Updating:
         overlaps = any(template(unit.name) in own for unit in other.units)
         return overlaps and (_has_begun(other) or other.id < self._goal.id)
 
-    def _begin(self, unit: UnitUpdate, job: Job) -> GoalChange:
-        """Store a unit's new version, and record how the unit was before, for a rollback."""
+    def _begin(self, batch: list[UnitUpdate]) -> GoalChange:
+        """Store the new versions of a batch of units."""
+        begun = [self._as_begun(unit, self._cluster.jobs[unit.name]) for unit in batch]
+        change = self._change(*begun)
+        if isinstance(change.goal, Update) and change.goal.is_too_large:
+            failure = Failure("is too large to be updated together with the other units")
+            return self._change(replace(batch[0], phase=Phase.SKIPPED, failure=failure))
+        return self._store(change, [(unit, unit.new) for unit in begun])
+
+    def _as_begun(self, unit: UnitUpdate, job: Job) -> UnitUpdate:
+        """Record how a unit was before its update, for a rollback."""
         for member in moves.group_of(self._cluster, job):
             member.failed_moves.clear()
-        serving = self._serving_hosts(job)
-        live = [host for host in self._cluster.hosts_of(job) if host.alive]
+        old, new = Version(job.unit.contents, job.unit.desired, job.unit.finished), unit.new
+        if unit.at_request and unit.at_request._replace(hash=job.unit.hash) != Wishes.of(job.unit):
+            new = replace(new, desired=old.desired)  # Rule 3.
+        if (new.contents, new.desired) == (old.contents, old.desired):
+            new = old  # Rule 7. That keeps `finished`, so a `RunOnce=` unit does not run again.
+        serving, live = self._serving_hosts(job), self._live_hosts(job)
         down = [host for host in live if host not in serving]
-        begun = replace(
+        return replace(
             unit,
             phase=Phase.UPDATING,
-            old=Version(job.unit.contents, job.unit.desired, job.unit.finished),
+            new=new,
+            old=old,
+            revision=job.revision,
             was_up=bool(serving) and job.unit.desired is JobState.LAUNCHED,
             had_machine=bool(live) or job.unit.finished,
             down_on=tuple(host.machine.id for host in down if job.unit.requirements.is_global),
-            interruption=self.interruption(job, _with_version(job.unit, unit.new)),
+            interruption=self.interruption(job, _with_version(job.unit, new)),
         )
-        # Rule 6: a unit that already has the new version is stored as it is. That keeps `finished`,
-        # so a `RunOnce=` unit does not run again.
-        version = begun.old if _has_version(job, unit.new) else unit.new
-        change = self._change(begun, job, version)
-        if isinstance(change.goal, Update) and change.goal.is_too_large:
-            failure = Failure("is too large to be updated together with the other units")
-            return self._change(replace(unit, phase=Phase.SKIPPED, failure=failure))
-        self._cluster.updating[unit.name] = begun
-        return change
 
     def interruption(self, job: Job, new: Unit) -> str:
         """Return why the update to `new` would interrupt a service, or "" if it would not.
@@ -190,8 +238,12 @@ class _Updating:
         return move if isinstance(move, str) else ""  # A string says why no move is possible.
 
     def _restore(self, unit: UnitUpdate, job: Job) -> GoalChange:
-        restoring = self._cluster.updating[unit.name] = replace(unit, phase=Phase.RESTORING)
-        return self._change(restoring, job, unit.old)
+        """Store a unit's old file, and its old desired state unless an operator has set another."""
+        old = unit.old or unit.new
+        if job.unit.desired is not unit.new.desired:
+            old = Version(old.contents, job.unit.desired)
+        restoring = replace(unit, phase=Phase.RESTORING, revision=job.revision)
+        return self._store(self._change(restoring), [(restoring, old)])
 
     def _separate_instances(self) -> bool:
         """Move apart the updated instances that share a machine. Return whether one is moving.
@@ -207,7 +259,7 @@ class _Updating:
         for job in jobs:
             move = rebalancing.separating_move(self._cluster, job)
             if move and not move.stopping_first:
-                self._scheduler.begin(move, "another instance runs on its machine")
+                handover.begin(self._scheduler, move, "another instance runs on its machine")
                 return True
         return False
 
@@ -223,35 +275,58 @@ class _Updating:
     def follow(self, unit: UnitUpdate) -> GoalChange | None:
         """Check whether the unit that is being updated or restored has come up, or has failed."""
         job, is_restoring = self._cluster.jobs.get(unit.name), unit.phase is Phase.RESTORING
-        if job is not None and not job.gone and job.revision < self._goal.revision:
+        if job is not None and not job.gone and job.revision <= unit.revision:
             # The unit was stored in one transaction with the goal. Each has its own watch, and the
             # engine has received only the goal so far.
             return None
-        if job is None or not _has_version(job, unit.old if is_restoring else unit.new):
-            failure = _destroyed() if job is None or job.gone else _overwritten()
-            overwritten = replace(unit, phase=Phase.OVERWRITTEN, failure=unit.failure or failure)
-            return self._change(overwritten)
+        if job is None or not _has_file(job, unit.old if is_restoring else unit.new):
+            return self._change(replace(unit, phase=Phase.OVERWRITTEN))
         if is_restoring:
             return self._follow_restore(unit, job)
+        if self._goal.failed:  # Another unit of the batch has failed.
+            return self._restore(unit, job)
         if self._is_superseded(unit):
             return self._restore(replace(unit, failure=Failure("has a later update")), job)
         verdict = self._judge(unit, job)
-        if isinstance(verdict, Failure):
-            return self._on_failure(replace(unit, failure=verdict), job, verdict)
-        return self._change(replace(unit, phase=Phase.UPDATED)) if verdict else None
+        if not isinstance(verdict, Failure):
+            return self._change(replace(unit, phase=Phase.UPDATED)) if verdict else None
+        if self._try_again(job, verdict):
+            return None
+        return self._on_failure(replace(unit, failure=verdict), job, verdict)
 
     def _follow_restore(self, unit: UnitUpdate, job: Job) -> GoalChange | None:
         """Wait for the old version to come up again, unless it was down before the update."""
         verdict = self._judge(unit, job) if unit.was_up else True
-        if isinstance(verdict, Failure):
-            return self._change(replace(unit, phase=Phase.RESTORED_DOWN, restore_failure=verdict))
-        return self._change(replace(unit, phase=Phase.RESTORED)) if verdict else None
+        if not isinstance(verdict, Failure):
+            return self._change(replace(unit, phase=Phase.RESTORED)) if verdict else None
+        if self._try_again(job, verdict):
+            return None
+        return self._change(replace(unit, phase=Phase.RESTORED_DOWN, restore_failure=verdict))
+
+    def _try_again(self, job: Job, failure: Failure) -> bool:
+        """Take a version that has failed on a new machine to another. Return whether one is left.
+
+        If only one machine could be tried, the old machine is next, unless that would stop the last
+        healthy copy of the service.
+        """
+        cluster, host = self._cluster, job.holder
+        old = next(iter(moves.old_hosts(cluster, job)), None)
+        if host is None or old is None or not job.is_placed or job.has_one_version:
+            return False
+        group, reason = moves.group_of(cluster, job), moves.describe(job.unit.name, failure)
+        if handover.try_another_machine(self._scheduler, group, host, reason):
+            return True
+        is_needed = any(cluster.is_last_healthy_copy(member, old) for member in group)
+        if len(job.failed_moves) > 1 or is_needed or self._scheduler.eviction_reason(job, old):
+            return False
+        handover.redirect(self._scheduler, group, host, old, reason)
+        return True
 
     def _on_failure(self, unit: UnitUpdate, job: Job, failure: Failure) -> GoalChange:
         """Restore a unit whose new version has failed, with two exceptions.
 
         A unit that had no machine before the update, and still has none, keeps the new version and
-        becomes `UNSCHEDULED`. A unit whose failure rule 4 excuses keeps it too, and becomes
+        becomes `UNSCHEDULED`. A unit whose failure rule 5 excuses keeps it too, and becomes
         `STILL_DOWN`.
         """
         if not unit.had_machine and not self._live_hosts(job):
@@ -260,18 +335,21 @@ class _Updating:
             is_excused = unit.was_up and failure.machine in unit.down_on
         else:
             working_versions = (
-                other.new for other in self._goal.units if other.phase is Phase.UPDATED
+                other.new.contents for other in self._goal.units if other.phase is Phase.UPDATED
             )
-            is_excused = "@" in unit.name and not unit.was_up and unit.new in working_versions
+            is_excused = (
+                "@" in unit.name and not unit.was_up and unit.new.contents in working_versions
+            )
         if is_excused:
             return self._change(replace(unit, phase=Phase.STILL_DOWN))
         return self._restore(unit, job)
 
     def _is_superseded(self, unit: UnitUpdate) -> bool:
-        """Return whether a waiting update has a different new version of this unit (rule 5)."""
+        """Return whether a waiting update has a different new version of this unit (rule 6)."""
         later = (other for goal in self._other_updates() for other in goal.units)
         waiting = (other for other in later if other.phase is Phase.WAITING)
-        return any(other.name == unit.name and other.new != unit.new for other in waiting)
+        files = (other.new.contents for other in waiting if other.name == unit.name)
+        return any(contents != unit.new.contents for contents in files)
 
     def _judge(self, unit: UnitUpdate, job: Job) -> Failure | bool:
         """Return the verdict on the version of a unit that is stored now.
@@ -284,7 +362,7 @@ class _Updating:
         if job.unit.requirements.is_global:
             return self._judge_global(unit, job)
         holder = job.holder
-        if holder is not None and not holder.alive and job.unit.requirements.cut_off is CutOff.STAY:
+        if holder and not holder.alive and moves.waits_for_machine(self._cluster, job):
             return Failure("stays", holder.machine.id, "that machine is down")
         if holder is None or not holder.alive:
             return self._fits_no_machine(job)
@@ -311,7 +389,7 @@ class _Updating:
 
         Suppose that the unit was up on A and down on B before the update. A's verdict comes first:
         while A has failed or is not up yet, that is the result. Once A is up, the result is B's
-        verdict, and `_on_failure` excuses it if it is a failure (rule 4). During a restore, only A
+        verdict, and `_on_failure` excuses it if it is a failure (rule 5). During a restore, only A
         matters.
         """
         hosts = [host for host in self._cluster.hosts_of(job) if job.is_wanted_on(host)]
@@ -374,7 +452,7 @@ class _Updating:
         """Return a failure once the time for a unit, or for a batch of a global unit, is up.
 
         The operator's timeout applies to a new version. For a restore, or if the operator gave
-        none, the limit is `moves.START_TIMEOUT_S`.
+        none, the limit is `START_TIMEOUT_S`.
 
         That default does not apply to a task that is still running, because a backup, for example,
         may rightly take hours. A task is a `RunOnce=` unit, or a unit that something other than
@@ -386,11 +464,12 @@ class _Updating:
             is_task = job.unit.requirements.run_once or not state.since
             if is_task:
                 return None
-        seconds = seconds or moves.START_TIMEOUT_S
-        # The time starts again whenever `stage` changes: at each step of the update, and at each
-        # batch of a global unit.
-        stage = (self._goal.revision, len(job.rollout.remaining) if job.rollout else 0)
-        if not self._cluster.is_overdue(self._goal.id, stage, seconds):
+        seconds = seconds or START_TIMEOUT_S
+        # The time starts again whenever `stage` changes: at each step of the unit, on each new
+        # machine, and at each batch of a global unit.
+        batches_left = len(job.rollout.remaining) if job.rollout else 0
+        stage = (unit.revision, job.holder, batches_left)
+        if not self._cluster.is_overdue(f"{self._goal.id}/{unit.name}", stage, seconds):
             return None
         cause = f"it timed out after {seconds:g} s"
         return Failure("did not come up", host.machine.id, cause, has_run=True)
@@ -407,15 +486,19 @@ class _Updating:
     def _serving_hosts(self, job: Job) -> list[MachineRecord]:
         return [host for host in self._cluster.hosts_of(job) if job.is_serving(host)]
 
-    def _change(
-        self, unit: UnitUpdate, job: Job | None = None, version: Version | None = None
-    ) -> GoalChange:
-        """Return the change that records a unit's progress, and gives `job` another version."""
-        units = tuple(unit if other.name == unit.name else other for other in self._goal.units)
-        goal = replace(self._goal, units=units)
-        if job is None or version is None:
-            return GoalChange(goal)
-        return GoalChange(goal, _with_version(job.unit, version), job.revision)
+    def _change(self, *changed: UnitUpdate) -> GoalChange:
+        """Return the change that records the progress of units, or adds them to the update."""
+        units = {unit.name: unit for unit in (*self._goal.units, *changed)}
+        return GoalChange(replace(self._goal, units=tuple(units.values())))
+
+    def _store(self, change: GoalChange, versions: list[tuple[UnitUpdate, Version]]) -> GoalChange:
+        """Add to a change that it gives units other versions."""
+        units = []
+        for unit, version in versions:
+            self._cluster.updating[unit.name] = unit
+            job = self._cluster.jobs[unit.name]
+            units.append((_with_version(job.unit, version), job.revision))
+        return replace(change, units=tuple(units))
 
 
 def _with_version(unit: Unit, version: Version) -> Unit:
@@ -424,19 +507,9 @@ def _with_version(unit: Unit, version: Version) -> Unit:
     )
 
 
-def _has_version(job: Job, version: Version | None) -> bool:
-    if job.gone or version is None:
-        return False
-    return (job.unit.contents, job.unit.desired) == (version.contents, version.desired)
+def _has_file(job: Job, version: Version | None) -> bool:
+    return not job.gone and version is not None and job.unit.contents == version.contents
 
 
 def _has_begun(goal: Update) -> bool:
     return any(unit.phase is not Phase.WAITING for unit in goal.units)
-
-
-def _destroyed() -> Failure:
-    return Failure("was destroyed")
-
-
-def _overwritten() -> Failure:
-    return Failure("was changed by someone else")

@@ -13,7 +13,7 @@
                           a new or restored registry disagrees. The key is on the machine's lease,
                           unless the machine is a worker; see `retained_units`
     engine                the leader's machine ID and lease ID, attached to that lease
-    mover, goals/ID, drained/MACHINE
+    mover, keeps-data, goals/ID, drained/MACHINE, origin/NAME
                           see `goal_keys`
     services, publisher   service discovery; see `services.fleet.cluster.dns.records`
     taken                 a marker that the units of fleet 1.0 have been migrated
@@ -26,8 +26,8 @@ unknown JSON keys. The exception is version 1 of fleetd, which rejects a unit st
 unknown key at its top level. So newer fields, such as `health`, are stored in the nested object
 `used.details`.
 
-A *worker* is a machine that is no member of etcd, and has limited rights in it. It writes its own
-keys under `machines/` and `states/`, so the decoders of those keys validate what they read.
+A worker writes its own keys under `machines/` and `states/`, so the decoders of those keys validate
+what they read.
 
 A unit's holder changes in only four ways:
 
@@ -36,7 +36,7 @@ A unit's holder changes in only four ways:
 3. The holder is down, and the transaction verifies that it is still down.
 4. A non-exclusive unit is moved or updated, and the old holder runs its copy in the meantime.
 
-An *exclusive* unit, which must never run twice, is therefore never reassigned while a live machine
+An exclusive unit, which must never run twice, is therefore never reassigned while a live machine
 runs it.
 """
 
@@ -207,7 +207,7 @@ def report(state: UnitState, lease: int, kept: bool = False) -> Change:
     used = encode_resources(state.used)
     details = _present(outcome=state.outcome, cause=state.cause, restarts=state.restarts)
     details |= _present(health=state.health, address=state.address, ports=state.ports)
-    details |= _present(last_run=state.last_run)
+    details |= _present(last_run=state.last_run, has_volumes=state.has_volumes)
     if details:
         used["details"] = details
     if used:
@@ -412,4 +412,5 @@ def decode_state(machine: str, name: str, value: bytes) -> UnitState:
         address=blank_controls(details.get("address", "")),
         ports=tuple(map(blank_controls, details.get("ports", ()))),
         last_run=checked_time(details.get("last_run", 0.0)),
+        has_volumes=bool(details.get("has_volumes")),
     )

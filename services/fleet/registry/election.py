@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -17,7 +17,7 @@ async def campaign(
     machine_id: str,
     ttl: int,
     lead: Callable[[Guard], Coroutine[Any, Any, None]],
-    marker: str = "",
+    markers: Sequence[str] = (),
 ) -> None:
     """Wait until there is no leader, then try to take over and run `lead` for one term.
 
@@ -27,9 +27,8 @@ async def campaign(
     A leader may still be writing after it has been replaced, because it notices that only later. So
     `lead` receives a guard that holds only during its term, and must add it to its transactions.
 
-    `marker` optionally names a second key, to which the leader writes the same value as to `key`.
-    Older releases do not know the marker. If the present leader has not written it, that leader
-    runs an older release, and this machine replaces it without waiting.
+    The leader writes the value of `key` to the keys in `markers` too. A leader that has left one
+    out runs an older release, and this machine replaces it without waiting.
     """
     items, revision = await store.read(key)
     may_take_over, replaced_lease = Guard(key, exists=False), 0
@@ -38,7 +37,7 @@ async def campaign(
         if leader == machine_id and leaders_lease.isdecimal():
             # An earlier process on this machine was killed as leader. Revoke its lease.
             await store.revoke(int(leaders_lease))
-        elif marker and leaders_lease.isdecimal() and not await _is_marked(store, marker, item):
+        elif markers and leaders_lease.isdecimal() and not await _is_marked(store, markers, item):
             may_take_over, replaced_lease = Guard(key, item.value), int(leaders_lease)
         else:
             # Wait until the leader's key is deleted.
@@ -46,9 +45,7 @@ async def campaign(
                 break
     lease = await store.grant(ttl)
     value = f"{machine_id} {lease}".encode()
-    acquire = Change(
-        (may_take_over,), tuple((name, value) for name in (key, marker) if name), (), lease
-    )
+    acquire = Change((may_take_over,), tuple((name, value) for name in (key, *markers)), (), lease)
     try:
         if (await store.commit([acquire]))[0]:
             if replaced_lease:
@@ -63,9 +60,9 @@ async def campaign(
             await store.revoke(lease)
 
 
-async def _is_marked(store: Store, marker: str, leader: Item) -> bool:
-    found = (await store.get([marker])).get(marker)
-    return found is not None and found.value == leader.value
+async def _is_marked(store: Store, markers: Sequence[str], leader: Item) -> bool:
+    found = await store.get(markers)
+    return all(marker in found and found[marker].value == leader.value for marker in markers)
 
 
 async def _keep_alive(store: Store, key: str, lease: int, ttl: int) -> None:

@@ -9,9 +9,10 @@ Each kind of key gives these events:
     states/MACHINE/NAME   the state that a machine reports for a unit: `StateSet`
     placed/MACHINE/NAME   the assignment of a unit to a machine: `UnitReleased` when it is deleted
     holder/NAME           the machine that owns a unit: it is not watched
+    origin/NAME           the machines that a unit may return to: `Origin`, only in the snapshot
 
-The scheduler writes the last two kinds itself. So their values are read only for the snapshot and
-after a failed write, and then give one `AssignmentsObserved` for each unit.
+The scheduler writes the last three kinds itself. So assignments and holders are read only for the
+snapshot and after a failed write, and then give one `AssignmentsObserved` for each unit.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ from functools import lru_cache
 from services.fleet import unit as units
 from services.fleet.events import (
     AssignmentsObserved,
+    DrainOfDownMachine,
     Event,
     GoalGone,
     GoalSet,
@@ -87,6 +89,8 @@ class EventDecoder:
             return StateSet(changes.decode_state(machine, unit, value))
         if kind == "placed" and value is None:
             return UnitReleased(unit, machine)
+        if kind == "origin" and value is not None:
+            return goal_keys.decode_origin(name, value)
         if kind == "goals":
             if value is None:
                 return GoalGone(name)
@@ -98,8 +102,7 @@ class EventDecoder:
     ) -> Event | None:
         """Record a change of a registration or of overrides, and return its event, if any.
 
-        `known` is `_machines` or `_changed`, whichever the key belongs to. A change of the
-        overrides of a machine that is down gives no event.
+        `known` is `_machines` or `_changed`, whichever the key belongs to.
         """
         if value is None:
             known.pop(machine_id, None)
@@ -110,7 +113,9 @@ class EventDecoder:
             return MachineSet(
                 changes.decode_machine(machine_id, self._machines[machine_id], changed)
             )
-        return MachineGone(machine_id) if known is self._machines else None
+        if known is self._machines:
+            return MachineGone(machine_id)
+        return DrainOfDownMachine(machine_id, changes.decode_machine(machine_id, b"", value).drain)
 
 
 def decode_units(items: Iterable[Item]) -> Iterator[tuple[Unit, Item]]:
@@ -205,6 +210,8 @@ class Feed:
             items, revision = await self._store.read(kind)
             found += list(decoder.events(items))
             self._watch(decoder, kind, revision + 1)
+        origins, _ = await self._store.read(goal_keys.ORIGINS)
+        found += decoder.events(origins)
         assignments, revision = await self._store.read("placed/")
         self._watch(decoder, "placed/", revision + 1, only_deletes=True)
         holders, _ = await self._store.read("holder/")

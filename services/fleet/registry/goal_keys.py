@@ -1,21 +1,21 @@
 """The etcd keys of goals and of their progress, and their JSON encoding.
 
-A *goal* is a rolling update, a rebalancing or a drain, which the scheduler carries out in steps.
-
     goals/ID          an `Update` or a `Rebalance`, with its progress
     drained/MACHINE   a `DrainReport`, which lists the units that are left on a drained machine
+    origin/NAME       an `Origin`. It outlasts the unit, as the unit's data does
     engine            the machine ID and lease of the scheduler's leader
-    mover             a copy of `engine`, which only a leader that supports goals writes
+    mover             a copy of `engine` from a leader that supports goals
+    keeps-data        a copy of `engine` from a leader that keeps units with their data
 
-Older releases know only `engine`, and ignore the other keys. For a malformed value, the decoders
-raise one of `feed.DECODE_ERRORS`.
+Leaders of base 2027-01-04 read the goals too, so these get new fields, but no new phases. For a
+malformed value, the decoders raise one of `feed.DECODE_ERRORS`.
 """
 
 from __future__ import annotations
 
 import os
 import time
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from typing import Any
 
 from services.fleet.goals import (
@@ -24,6 +24,7 @@ from services.fleet.goals import (
     Goal,
     GoalDecision,
     GoalExpiry,
+    Origin,
     Phase,
     PlannedMove,
     Progress,
@@ -32,13 +33,15 @@ from services.fleet.goals import (
     UnitUpdate,
     Update,
     Version,
+    Wishes,
 )
 from services.fleet.model import JobState
 from services.fleet.registry import changes
 from services.fleet.registry.store import Change, Guard
 
-GOALS, REPORTS = "goals/", "drained/"
+GOALS, REPORTS, ORIGINS = "goals/", "drained/", "origin/"
 LEADER, MOVER = "engine", "mover"
+MARKERS = (MOVER, "keeps-data")
 
 
 def new_id() -> str:
@@ -61,11 +64,19 @@ def for_decision(decision: GoalDecision) -> Change:
         return Change(deletes=(GOALS + decision.goal_id,))
     if isinstance(decision, DrainReport):
         return Change(puts=((REPORTS + decision.machine, changes.dump(asdict(decision))),))
-    goal = store(decision.goal)
-    if decision.unit is None:
-        return goal
-    unit = changes.put_unit(decision.unit, decision.unit_revision)
-    return Change(goal.guards + unit.guards, goal.puts + unit.puts)
+    if isinstance(decision, Origin):
+        key, fields = ORIGINS + decision.unit, {"home": decision.home, "source": decision.source}
+        if not any(fields.values()):
+            return Change(deletes=(key,))
+        return Change(puts=((key, changes.dump(fields)),))
+    parts = [store(decision.goal), *(changes.put_unit(*unit) for unit in decision.units)]
+    guards = tuple(guard for part in parts for guard in part.guards)
+    return Change(guards, tuple(put for part in parts for put in part.puts))
+
+
+def decode_origin(name: str, value: bytes) -> Origin:
+    fields = changes.load(value)
+    return Origin(name, fields["home"], fields["source"])
 
 
 def decode_report(machine: str, value: bytes) -> DrainReport:
@@ -81,7 +92,9 @@ def decode(goal_id: str, value: bytes, revision: int) -> Goal:
     fields = changes.load(value)
     if fields["kind"] == "update":
         units = tuple(_decode_unit(row, fields["texts"]) for row in fields["units"])
-        return Update(goal_id, units, fields["timeout"], fields["done"], revision)
+        update = Update(goal_id, units, fields["timeout"], fields["done"], revision)
+        templates = tuple(fields.get("templates", ()))
+        return replace(update, parallel=fields.get("parallel", 1), templates=templates)
     if fields["kind"] != "rebalance":
         raise ValueError(f"unknown kind of goal: {fields['kind']}")
     moves = None
@@ -96,6 +109,7 @@ def _encode(goal: Goal) -> bytes:
         texts: dict[str, int] = {}
         units = [_encode_unit(unit, texts) for unit in goal.units]
         fields |= {"kind": "update", "timeout": goal.timeout, "units": units, "texts": list(texts)}
+        fields |= {"parallel": goal.parallel, "templates": goal.templates}
     else:
         moves = goal.moves and [
             (move.name, move.source, move.target, move.reason) for move in goal.moves
@@ -127,7 +141,12 @@ def _decode_unit(fields: dict[str, Any], texts: list[str]) -> UnitUpdate:
     def failure(row: dict[str, Any] | None) -> Failure | None:
         return Failure(row["what"], row["machine"], row["cause"], row["has_run"]) if row else None
 
+    def wishes(row: list[Any] | None) -> Wishes | None:
+        return Wishes(row[0], JobState(row[1]), row[2]) if row else None
+
     return UnitUpdate(
+        at_request=wishes(fields.get("at_request")),
+        revision=fields.get("revision", 0),
         name=fields["name"],
         new=version(fields["new"]),
         phase=Phase(fields["phase"]),

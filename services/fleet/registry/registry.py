@@ -1,8 +1,7 @@
 """High-level registry operations on units, machines and scheduling decisions.
 
-The *registry* is fleet's state in etcd. Most methods build a `Change`, which is a transaction, and
-commit it. Its `Guard`s are the conditions under which it applies. A change of an existing unit or
-machine is a compare-and-swap, which is repeated if another writer was faster.
+Most methods build a `Change`, which is a transaction, and commit it. A change of an existing unit
+or machine is a compare-and-swap, which is repeated if another writer was faster.
 
 A unit is stored at `units/NAME`, and its state on one machine at `states/MACHINE/NAME`. What a live
 machine says about itself is at `machines/MACHINE`. An operator's overrides for that machine, such
@@ -233,6 +232,9 @@ class Registry:
             if cordoned is not None:
                 fields["cordoned"] = cordoned
             if drain is not None:
+                # A leader of base 2027-01-04 moves single writers unless it is told not to.
+                keeps_data = drain.keep_single_writers or not drain.force
+                drain = replace(drain, keep_single_writers=keeps_data)
                 fields |= {"cordoned": True, "drain": asdict(drain)}
             guard = Guard(key, revision=item.revision if item else 0)
             if await self._commit(Change((guard,), ((key, changes.dump(fields)),))):

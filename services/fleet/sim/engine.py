@@ -20,6 +20,7 @@ from services.fleet.registry.feed import (
     observed_assignments,
     snapshot_events,
 )
+from services.fleet.registry.goal_keys import ORIGINS
 from services.fleet.registry.registry import transaction
 from services.fleet.sim.world import World
 
@@ -39,9 +40,8 @@ class Engine:
         self._unwritten: deque[Sequence[Decision | GoalDecision]] = deque()
         world.commit(Change(puts=(("engine", self._leader_guard.value or b""),)))
         # `KINDS` are the watched key prefixes. The last is `placed/`, which `_assignments` reads.
-        found = [
-            event for kind in KINDS[:-1] for event in self._decoder.events(world.keys.read(kind))
-        ]
+        items = (item for kind in (*KINDS[:-1], ORIGINS) for item in world.keys.read(kind))
+        found = list(self._decoder.events(items))
         world.watchers.append(self._on_changes)
         self._process(snapshot_events(found, self._assignments()))
 

@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 from collections import Counter
+from dataclasses import replace
 
 import pytest
 
 from services.fleet.agent import reconcile
-from services.fleet.engine import drains, machine_index, moves, updates
-from services.fleet.engine.scheduler import Scheduler
-from services.fleet.goals import GoalChange
+from services.fleet.engine import drains, handover, moves, rebalancing, updates
+from services.fleet.engine.state import ClusterState
+from services.fleet.goals import GoalChange, Update, Wishes
+from services.fleet.model import Drain, JobState
+from services.fleet.registry import goal_keys
 from services.fleet.sim.maintenance import EFFECTS, History
 from services.fleet.sim.workloads import WorkloadMachine
+from services.fleet.unit import unit
 
 STEPS = 8
 
@@ -25,6 +29,23 @@ def test_ordinary_maintenance_keeps_the_rules():
     assert effects.keys() == EFFECTS
 
 
+def test_a_drain_does_not_wait_for_the_whole_of_an_update():
+    history = History(0)
+    world, text = history.world, "[Service]\nExecStart=/bin/{}\n[X-Fleet]\nHealthCheck=true\n"
+    for number in range(40):
+        world.submit(unit(f"many@{number}.service", text.format("old"), JobState.LAUNCHED))
+    world.run(30)
+    stored = {name: found for name, found in world.units.items() if name.startswith("many@")}
+    new = [unit(name, text.format("new"), JobState.LAUNCHED) for name in stored]
+    world.commit(goal_keys.store(replace(Update.requested(new, stored, 0.0, 1), id="many")))
+    world.run(5)
+    machine = history.machines[0]
+    history._set_overrides(machine, Drain("1"))
+    history._wait("a drain", lambda: not any(name in stored for name in machine.local))
+    updated = sum("/bin/new" in found for found in world.healthy["many"].values())
+    assert updated <= 2 and not world.violations
+
+
 FAULTS = {
     "a drain stops first": (
         (moves, "_stopping_first", lambda cluster, group, source: group),
@@ -34,9 +55,9 @@ FAULTS = {
         (moves, "awaited_sibling", lambda *_, **__: None),
         "move at once",
     ),
-    "replicas gather": ((machine_index, "MAX_PASSED_OVER", 0), "share a machine"),
+    "replicas gather": ((rebalancing, "separating_move", lambda *_: None), "share a machine"),
     "a failed move stays": (
-        (Scheduler, "go_back_on_failure", lambda *_: None),
+        (handover, "_redirect_on_failure", lambda *_: False),
         "broken machines|does not end",
     ),
     "a bad version is not rolled back": (
@@ -50,6 +71,35 @@ FAULTS = {
     "a timer's history stays on its machine": (
         (WorkloadMachine, "_last_run", lambda self, name: self._stamps.get(name, 0.0)),
         "numbers of runs",
+    ),
+    "a unit that stops first forgets its source": (
+        (ClusterState, "set_source", lambda *_: None),
+        "broken machines|does not end",
+    ),
+    "a unit moves without its data": (
+        (moves, "reason_to_stay", lambda *_: ""),
+        "away from its data",
+    ),
+    "a unit fails over during a reboot": (
+        (moves, "waits_for_machine", lambda *_: False),
+        "away from its data",
+    ),
+    "a unit that is started again forgets its data": (
+        (ClusterState, "home_of", lambda *_: None),
+        "away from its data",
+    ),
+    "a slow service has only a minute": ((handover, "START_TIMEOUT_S", 60.0), "an ordinary drain"),
+    "a broken machine is held against a version": (
+        (updates._Updating, "_try_again", lambda *_: False),
+        "does not end with the version",
+    ),
+    "an update misses new instances": (
+        (updates._Updating, "_late_instances", lambda _: []),
+        "does not end with the version",
+    ),
+    "an update overrules the operator": (
+        (Wishes, "of", classmethod(lambda cls, unit: cls(unit.hash, JobState.LAUNCHED, 0.0))),
+        "ends with the copies",
     ),
     "a drain kills a running job": (
         (reconcile, "_held_by_timers", lambda *_: set()),

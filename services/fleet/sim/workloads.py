@@ -1,11 +1,10 @@
 """The simulated machines of the maintenance test, and the observer that checks their services.
 
-`WorkloadMachine` adds three things to the simulator's plain machine: health checks that pass after
-a random delay, programs that fail, and timers that are due every minute. A timer has a *stamp*, the
-start of its last run, and runs its job whenever a due time has passed since then.
+`WorkloadMachine` adds to the simulator's plain machine: health checks that pass after a delay,
+programs that fail, images with volumes, jobs, and timers that are due every minute.
 
-`Observer` records a violation if a service loses its last healthy copy, or if several of its
-instances move at once. A *copy* is one unit on one machine.
+`Observer` records a violation if a service loses its last healthy copy, if too many of its
+instances move at once, or if a unit starts away from its data.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from services.fleet.agent.reconcile import LocalUnit
-from services.fleet.model import FleetMachine, Health, UnitState
+from services.fleet.model import FleetMachine, Health, Outcome, UnitState
 from services.fleet.registry import changes
 from services.fleet.registry.feed import decode_unit
 from services.fleet.sim.machine import SimulatedMachine
@@ -23,10 +22,15 @@ from services.fleet.sim.world import World
 
 PERIOD_S = 60
 """Each timer is due at the multiples of this."""
-NEVER_HEALTHY, CRASHES = "/bin/unhealthy", "/bin/false"
+NEVER_HEALTHY, NEVER_READY, CRASHES = "/bin/unhealthy", "/bin/hang", "/bin/false"
 """The programs of broken versions."""
 WARM_UP_S, RUN_S = (0.5, 8.0), (0.1, 25.0)
 """The ranges of the time until a health check passes, and of the time that a job runs."""
+SLOW, SLOW_WARM_UP_S = "slow", 125.0
+WITH_DATA, WITH_IMAGE_VOLUME = ("files", "image"), "image"
+"""The services that write to their machine's disk, and the one whose unit file does not show it."""
+BATCH = "batch"
+"""The job that fleet starts itself, without a timer."""
 _GIVES_UP_S = 30.0
 """The time after which a unit that never gets healthy is reported as unhealthy."""
 
@@ -44,15 +48,21 @@ class Observer(World):
         """The pairs of a service and the ID of a machine on which it cannot start."""
         self.runs: dict[str, list[int]] = defaultdict(list)
         """For each job, the due times that have had a completed run, in units of `PERIOD_S`."""
+        self.has_evictions = False
+        """Whether a machine's metadata drives its units away, which all leave at once."""
+        self.data: dict[str, str] = {}
+        """For each unit that has written data, the machine that has it."""
+        self.finished: list[str] = []
+        """The name of each `BATCH` unit, once for every completed run."""
 
     def started(self, name: str, machine: str) -> None:
         super().started(name, machine)
         service = service_of(name)
-        running = sum(
-            len(where) for unit, where in self.running.items() if service_of(unit) == service
-        )
-        # A move adds one copy for a while. Only the services in `copies` are checked.
-        if service in self.copies and running > self.copies[service] + 1:
+        if service in WITH_DATA and self.data.setdefault(name, machine) != machine:
+            self.record_violation(f"{name} starts away from its data")
+        moving = [unit for unit, where in self.running.items() if len(where) > 1]
+        takes_turns = service in self.copies and not self.has_evictions
+        if takes_turns and list(map(service_of, moving)).count(service) > 1:
             self.record_violation(f"several instances of {service} move at once")
 
     def stopped(self, name: str, machine: str, started: float) -> None:
@@ -69,7 +79,7 @@ class WorkloadMachine(SimulatedMachine):
         self._observer = world
         self._stamps: dict[str, float] = {}
         self._timed_runs: dict[str, object] = {}
-        """For each job that a timer has started and that has not ended, an object for that run.
+        """For each job that has started and has not ended, an object for that run.
 
         A run completes only if its object is still here, and was not removed by a stop or a power
         cut.
@@ -82,6 +92,9 @@ class WorkloadMachine(SimulatedMachine):
         found = super().local
         for name, job in self._timers().items():
             found[name] = replace(found[name], job=job, is_triggered=job in self._timed_runs)
+        for name in found:
+            if service_of(name) == BATCH:
+                found[name] = replace(found[name], is_job=True)
         return found
 
     def power_off(self) -> None:
@@ -92,6 +105,9 @@ class WorkloadMachine(SimulatedMachine):
 
     def start(self, name: str, done: Callable[[], None]) -> None:
         super().start(name, done)
+        if service_of(name) == BATCH:
+            self._run_batch(name)
+            done()
         if name.endswith(".timer"):
             self._stamps[name] = self._last_run(name) or self._world.now
             self._amend(name, last_run=self._stamps[name])
@@ -104,6 +120,9 @@ class WorkloadMachine(SimulatedMachine):
     def before_report(self, state: UnitState) -> None:
         """Store a timer's last run with its unit in the registry, as the real agent does."""
         item = self._world.keys.get(f"units/{state.name}")
+        if item and state.outcome is Outcome.FINISHED:
+            unit = decode_unit(state.name, item.value or b"")
+            self._world.commit(changes.put_unit(replace(unit, finished=True)))
         if item and state.last_run:
             unit = decode_unit(state.name, item.value or b"")
             if unit.last_run < state.last_run:
@@ -116,11 +135,15 @@ class WorkloadMachine(SimulatedMachine):
     def _up(self, name: str) -> None:
         """End a start: the unit fails if it is broken, and otherwise its health check begins."""
         contents, state = self._files[name].contents, self._local[name]
+        if service_of(name) == BATCH:
+            return
         if CRASHES in contents or (service_of(name), self.id) in self._observer.broken:
             self._set(name, "failed")
             self._world.exited(name, self.id)
             return
         super()._up(name)
+        has_volumes = service_of(name) == WITH_IMAGE_VOLUME
+        self._local[name] = replace(self._local[name], has_volumes=has_volumes)
         if "HealthCheck=" not in contents:
             return
 
@@ -134,7 +157,30 @@ class WorkloadMachine(SimulatedMachine):
 
         self._amend(name, health=Health.STARTING)
         warm_up = self._world.random.uniform(*WARM_UP_S)
-        self._world.after(_GIVES_UP_S if NEVER_HEALTHY in contents else warm_up, check)
+        if service_of(name) == SLOW:
+            warm_up = SLOW_WARM_UP_S
+        if NEVER_READY not in contents:
+            self._world.after(_GIVES_UP_S if NEVER_HEALTHY in contents else warm_up, check)
+
+    def _run_batch(self, name: str) -> None:
+        def end() -> None:
+            self._local[name] = replace(
+                self._local[name], active="inactive", outcome=Outcome.FINISHED
+            )
+            self._world.exited(name, self.id)
+
+        def finish() -> None:
+            if self._timed_runs.get(name) is token:
+                del self._timed_runs[name]
+                self._observer.finished.append(name)
+                end()
+
+        item = self._world.keys.get(f"units/{name}")
+        if item and decode_unit(name, item.value or b"").finished:
+            end()
+        else:
+            token = self._timed_runs[name] = object()
+            self._world.after(self._world.random.uniform(*RUN_S), finish)
 
     def _amend(self, name: str, health: Health = Health.OK, last_run: float = 0.0) -> None:
         self._local[name] = replace(self._local[name], health=health, last_run=last_run)

@@ -10,6 +10,7 @@ The parts, from top to bottom:
                    health check
     fleet_section  interpretation of the `[X-Fleet]` section: constraints, resource requests and
                    failure policy
+    volumes        whether a unit writes to a volume on its machine
     timers         the job that a timer starts, and whether it makes up for a missed run
     service        what a unit's own systemd settings say about how it runs: as a job, or with
                    containers
@@ -53,13 +54,13 @@ def requirements(name: str, options: Sequence[Option]) -> Requirements:
 def stored_requirements(name: str, options: Sequence[Option]) -> Requirements:
     """Return the requirements of a unit that is already in the registry.
 
-    Version 1 of fleetd stored `RunOnce=` without checking it. So if the options are invalid, they
-    are read again without `RunOnce=`, and such a unit stays usable.
+    Older releases stored `RunOnce=` and `Data=` without checking them. So if the options are
+    invalid, they are read again without those, and such a unit stays usable.
     """
     try:
         return requirements(name, options)
     except OptionError:
-        return requirements(name, fleet_section.without_run_once(options))
+        return requirements(name, fleet_section.without_unchecked(options))
 
 
 def lint(options: Sequence[Option]) -> Iterator[str]:

@@ -15,8 +15,6 @@ from services.fleet.unit.text import joined
 from services.lib.cli.durations import parse_duration
 
 INTERVAL_S = 5.0
-START_PERIOD_S = 60.0
-"""A unit whose check has never passed is `starting` for this long, and `unhealthy` afterwards."""
 _MIN_INTERVAL_S = 0.5
 _PORT = re.compile(r"(?:([a-z0-9](?:[a-z0-9-]{0,60}[a-z0-9])?):)?([0-9]{1,5})(?:/(tcp|udp))?")
 _PORT_NAMES = "expected NAME:PORT or NAME:PORT/udp, such as http:80, with letters, digits and -"

@@ -14,8 +14,8 @@ from fnmatch import fnmatchcase
 from typing import TypeVar
 
 from services.fleet.architecture import misspelling
-from services.fleet.model import Affinity, CutOff, Option, Requirements, Resources
-from services.fleet.unit import quantities, service
+from services.fleet.model import Affinity, CutOff, Data, Option, Requirements, Resources
+from services.fleet.unit import quantities, service, volumes
 from services.fleet.unit.errors import UnitError
 from services.fleet.unit.metadata import merged_pairs
 from services.fleet.unit.names import Name
@@ -39,7 +39,7 @@ If a unit uses several, their values are read in this order.
 KEYS = (
     "MachineID", "MachineOf", "MachineMetadata", "Conflicts", "Global", "Replaces",
     "CPU", "Memory", "Disk", "Ports", "Spread", "Pack", "Prefer", "Avoid",
-    "CutOff", "SingleWriter", "RunOnce",
+    "CutOff", "SingleWriter", "RunOnce", "Data",
     "PortNames", "HealthCheck", "HealthCheckInterval",
 )  # fmt: skip
 _KNOWN = {
@@ -142,14 +142,18 @@ def requirements(name: Name, options: Sequence[Option]) -> Requirements:
         UnitError: a value is invalid, or two options contradict each other.
     """
     section, after = _Section(name, options), dependencies(name, options, "After")
-    is_job = service.is_job(options)
-    if not section.used:
-        return Requirements(after=after, run_once=is_job) if after or is_job else _NO_REQUIREMENTS
+    is_job, visible_data = service.is_job(options), volumes.data(options)
+    if not (section.used or after or is_job or visible_data):
+        return _NO_REQUIREMENTS
     _check_compatible(section)
     metadata: dict[str, set[str]] = {}
     for value in section.all("MachineMetadata"):
         for key, allowed in _metadata(value):
             metadata.setdefault(key, set()).add(allowed)
+    cut_off = _cut_off(section)
+    data = section.last("Data", _parse_data, None) or _implied_data(cut_off, visible_data)
+    if _lacks_policy(section, options) and data is Data.LOCAL:
+        cut_off = CutOff.STAY
     return Requirements(
         machine=next(iter(section.all("MachineID")), ""),
         machine_of=section.all("MachineOf"),
@@ -166,15 +170,23 @@ def requirements(name: Name, options: Sequence[Option]) -> Requirements:
         affinities=tuple(_affinities(section)),
         spread=section.last("Spread", str, ""),
         pack=section.last("Pack", quantities.boolean, False),
-        cut_off=_cut_off(section),
+        cut_off=cut_off,
+        data=data,
         after=after,
         run_once=not _is_global(section) and section.last("RunOnce", quantities.boolean, is_job),
     )
 
 
-def without_run_once(options: Iterable[Option]) -> list[Option]:
-    """Return the options without `RunOnce=`, which version 1 of fleetd stored unchecked."""
-    return [o for o in options if not (is_fleet_option(o) and o.name.lower() == "runonce")]
+def relies_on_defaults(name: Name, options: Sequence[Option]) -> bool:
+    """Return whether a generated unit says nothing about its data or about failover."""
+    section = _Section(name, options)
+    return "Data" not in section.used and _lacks_policy(section, options)
+
+
+def without_unchecked(options: Iterable[Option]) -> list[Option]:
+    """Return the options without those that older releases stored unchecked."""
+    unchecked = ("runonce", "data")
+    return [o for o in options if not (is_fleet_option(o) and o.name.lower() in unchecked)]
 
 
 def lint(options: Iterable[Option]) -> Iterator[str]:
@@ -300,3 +312,20 @@ def _cut_off(section: _Section) -> CutOff:
         option, _ = section.pairs("CutOff")[0]
         raise OptionError(option, "SingleWriter=true requires CutOff=stop or CutOff=stay")
     return policy or CutOff.STAY
+
+
+def _lacks_policy(section: _Section, options: Sequence[Option]) -> bool:
+    """Return whether a unit for one machine is generated or has `Data=`, but has no `CutOff=`."""
+    has_policy = not section.used.isdisjoint(("CutOff", "SingleWriter")) or _is_global(section)
+    return not has_policy and ("Data" in section.used or bool(volumes.generated_image(options)))
+
+
+def _parse_data(text: str) -> Data | None:
+    if text.lower() not in (Data.LOCAL, Data.SHARED, Data.DISPOSABLE):
+        raise ValueError("expected one of local, shared, disposable")
+    return Data(text.lower())
+
+
+def _implied_data(cut_off: CutOff, visible: Data) -> Data:
+    """`CutOff=stop` is the policy for shared storage, and `stay` the one for a local disk."""
+    return {CutOff.STOP: Data.SHARED, CutOff.STAY: Data.LOCAL}.get(cut_off, visible)

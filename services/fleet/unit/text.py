@@ -174,3 +174,12 @@ class _Lines:
                 line = self.next()
         ended = "\n" if value.endswith("\n") else ""
         return value.strip(_WHITESPACE) + ended
+
+
+def quoted(argument: str) -> str:
+    """Quote one argument for a systemd `ExecStart=` line."""
+    argument = argument.replace("%", "%%").replace("$", "$$")
+    if re.fullmatch(r"[\w@+=:,./-]+", argument, re.ASCII):
+        return argument
+    escaped = argument.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
+    return f'"{escaped}"'

@@ -11,7 +11,7 @@ import logging
 from collections.abc import Callable
 
 from services.fleet.model import Health
-from services.fleet.unit.discovery import START_PERIOD_S, Discovery
+from services.fleet.unit.discovery import Discovery
 from services.lib.runtime.tasks import run_process
 
 log = logging.getLogger("strake.fleet.dns")
@@ -28,22 +28,17 @@ async def follow(
 ) -> None:
     """Check a unit until cancelled, and `report` each change from its initial `health`.
 
-    One check that passes makes the unit healthy. A unit that is still starting becomes unhealthy if
-    no check has passed within `START_PERIOD_S`. A healthy unit becomes unhealthy after `FAILURES`
-    failed checks in a row. The command gets `address` in the variable ADDRESS.
+    A unit is starting until a check passes. It becomes unhealthy after `FAILURES` failed checks in
+    a row, and healthy again with one that passes. The command gets `address` in ADDRESS.
     """
-    loop, failures = asyncio.get_running_loop(), 0
-    end_of_start = loop.time() + START_PERIOD_S
+    failures = 0
     while True:
         problem = await _check(settings.check, address, max(settings.interval, _MIN_TIMEOUT_S))
         failures = failures + 1 if problem else 0
-        gives_up = (
-            loop.time() >= end_of_start if health is Health.STARTING else failures >= FAILURES
-        )
         verdict = health
         if not problem:
             verdict = Health.OK
-        elif gives_up:
+        elif health is Health.OK and failures >= FAILURES:
             verdict = Health.UNHEALTHY
         if verdict is not health:
             log.info("%s is %s", unit, f"unhealthy: its check {problem}" if problem else "healthy")

@@ -1,7 +1,8 @@
 """The health, the address and the ports of this machine's units.
 
 A unit with containers gets its address and ports from them, and counts as starting until one of
-them runs. Its health is the worst of its containers' and that of its own `HealthCheck=`.
+them runs. Its health is the worst of its containers' and that of its own `HealthCheck=`. A
+container counts as starting until its check has passed, whatever start period its image has.
 """
 
 from __future__ import annotations
@@ -57,6 +58,8 @@ class _Run:
     """The result of `HealthCheck=`."""
     check: asyncio.Task[None] | None = None
     checked_address: str = ""
+    were_healthy: frozenset[str] = frozenset()
+    """The IDs of the containers whose check has passed at least once."""
 
 
 class LocalUnits:
@@ -81,13 +84,15 @@ class LocalUnits:
         self._subnet = self._read_subnet()
         self._runs: dict[str, _Run] = {}
         self._checks, self._is_closed = Owner(), False
-        self._saved: dict[str, tuple[str, Health, float]] = {}
-        """What the previous fleetd process knew, by unit: the run's `identity`, `checked` and
-        `wait_until`. Without it, a restart of fleetd would make healthy units count as starting,
-        and remove their DNS records for a moment."""
+        self._saved: dict[str, tuple[str, Health, float, list[str]]] = {}
+        """What the previous fleetd process knew, by unit: the run's `identity`, `checked`,
+        `wait_until` and `were_healthy`. Without it, a restart of fleetd would make healthy units
+        count as starting, and remove their DNS records for a moment."""
         with suppress(OSError, ValueError, TypeError, AttributeError):
             rows = json.loads(self._path.read_bytes()).items()
-            self._saved = {name: (run, Health(found), end) for name, (run, found, end) in rows}
+            self._saved = {
+                name: (run, Health(found), end, ids) for name, (run, found, end, *ids) in rows
+            }
 
     async def close(self) -> None:
         """End all health checks for good. Their last results stay, also for the next process."""
@@ -116,7 +121,7 @@ class LocalUnits:
             return replace(state, health=Health.STARTING, address="", ports=())
         machine = self._machine_address() if containers or run.settings.check else ""
         address, ports = endpoints.locate(run.settings, containers, self._subnet, machine)
-        healths = [self.containers.health.get(found.id, Health.OK) for found in containers]
+        healths = [self._health_of(run, found) for found in containers]
         if run.settings.check:
             self._keep_checking(unit.name, run, address or machine)
             healths.append(run.checked)
@@ -132,6 +137,16 @@ class LocalUnits:
             self._stop_check(run)
             self._save(run)
 
+    def _health_of(self, run: _Run, container: Container) -> Health:
+        health = self.containers.health.get(container.id, Health.OK)
+        if container.id in run.were_healthy or not container.health:
+            return health
+        if health is not Health.OK:
+            return Health.STARTING
+        run.were_healthy |= {container.id}
+        self._save(run)
+        return health
+
     def _run_of(self, unit: Unit, state: UnitState) -> _Run:
         """Return a unit's current run. If the unit has started again, begin a new one."""
         identity, run = f"{state.hash} {state.since}", self._runs.get(unit.name)
@@ -141,7 +156,8 @@ class LocalUnits:
             run = self._runs[unit.name] = _new_run(unit, identity)
             self.containers.include_user(run.uid)
             if saved and saved[0] == identity:
-                _, run.checked, run.wait_until = saved
+                _, run.checked, run.wait_until, healthy_ids = saved
+                run.were_healthy = frozenset(healthy_ids)
                 self._change_at(run.wait_until)
         run.restarts = state.restarts
         return run
@@ -216,11 +232,11 @@ class LocalUnits:
 
     def _save(self, changed: _Run) -> None:
         """Save the runs for the next process, if `changed` has a check or awaits a container."""
-        if changed.settings.check or changed.wait_until:
+        if changed.settings.check or changed.wait_until or changed.were_healthy:
             rows = {
-                name: (run.identity, run.checked, run.wait_until)
+                name: (run.identity, run.checked, run.wait_until, *run.were_healthy)
                 for name, run in self._runs.items()
-                if run.settings.check or run.wait_until
+                if run.settings.check or run.wait_until or run.were_healthy
             }
             with suppress(OSError):
                 files.write(self._path, json.dumps(self._saved | rows).encode(), mode=0o600)

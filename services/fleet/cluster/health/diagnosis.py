@@ -1,6 +1,7 @@
 """Turns facts about a cluster into problems, each with its cause and the next step.
 
-A problem is critical if the cluster cannot write or schedule, or if it has lost a member.
+A problem is critical if the cluster cannot write or schedule, if it has lost a member, or if a unit
+has failed.
 """
 
 from __future__ import annotations
@@ -10,7 +11,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from services.etcd.client.gateway import Json
 from services.fleet.client.labels import machine_label
+from services.fleet.client.verdicts import ExpectedState, Verdict, judge
 from services.fleet.cluster.health.survey import EtcdMember, State
+from services.fleet.model import START_TIMEOUT_S, Health, Outcome
 from services.lib.machine.problems import Problem
 from services.lib.text.sizes import megabytes_of
 
@@ -267,6 +270,33 @@ def of_units(units: Iterable[Json], machines: Sequence[Json]) -> Iterator[Proble
     if waiting:
         message = f"units are waiting for a machine: {_some(waiting)}"
         yield Problem("waiting-units", message, f"run `fleetctl explain {waiting[0]}`")
+
+
+def of_states(units: Iterable[Json], states: Iterable[Json], now: float) -> Iterator[Problem]:
+    """Name the units that have failed on a machine, or that have never got ready there."""
+    desired = {unit["name"]: unit.get("desiredState") for unit in units}
+    failed = set()
+    for state in states:
+        goal = ExpectedState(launched=desired.get(state["name"]) == "launched")
+        verdict = judge(state, goal, waited_s=0.0)
+        is_starting = state.get("health") == Health.STARTING
+        is_late = is_starting and now > state.get("since", now) + START_TIMEOUT_S
+        is_crashing = state.get("outcome") == Outcome.CRASH_LOOP
+        has_failed = verdict.is_failure and verdict is not Verdict.SKIPPED
+        if has_failed or is_late or is_crashing or state.get("systemdActiveState") == "failed":
+            failed.add(state["name"])
+    if names := sorted(failed & desired.keys()):
+        message, hint = f"units have failed: {_some(names)}", f"run `fleetctl explain {names[0]}`"
+        yield Problem("failed-units", message, hint, "critical")
+
+
+def unpinned_data(names: Sequence[str]) -> Problem:
+    message = (
+        "only a scheduler of this release keeps these units with their volumes, because their files"
+        f" do not ask for it: {_some(names)}"
+    )
+    hint = "add SingleWriter=true or Data= under [X-Fleet], with `fleetctl start --replace`"
+    return Problem("unpinned-data", message, hint)
 
 
 def of_enrolled(rows: Iterable[Json]) -> Iterator[Problem]:

@@ -1,0 +1,109 @@
+"""Tell from a unit file whether the unit writes to a volume on its machine.
+
+`fleetctl run` and `gear deploy --fleet` generate units, and both take their `[X-Fleet]` options for
+volumes from `fleet_options`. `data` reads any unit file, whoever has written it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Sequence
+
+from services.fleet.model import Data, Option
+from services.fleet.unit import service
+from services.fleet.unit.text import joined
+
+_WITHOUT_DATA = re.compile(
+    r"(?:%t|/(?:var/run|run|dev|proc|sys|usr|lib|lib64|bin|sbin|etc/ssl/certs))(?:/.*)?"
+    r"|/etc/(?:localtime|timezone|hosts|resolv\.conf|machine-id|os-release)"
+)
+"""The paths that are read-only or virtual, or that describe the machine."""
+_SOCKET = (".sock", ".socket")
+_VOLUME = re.compile(
+    r'"--volume=([^"]+)"|'  # The whole option may be quoted, or its value.
+    r"""(?<![\w-])(?:--volume[= ]|-[dit]*v[= ]?)\s*((?:"[^"]+"|'[^']+')?[^\s;]*)"""
+)
+_MOUNT = re.compile(r"""(?<![\w-])--mount[= ]\s*([^\s;]+)""")
+_ENGINE = re.compile(r"\b(?:docker|podman|rkt)\b")
+_FROM_FLEETCTL = "/usr/bin/podman run --name=%N --rm --replace --sdnotify=conmon --cgroups=split "
+_FROM_GEAR = "/usr/bin/gear prepare-unit "
+_WORD = re.compile(r'"(?:[^"\\]|\\.)*"|\S+')
+
+
+def fleet_options(volumes: Iterable[str], own: Sequence[str] = ()) -> list[str]:
+    """Return the `[X-Fleet]` lines that keep a generated unit with its data.
+
+    `volumes` are values of podman's `--volume`, and `own` has the user's `[X-Fleet]` lines.
+    """
+    declared = dict(line.lower().partition("=")[::2] for line in own)
+    is_exempt = declared.get("data") == Data.DISPOSABLE or declared.get("global") == "true"
+    if is_exempt or not any(map(holds_data, volumes)):
+        return []
+    if declared.get("data") == Data.SHARED and "cutoff" not in declared:
+        return ["SingleWriter=true", "CutOff=stop"]
+    return ["SingleWriter=true"]
+
+
+def name_for(unit_name: str, path: str = "") -> str:
+    """Return the name of a unit's volume at a path: `fleet-db-var-lib` for /var/lib in db."""
+    stem = re.sub(r"[^\w.-]", "_", unit_name.removesuffix(".service"), flags=re.ASCII)
+    return f"fleet-{stem}" + re.sub(r"[^\w.]", "-", path.removesuffix("/"), flags=re.ASCII)
+
+
+def holds_data(volume: str) -> bool:
+    """Return whether a value of `--volume`, such as `/srv/db:/data:rw`, lets a container store."""
+    source, _, rest = volume.partition(":")
+    target, _, flags = rest.partition(":")
+    is_read_only = not {"ro", "O"}.isdisjoint(flags.split(","))
+    is_socket = source.endswith(_SOCKET) or target.endswith(_SOCKET)
+    is_mount = bool(source) and target.startswith(("/", "$", "%")) and "://" not in volume
+    return is_mount and not (is_read_only or is_socket or _WITHOUT_DATA.fullmatch(source))
+
+
+def data(options: Sequence[Option]) -> Data:
+    """Return where a unit keeps its data, as far as its systemd settings show."""
+    if service.setting(options, "StateDirectory") or any(map(holds_data, mounted(options))):
+        return Data.LOCAL
+    return Data.AS_IMAGE if generated_image(options) else Data.NONE
+
+
+def mounted(options: Sequence[Option]) -> Iterator[str]:
+    """Yield what a unit mounts, each as a value of `--volume`."""
+    lines = [(option.name, joined(option.value)) for option in options]
+    commands = [value for name, value in lines if name.startswith("ExecStart")]
+    if any(map(_ENGINE.search, commands)):
+        for line in (*commands, *(value for name, value in lines if name == "Environment")):
+            yield from _volumes_in(line)
+    for name, value in lines:
+        if name == "BindPaths":
+            for paths in value.split():
+                yield paths.lstrip("-") if ":" in paths else f"{paths.lstrip('-')}:/"
+
+
+def generated_image(options: Sequence[Option]) -> str:
+    """Return the image of a unit from `fleetctl run` or `gear deploy --fleet`, or else ""."""
+    for option in options:
+        if option.name == "ExecStartPre" and option.value.startswith(_FROM_GEAR):
+            return option.value.removeprefix(_FROM_GEAR)
+        if option.name == "ExecStart" and option.value.startswith(_FROM_FLEETCTL):
+            words = _WORD.findall(option.value.removeprefix(_FROM_FLEETCTL))
+            return next((word for word in words if not word.startswith(("-", '"'))), "")
+    return ""
+
+
+def _volumes_in(command: str) -> Iterator[str]:
+    for match in _VOLUME.finditer(command):
+        value = (match[1] or match[2]).replace('"', "").replace("'", "")
+        yield _as_volume(value) if ",kind=" in value else value  # The former is rkt's syntax.
+    for match in _MOUNT.finditer(command):
+        yield _as_volume(match[1].replace('"', "").replace("'", ""))
+
+
+def _as_volume(mount: str) -> str:
+    """Convert a value of `--mount`, such as `type=bind,src=/srv/db,dst=/data`."""
+    fields = dict(field.lower().partition("=")[::2] for field in mount.split(","))
+    source = fields.get("source") or fields.get("src", "")
+    target = fields.get("target") or fields.get("destination") or fields.get("dst", "/")
+    is_read_only = fields.get("readonly", fields.get("ro", "false")) not in ("false", "0")
+    is_writable = fields.get("type", "volume") in ("bind", "volume") and not is_read_only
+    return f"{source}:{target}:{'rw' if is_writable else 'ro'}"
