@@ -2,6 +2,12 @@
 
 It is compatible with the commands, unit files and HTTP API of CoreOS fleet 1.0.
 
+The *registry* is the cluster's state in etcd. The *engine* is the scheduler. It writes an
+*assignment* that tells a machine to load or run a unit, and that machine's *agent* *releases* the
+assignment once it has been told to, and has stopped the unit. A *copy* is one unit on one machine,
+and a unit's *holder* is the one machine that owns it. A *goal* is a drain, a rolling update or a
+rebalancing that an operator has asked for.
+
 The parts, from top to bottom:
 
     daemon, ctl    fleetd, which runs the scheduler and the cluster's services; fleetctl

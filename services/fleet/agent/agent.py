@@ -1,7 +1,6 @@
 """The agent loop: renew the machine's lease, watch its assignments, apply them and report states.
 
-The *registry* is fleet's state in etcd. An *assignment* there is the scheduler's instruction to
-this machine about one unit. The pure function `reconcile` decides on the steps for each unit.
+The pure function `reconcile` decides on the steps for each unit.
 
 While the registry is unreachable or the lease may have expired, units are left unchanged. The
 exception is a unit with `CutOff=stop`, which must never run twice. It is stopped before the lease
@@ -9,11 +8,8 @@ expires, because the scheduler then starts it on another machine.
 
 A registry that is new or was restored from a backup may be wrong about the units that run here. For
 example, it lacks a unit that was started after the backup, and the agent would stop that unit.
-`RegistryLossGuard` notices such a registry. It *keeps* those units running and announces them in
-the registry, until the registry agrees with the machine or an operator runs `fleetctl recover`.
-
-A unit is *released* when the agent confirms to the registry that it has unloaded the unit, so that
-another machine may start it.
+`RegistryLossGuard` notices such a registry. It keeps those units running and announces them in the
+registry, until the registry agrees with the machine or an operator runs `fleetctl recover`.
 """
 
 from __future__ import annotations

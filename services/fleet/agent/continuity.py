@@ -4,9 +4,9 @@ An agent stops the units that the registry does not assign to it. That is right 
 knows everything that the agent has acted on. The agent therefore keeps a marker in the registry,
 advances it whenever its assignments change, and remembers it under /run.
 
-If the marker is missing or has gone back, the agent *keeps* each unit that the registry would make
-it stop: it leaves the unit alone, and announces it. A unit is no longer kept once the registry
-agrees with the machine again, or once an operator discards it with `fleetctl recover`.
+If the marker is missing or has gone back, the agent keeps each unit that the registry would make it
+stop: it leaves the unit alone, and announces it. A unit is no longer kept once the registry agrees
+with the machine again, or once an operator discards it with `fleetctl recover`.
 """
 
 from __future__ import annotations

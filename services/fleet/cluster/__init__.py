@@ -1,7 +1,9 @@
 """The cluster's services. Each has a part that runs in fleetd, which is called its feature.
 
 A *secure* cluster has its own CA, and requires TLS and authentication. An *open* cluster does not.
-A *seed* is the secret file from which a machine sets itself up for a secure cluster.
+A *member* runs etcd and has the CA's key, and any other machine is a *worker*. A *seed* is the
+secret file from which a machine sets itself up: a join token for a worker, or the cluster's
+settings and CA for a member.
 
 The layers, from top to bottom:
 

@@ -1,8 +1,4 @@
-"""Running a feature, or a part of one, so that its failure affects nothing else.
-
-A *feature* is one of the services that fleetd hosts beside the scheduler and the agent, such as
-service discovery or backups.
-"""
+"""Running a feature, or a part of one, so that its failure affects nothing else."""
 
 from __future__ import annotations
 

@@ -1,9 +1,4 @@
-"""The `config` commands, which store configs for groups of machines and follow their rollouts.
-
-A *group* is `all`, or the machines with some metadata, such as `role=web`. Each change of a group's
-config is a numbered *revision*. A worker *claims* a group if only its own fleet.conf gives it the
-group's metadata, and neither its join token nor an administrator does.
-"""
+"""The `config` commands, which store configs for groups of machines and follow their rollouts."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """`fleetctl member` and `fleetctl leave`: change a machine's role, or take it out of its cluster.
 
-A machine of a secure cluster is a *member* or a *worker*. A member runs etcd and has the key of the
-cluster's CA. So when a member is demoted or leaves, the CA is rotated. If the operator's own CA had
-signed the old CA, it has not signed the new one, and the server reports that as `losesOwnCA`.
+A member runs etcd and has the key of the cluster's CA. So when a member is demoted or leaves, the
+CA is rotated. If the operator's own CA had signed the old CA, it has not signed the new one, and
+the server reports that as `losesOwnCA`.
 
 `env` is the file beside a person's credentials that tells fleetctl the members' addresses.
 """

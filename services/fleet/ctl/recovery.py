@@ -7,9 +7,6 @@
 
 No command changes anything until it has checked that no working cluster would lose its quorum.
 
-A *seed* has the cluster's settings, its members' addresses and its CA with the key. It comes from
-the backup, from this member's own files, or from a member's config.
-
 `restoring.look_around` asks some hosts about their etcd, and returns these fields:
 
     quorum         the pair (a member that has a quorum, its list of members), or None

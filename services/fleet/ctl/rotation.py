@@ -2,7 +2,7 @@
 
 The cluster replaces its CA by itself, and the route `ca` reports the phase. In `distributing`, the
 machines learn to trust the new CA. In `reissuing`, they get certificates from it. In `idle`, the
-rotation is over, although some machines may be *lagging*: they have not caught up yet.
+rotation is over, although some machines may be lagging: they have not caught up yet.
 
 If the caller uses a person's certificate (`credentials.user_name`), that is from the old CA too.
 So it is renewed during the wait, or the caller would be locked out.

@@ -1,6 +1,6 @@
 """`fleetctl secure`: secure an open cluster while it runs.
 
-A cluster is *open* as long as etcd accepts clients without a certificate. Securing has two stages:
+Securing has two stages:
 
 1. *Prepare*: every machine gets a certificate and moves to TLS. The ports without TLS still work,
    so the cluster is still open. `--keep-open` stops here, so that other clients can be moved too.
@@ -9,8 +9,7 @@ A cluster is *open* as long as etcd accepts clients without a certificate. Secur
 A survey before them checks that the cluster is ready, and an audit afterwards lists what strangers
 may have added. `Procedure` orders the steps, and this module runs each on a machine over SSH.
 
-The *seed* is the secret JSON file that makes a machine a member: it has the cluster's CA and the
-members' addresses. `cluster init` writes it into the members' config, from which it is read here.
+`cluster init` writes the seed into the members' config, from which it is read here.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The API and the engine, which every machine runs unless it is a worker of a secure cluster.
 
-The *engine* is the scheduler. A member of a secure cluster serves the API twice: on the cluster's
-port, where certificates decide the access, and on its other sockets.
+A member of a secure cluster serves the API twice: on the cluster's port, where certificates decide
+the access, and on its other sockets.
 """
 
 from __future__ import annotations

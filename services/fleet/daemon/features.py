@@ -1,7 +1,7 @@
 """The features that fleetd hosts. The failure of one affects neither the others nor the agent.
 
-A *feature* is a service of the cluster with a background task and perhaps API routes. Each module
-in `MODULES` has a function `create`, which returns None if this machine does not need its feature.
+Each module in `MODULES` has a function `create`, which returns None if this machine does not need
+its feature.
 """
 
 from __future__ import annotations

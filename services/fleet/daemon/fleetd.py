@@ -1,8 +1,8 @@
 """The fleetd process: its settings, and the tasks of the agent, the engine and the API.
 
-The agent runs this machine's units, and the engine is the scheduler. A worker of a secure cluster
-runs no engine, and forwards API requests to a member. fleetd also hosts the *features*, such as the
-CA, DNS and backups. Each is supervised, so that its failure affects nothing else.
+A worker of a secure cluster runs no engine, and forwards API requests to a member. fleetd also
+hosts the features, such as the CA, DNS and backups. Each is supervised, so that its failure affects
+nothing else.
 """
 
 from __future__ import annotations

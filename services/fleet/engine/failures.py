@@ -1,8 +1,8 @@
 """Tell from a reported state whether a unit is healthy on a machine, or how it has failed there.
 
-A *copy* is one unit on one machine. Its state has systemd's `load`, `active` and `sub` states,
-and two fields from fleet's agent. `health` is empty unless a health check is pending or failing.
-`outcome` is empty unless the unit has ended, keeps crashing, or was not started.
+A state has systemd's `load`, `active` and `sub` states, and two fields from fleet's agent. `health`
+is empty unless a health check is pending or failing. `outcome` is empty unless the unit has ended,
+keeps crashing, or was not started.
 """
 
 from __future__ import annotations

@@ -1,8 +1,5 @@
 """An index that finds the best machine for a unit without scanning all machines.
 
-The scheduler calls `best_host` to place a unit. A *host* is its record of one machine, and a
-*scheduling class* stands for all units with the same constraints and preferences.
-
 For each scheduling class, the feasible machines are kept in a *ranking*, a heap ordered by load. A
 machine that lacks capacity or has a conflict is dropped from the heap, because further placements
 cannot make it feasible again. Once something is freed on it, it is *offered*: put back into the

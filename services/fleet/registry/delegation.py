@@ -1,13 +1,12 @@
 """The changes of shared keys that a worker asks a member to make, and the member's rule for them.
 
-A *member* is a machine that runs etcd, and may write all keys. A *worker* may write only its own.
-But a worker sometimes has to change a key that all machines share: after it has stopped
-web.service, it deletes `holder/web.service` if that key names it. etcd's permissions cover key
-ranges, and cannot depend on a value.
+A member may write all keys, and a worker only its own. But a worker sometimes has to change a key
+that all machines share: after it has stopped web.service, it deletes `holder/web.service` if that
+key names it. etcd's permissions cover key ranges, and cannot depend on a value.
 
 The worker therefore sends such a transaction to a member. The member builds the transaction that a
-correct agent would have sent, and refuses the worker's unless the two are equal. The *guards* of a
-transaction are the conditions under which it applies. These changes are allowed:
+correct agent would have sent, and refuses the worker's unless the two are equal. These changes are
+allowed:
 
 - the *release* of a unit, by which the machine gives up a unit that the engine has taken away,
 - the end of a `RunOnce=` unit, or the last run of a timer, that is assigned to the machine,

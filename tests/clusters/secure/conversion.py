@@ -1,7 +1,7 @@
 """Secure an open cluster with `fleetctl secure` while units and a writer run, and reboot it.
 
-An *open* cluster has neither TLS nor access control. The command is killed halfway, and run again.
-No unit may restart, no write may fail, and the cluster must stay secure after reboots.
+The command is killed halfway, and run again. No unit may restart, no write may fail, and the
+cluster must stay secure after reboots.
 
 The command's report must name what an operator has to review: the keys under /other/, which workers
 are not granted, the etcd user `planted`, and the units. The writer's keys under /app/ are granted.

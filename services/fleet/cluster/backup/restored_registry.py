@@ -1,7 +1,6 @@
 """Prepare fleet's keys in a restored etcd, so that no unit stops on the machines that still run.
 
-The *members* of a cluster run etcd, and the *workers* only run units. Before fleet starts on the
-restored member, `prepare` does the following:
+Before fleet starts on the restored member, `prepare` does the following:
 
 1. If asked to, it pauses the scheduled backups. A copy of the cluster that is restored as a
    rehearsal would otherwise write to the same destination, and delete the real cluster's backups.

@@ -3,11 +3,6 @@
 A restored cluster always starts with one member and a new cluster ID, so no earlier member can take
 part with its old data. The others join as learners. Nothing is deleted: earlier data is set aside.
 
-A *seed*, which the functions take as `member_seed`, has the cluster's settings, its members'
-addresses and its CA with the key. It comes from the backup, or from this machine. A *marker* is a
-small file that tells the machine's setup services what has happened, such as that a join is under
-way.
-
 For example, with `--members 10.0.1.1,10.0.1.2`, the first machine calls `restore`. That writes new
 certificates and etcd's data, starts etcd, prepares fleet's keys, and starts fleet. The second
 machine calls `join`, and gets the data from the first.

@@ -1,7 +1,6 @@
 """The routes below `cluster/backup`, which members serve.
 
-A *member* is a machine that runs etcd. A backup consists of a snapshot of etcd and a manifest. The
-manifest has the member's *seed*: the cluster's settings, its members, and its CA with the key.
+A backup consists of a snapshot of etcd, and a manifest with the member's seed.
 
 `trust` is the record of the cluster's CAs in etcd. Its `cas` are those that are trusted now, by
 fingerprint, `issuer` is the one that signs new certificates, and `retired` are the earlier ones.

@@ -1,9 +1,7 @@
 """The routes that need no certificate: machines join, and machines and people renew.
 
-The *members* of a cluster run etcd and serve these routes. A machine that joins is a *worker*.
-
-A machine joins with a token, and sends its public key and its *proof*: a secret that it derives
-from its private key. The cluster stores the key and the proof's hash in an `Enrollment`. From then
+A machine joins with a token, and sends its public key and its `proof`.
+The cluster stores the key and the proof's hash in an `Enrollment`. From then
 on, the proof alone gets a new certificate for that key, even if the last one has expired.
 
 A join also depends on these keys in etcd:

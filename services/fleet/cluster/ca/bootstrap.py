@@ -2,9 +2,8 @@
 
 It runs with the member's `root` certificate, because the member's own etcd user may not exist yet.
 
-The *seed* is the secret file from which the member was set up. Its `Bootstrap` part has the
-cluster's first join token, grants, container network and administrator. `Trust` is the record in
-etcd with the cluster's CAs and its members' addresses.
+The `Bootstrap` part of the seed has the cluster's first join token, grants, container network and
+administrator.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""How a running machine obtains certificates: from a member, or on a member from its own CA.
-
-The *seed* is the secret file from the machine's config. A worker's seed is a join token.
-"""
+"""How a running machine obtains certificates: from a member, or on a member from its own CA."""
 
 from __future__ import annotations
 

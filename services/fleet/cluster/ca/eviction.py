@@ -4,8 +4,7 @@ The route takes away the machine's access, and leaves a record that keeps it out
 removes what the machine had in etcd, and rotates the CA if it was a member; see `leader`.
 
 That record is the machine's `Enrollment`, with the time of the eviction in `revoked`. In each
-function, the argument `member` is the machine that carries the eviction out. A *member* runs etcd
-and has the private key of the cluster's CA. The other machines are workers.
+function, the argument `member` is the machine that carries the eviction out.
 """
 
 from __future__ import annotations

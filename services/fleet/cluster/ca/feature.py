@@ -1,8 +1,7 @@
 """The parts of this package that run in fleetd, on the machines of a secure cluster.
 
-fleetd calls `create` at its start, and runs the *feature* that it returns. On every machine, that
-feature keeps the certificates and the trusted CAs current. On a *member*, which unlike a *worker*
-runs etcd and has the CA's key, it also admits and evicts machines.
+On every machine, this feature keeps the certificates and the trusted CAs current. On a member, it
+also admits and evicts machines.
 """
 
 from __future__ import annotations

@@ -15,8 +15,6 @@
                            member's address, as plain text. The key expires
     conflicts/successor/IP a marker that IP runs a restored copy of this cluster; it expires
 
-A *member* runs etcd and has the CA's private key. A *worker* does neither, and joins with a token.
-
 Times are seconds since the epoch, and a CA is named by its fingerprint. Decoding ignores unknown
 JSON keys.
 """

@@ -1,8 +1,8 @@
 """Keeps a machine's certificates, its CA bundle and the members' addresses current.
 
-A *member* runs etcd and has the CA's key, so it signs its own certificates, even if etcd is down.
-A *worker* has to ask a member. A renewal keeps the machine's private key. So each certificate file
-can be replaced on its own, and servers and clients load the new file for their next connection.
+A member signs its own certificates, even if etcd is down. A worker has to ask a member. A renewal
+keeps the machine's private key. So each certificate file can be replaced on its own, and servers
+and clients load the new file for their next connection.
 
 `Identity` is the machine's own file with its role, the members' addresses and the certificates'
 lifetime. `Trust` is the cluster's record in etcd: the bundle of trusted CAs, the CA that signs, and

@@ -1,8 +1,7 @@
 """A secure cluster on loopback: a real etcd, one member's feature and API, and any workers.
 
-A *feature* is a part of fleetd. Here it is the part that issues or renews certificates, and it runs
-without the rest of fleetd. The machines run in an event loop of their own, so tests can call
-`fleetctl` and `joining` directly.
+The CA's feature runs without the rest of fleetd. The machines run in an event loop of their own, so
+tests can call `fleetctl` and `joining` directly.
 """
 
 from __future__ import annotations

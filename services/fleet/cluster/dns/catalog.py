@@ -1,7 +1,7 @@
 """Derive the DNS records of units from the registry's machines, assignments and states. No I/O.
 
-A *copy* is one unit on one machine. A machine reports its copies itself, and an intruder on a
-worker could claim any name that way. So a report alone gives no record:
+A machine reports its copies itself, and an intruder on a worker could claim any name that way. So a
+report alone gives no record:
 
 1. A copy has a record while its machine is registered and reports it as healthy, and the engine has
    assigned the unit to that machine.

@@ -1,8 +1,7 @@
 """The rules for a unit's address and ports, and for whether it serves clients. There is no I/O.
 
 A unit's `settings` have two kinds of ports. The `named` ones are declared for service discovery,
-and the `reserved` ones are the host's ports that `Ports=` reserves for scheduling. A container
-*exposes* the ports on which it listens, and *publishes* some of them as ports of the host.
+and the `reserved` ones are the host's ports that `Ports=` reserves for scheduling.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """A machine's copy of the DNS records, which outlasts restarts, reboots and the absence of etcd.
 
 The registry is fleet's data in etcd. If it is replaced by an empty one, or restored from a backup,
-it lacks records at first although the units still run. This machine then *holds* the records that
-it had: it goes on answering with them. As soon as etcd has a record for web.service again, the held
+it lacks records at first although the units still run. This machine then holds the records that it
+had: it goes on answering with them. As soon as etcd has a record for web.service again, the held
 records of web.service are dropped. Any records that are still held after `HOLD_S` are dropped too,
 but only while etcd can be reached.
 

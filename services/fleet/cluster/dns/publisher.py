@@ -3,11 +3,11 @@
 It has an election of its own, because the engine's leader may be an older fleetd without DNS.
 The records have no lease, so they stay while there is no publisher.
 
-A *copy* is one unit on one machine. `Catalog` takes in the machines, assignments and unit states,
-and says which record each copy should have. This module writes the differences.
+`Catalog` takes in the machines, assignments and unit states, and says which record each copy should
+have. This module writes the differences.
 
 Normally, a copy gets a record only if the unit is assigned to that machine. But if the registry is
-emptied or restored from a backup, assignments are lost, and the machines *keep* their units running
+emptied or restored from a backup, assignments are lost, and the machines keep their units running
 without them. A kept copy gets a record if it had one before.
 """
 

@@ -9,8 +9,6 @@
 The first three have address records, and SRV records for all ports. For `web@1.service` with the
 port `http:80/tcp`, on a machine whose ID begins with 3f2a9c1b, the names are `web`, `1.web` and
 `3f2a9c1b.1.web`, then `_http._tcp.web`, `_80._tcp.1.web` and so on, and `_web._tcp`.
-
-A *copy* is one unit on one machine, and has one `Record`.
 """
 
 from __future__ import annotations

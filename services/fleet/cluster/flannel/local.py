@@ -1,7 +1,7 @@
 """Applies a state to this machine. Every call blocks, and may raise StrakeError or OSError.
 
 A `State` has flannel's network config, this machine's subnet, and the leases of all machines. The
-*uplink* is the interface that carries the traffic between machines.
+uplink is the interface that carries the traffic between machines.
 """
 
 from __future__ import annotations

@@ -3,9 +3,6 @@
 `subnets/NAME` is a subnet's lease, and `owners/NAME` has the ID of the machine that leased it last.
 A `Claim` is a machine's request for a subnet. In a secure cluster, a worker may write only the key
 of its own lease, so each change of a lease also changes those permissions.
-
-"Lease" alone means a subnet's lease. An *etcd lease* is what gives the key `subnets/NAME` its TTL.
-A subnet's key without an etcd lease never expires, and is called a *reservation*.
 """
 
 from __future__ import annotations

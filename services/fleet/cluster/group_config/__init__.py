@@ -1,8 +1,10 @@
 """Configuration from etcd: configs that are stored for groups of machines, and rolled out.
 
-A *group* is `all`, or the machines that have some metadata. Each group has numbered *revisions*. A
-machine runs one *layer* for each group that it belongs to. The engine's leader changes a machine's
-layers by writing its *target*, and the machine answers in its *status*.
+A *group* is `all`, or the machines that have some metadata. Each group has numbered *revisions* of
+its config, which name their file by a digest. The newest may be *pending*, and the newest whose
+rollout has succeeded is the *good* one. A machine runs one *layer*, which is such a revision, for
+each of its groups. The engine's leader changes the layers by writing the machine's *target*, and
+the machine's *status* repeats the serial number of the last target that it took.
 
 The parts, from top to bottom:
 

@@ -1,9 +1,7 @@
 """A group's revisions and their outcomes, as stored under `config/groups/`.
 
 The API appends revisions, and the leader records their outcomes. Only the newest revision can be
-pending. The newest one that was applied is the *good* one, which machines get outside a rollout.
-
-A *layer* is a revision as a machine runs it: the group, the number, the file's digest and the time.
+pending.
 """
 
 from __future__ import annotations

@@ -8,8 +8,6 @@
     config/status/MACHINE   {serial, state, layers, ...}: written by that machine; no lease
     config/live/MACHINE     empty, on the machine's lease: its fleetd runs and supports configs
 
-A *target* is the leader's order to a machine to run some *layers*, which are revisions of groups'
-configs. The machine's *status* has the serial number of the last target that it took.
 A worker can read only its own target, status and `live` key. It gets texts from a member's API,
 which serves those that the worker's target names. Decoders ignore unknown JSON keys.
 """

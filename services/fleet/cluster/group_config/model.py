@@ -1,9 +1,5 @@
 """The values that the leader and a machine exchange, and the protocol that they follow.
 
-The leader writes a *target* to etcd for a machine: an order, with a serial number, to run certain
-revisions of its groups' configs. The machine answers with its *status*, which has the serial of the
-last target that it took.
-
 1. Whenever a machine gets a new etcd lease, it writes its status and its `live` key. That key is
    attached to the lease, and so tells the leader that the machine is up.
 2. A machine carries out a target only if its serial is greater than the one in the status. So an

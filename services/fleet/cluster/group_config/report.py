@@ -1,9 +1,6 @@
 """The API's description of groups and their machines. It contains no config and no digest.
 
-A group's `History` has its revisions, of which the newest may be *pending*, that is, being rolled
-out. A `Node` is a machine with its reported status. Its *layer* for a group is the revision that it
-runs, and its *target* has the layers that the leader has ordered it to run. A revision without a
-`digest` removes the group's config.
+A revision without a `digest` removes the group's config.
 """
 
 from __future__ import annotations

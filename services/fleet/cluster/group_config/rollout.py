@@ -1,9 +1,6 @@
 """The rollout: a state machine that turns a snapshot and the time into transactions.
 
-Each group of machines has numbered revisions of its config. The newest may be *pending*, and the
-newest whose rollout has succeeded is the *good* one. A machine (`Node`) runs one *layer* for each
-of its groups, which is such a revision. The leader changes them by writing the machine's *target*,
-and the machine answers in its status. A machine is
+A machine is
 
     live          while its fleetd holds a lease
     ordered       while it has a target that it has not taken yet
@@ -11,7 +8,7 @@ and the machine answers in its status. A machine is
     passed over   if it is unresponsive, or has postponed its target, as during a reboot
     stuck         if it has failed with a target that was not a trial (see below)
 
-Machines change one at a time, and the machine that is changing has the *turn*. The turn goes to
+Machines change one at a time, and the machine that is changing has the turn. The turn goes to
 
 1. a machine that runs a revision that has since failed, so that it goes back, or else
 2. a machine that has missed a good revision, as while it was down, or else

@@ -1,14 +1,4 @@
-"""The decoded state that rollouts depend on, and the layers that each machine should have.
-
-A group's `History` has the revisions of its config. The newest may be *pending*, that is, being
-rolled out, and the newest whose rollout has succeeded is the *good* one. A machine runs one
-*layer*, which is such a revision, for each of its groups. The leader orders other layers in the
-machine's *target*, and the machine's *status* repeats the serial of the last target that it took.
-A rollout changes one machine at a time, and it is then that machine's *turn*.
-
-In a secure cluster, a *member* runs etcd, and a *worker* is any other machine. A worker joins with
-a token, which may carry metadata such as `role=web`.
-"""
+"""The decoded state that rollouts depend on, and the layers that each machine should have."""
 
 from __future__ import annotations
 

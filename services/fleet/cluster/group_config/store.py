@@ -1,8 +1,6 @@
 """Reading and editing the stored configs, for the API. Every function may raise StoreError.
 
-Each group has a `History` of revisions, and a revision names its file, the *text*, by a digest. An
-edit only appends a revision. The leader then rolls it out, by writing each machine's *target*: the
-list of revisions (*layers*) that the machine is to run.
+An edit only appends a revision. The leader then rolls it out, by writing each machine's target.
 """
 
 from __future__ import annotations

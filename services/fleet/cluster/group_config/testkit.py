@@ -1,8 +1,7 @@
 """A simulated cluster for the rollout: the real state machine and store, with model machines.
 
-The leader writes a *target* for a machine, which lists the configs (*layers*) to apply and has a
-serial number. The machine takes a target whose serial is new, applies it for some ticks, and
-reports the result in its status.
+The machine takes a target whose serial is new, applies it for some ticks, and reports the result in
+its status.
 
 The words in a config decide the result: `bad` fails on every machine, and `bad@NAME` only on the
 machine NAME. `cut` takes the machine off the network for `CUT_TICKS`, and then fails.

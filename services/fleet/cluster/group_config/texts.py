@@ -1,7 +1,6 @@
 """How a machine downloads a group's config file from the registry.
 
-The registry is fleet's state in etcd. There, each machine has a *target*: the list of configs that
-the machine is to apply. A target names each config only by its digest.
+A machine's target names each config only by its digest.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Warn that a cluster is open, and secure it while it runs; see docs/cluster/close.md.
 
-A cluster is *open* if its etcd asks for no credentials, so that anybody who can reach it may change
-all keys. Securing it adds TLS and authentication.
+Securing a cluster adds TLS and authentication.
 
 `fleetctl secure` runs the `procedure`, which has no state of its own. It asks the machines for
 their `facts`, refuses a cluster that fails the `checks`, and runs one step after another over SSH.

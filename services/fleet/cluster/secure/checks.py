@@ -1,7 +1,7 @@
 """The reasons not to begin securing a cluster.
 
 `fleetctl secure` gives a running cluster TLS and authentication, with the CA that `cluster init`
-has made. An interrupted attempt can be repeated. *Members* are the machines that run etcd.
+has made. An interrupted attempt can be repeated.
 
 These fields of the facts need an explanation:
 

@@ -1,8 +1,7 @@
 """What the machines report before `fleetctl secure` changes anything. Both records travel as JSON.
 
 `fleetctl secure` gives a running cluster TLS and authentication. It may be run again after an
-interruption, so the facts also show how far an earlier attempt has got. A *member* is a machine
-that runs etcd, and the other machines are *workers*.
+interruption, so the facts also show how far an earlier attempt has got.
 """
 
 from __future__ import annotations

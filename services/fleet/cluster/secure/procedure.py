@@ -3,8 +3,6 @@
 `fleetctl secure` runs them on the machines over SSH, while the cluster keeps working. Every step
 may be repeated, so an interrupted procedure simply starts again. A machine has an `origin`, the
 fingerprint of its CA, if an earlier attempt has got as far as giving it certificates.
-
-The *seed* is the secret file from `cluster init`, with the cluster's CA and the members' addresses.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Creating a secure cluster, and turning a machine into one of its members or workers.
 
-A *seed* is the secret file in a machine's config: a join token for a worker, or the cluster's
-settings and CA for a member. A *founder* is one of the members with which a new cluster starts.
+A *founder* is one of the members with which a new cluster starts.
 
 The parts, from top to bottom:
 

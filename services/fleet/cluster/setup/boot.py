@@ -5,10 +5,8 @@ If there is work that needs the network, it starts `fleet-join.service`, which r
 work is done. `fleet-join.service` is also started later: by fleetd when the machine's address or
 role has to change, and by etcd's unit when etcd has lost its data.
 
-The *seed* is the secret file from the machine's config: a join token for a worker, or the cluster's
-settings and CA for a member. A *member* runs etcd, and a *worker* does not. The result of a join is
-the machine's `Identity`, called `own` here. Progress is kept in *markers*, small files that survive
-a reboot:
+The result of a join is the machine's `Identity`, called `own` here. Progress is kept in markers,
+small files that survive a reboot:
 
     JOINING         a join is unfinished. Its value is `Stage.AGAIN` if the cluster has already
                     admitted the machine, and fleetd may then run meanwhile

@@ -1,9 +1,8 @@
 """How a founder tells the other founders that it has no data, before its etcd may start.
 
-A *founder* is one of the members with which a new cluster starts. A new cluster may start only if
-most founders have no data, so each asks the others with `GET /members` at etcd's peer port. While a
-founder waits for the others, its own etcd does not run yet. This server then responds in etcd's
-place, with an empty list.
+A new cluster may start only if most founders have no data, so each asks the others with `GET
+/members` at etcd's peer port. While a founder waits for the others, its own etcd does not run yet.
+This server then responds in etcd's place, with an empty list.
 
 Client and server must both have a certificate of the cluster's CA.
 """

@@ -1,7 +1,7 @@
 """Tells a member that has moved from a clone, which is a copy of a member that is still running.
 
 For example, the disk of the member at 10.0.0.1 boots at 10.0.0.9. If the member has moved, it may
-keep its place under the new address. It is a clone if the *original* still runs, which shows in one
+keep its place under the new address. It is a clone if the original still runs, which shows in one
 of two ways:
 
 - Another machine presents a certificate with this member's key. That machine is a *twin*.

@@ -1,7 +1,6 @@
 """The provisioning configs of members and workers, as text.
 
-A config only writes the seed and starts the units, so owners can add their own entries to it. The
-*seed* is a secret file: a join token for a worker, or the cluster's settings and CA for a member.
+A config only writes the seed and starts the units, so owners can add their own entries to it.
 """
 
 from __future__ import annotations

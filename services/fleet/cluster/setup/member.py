@@ -1,9 +1,7 @@
 """Turning a machine into a member, and keeping its certificates and its address right.
 
-A member runs etcd and has the CA's key. Its *seed* is the secret file with the cluster's settings
-and CA. Its `Identity` is the file with its role and the members' addresses, and is saved last,
-because etcd may start once that exists. A *founder* is one of the members with which a new cluster
-starts, and only a founder has the `token` that etcd calls the initial cluster token.
+A member's `Identity` is saved last, because etcd may start once that exists. Only a founder has the
+`token` that etcd calls the initial cluster token.
 """
 
 from __future__ import annotations

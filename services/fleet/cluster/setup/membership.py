@@ -1,8 +1,7 @@
 """A machine's way into etcd's membership: as a founder, as an addition, or as a replacement.
 
-A *founder* is one of the members with which a new cluster starts. All members have the same config,
-so a machine without etcd data cannot tell by itself whether it is a founder. It asks the others.
-Two rules make that safe, and `membership_test` checks them:
+All members have the same config, so a machine without etcd data cannot tell by itself whether it is
+a founder. It asks the others. Two rules make that safe, and `membership_test` checks them:
 
 - A member that has lost its data must not vote under its old ID, because it has forgotten its
   earlier votes. So a machine starts as a founder only if no reachable member knows that a founder

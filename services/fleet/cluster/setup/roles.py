@@ -2,7 +2,7 @@
 
 Each function can be repeated after an interruption, and raises StrakeError or OSError.
 
-An administrator's order takes effect when the machine *accepts* it through a member's API. A future
+An administrator's order takes effect when the machine accepts it through a member's API. A future
 member gets a seed in response, with the cluster's settings and the CA's key.
 """
 

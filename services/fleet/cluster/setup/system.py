@@ -1,9 +1,9 @@
 """What joining a cluster needs from the machine: systemd, etcd's files, and the login message.
 
-The units of etcd, fleet and flanneld run the script `fleet-joined` as their `ExecCondition=`.
-It *skips* a unit's start while the machine has yet to join its cluster, because the unit would run
-without TLS. It also skips a member's etcd that has lost its data, until that etcd is *admitted* as
-a new member.
+The units of etcd, fleet and flanneld run the script `fleet-joined` as their `ExecCondition=`. It
+skips a unit's start while the machine has yet to join its cluster, because the unit would run
+without TLS. It also skips a member's etcd that has lost its data, until that etcd is admitted as a
+new member.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Test helpers: seeds, foreign CAs, a machine's surroundings, and TLS handshakes in memory.
 
-A *seed* has all that a new machine needs to become a member: the cluster's name, the members'
-addresses and the CA with its key. A *foreign* CA is one that fleet has not created.
+A foreign CA is one that fleet has not created.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Watches a running machine for changes to its membership, and starts `fleet-join` to handle them.
 
-This module starts `fleet-join.service` in three cases. In two of them, it first leaves a *marker*,
-which is a small file that says what has happened.
+This module starts `fleet-join.service` in three cases. In two of them, it first leaves a marker.
 
 - An administrator has ordered a worker to become a member, or the reverse (marker `WANTED_ROLE`).
 - A member's address no longer belongs to this machine.

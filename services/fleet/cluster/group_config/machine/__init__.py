@@ -1,8 +1,7 @@
 """The machine's side of configuration from etcd.
 
-The leader writes a *target* for each machine: the configs that the machine is to run. The config
-service applies them in *jobs*, which are processes that exit when their work is done. This package
-starts the jobs, and talks to etcd for them.
+The config service applies a machine's target in jobs, which exit when their work is done. This
+package starts the jobs, and talks to etcd for them.
 
 The parts, from top to bottom:
 

@@ -1,9 +1,5 @@
 """Applies the group configs that the cluster's leader orders, and reports the machine's status.
 
-A *target* is such an order. It has a serial number, and one *layer* for each of the machine's
-groups. A layer is a revision of that group's config. It refers to the config's file, the *text*, by
-its digest. The machine's *status* has the serial of the last target that it took, and the result.
-
 1. Whenever it gets a new lease in etcd, the machine writes its status. It also attaches a `live`
    key to that lease, so that the key disappears when the machine is down.
 2. It takes a target only if the target's serial is greater than the serial in its status. After a

@@ -1,9 +1,8 @@
 """Tests the paths on which the cluster's own services depend, before and after a config.
 
 A config may add a firewall. A test from the machine to itself would not notice that, because a
-firewall usually spares the loopback interface and established connections. So a *member*, which is
-a machine that runs etcd, has other machines connect to its ports. And the container network is
-tested from inside running containers.
+firewall usually spares the loopback interface and established connections. So a member has other
+machines connect to its ports. And the container network is tested from inside running containers.
 
 `host.identity` has the machine's certificates, and is None in an *open* cluster, which has no TLS.
 """

@@ -1,7 +1,4 @@
-"""What fleetd remembers about the machine's config, across its own restarts and reboots.
-
-A *target* is the leader's order to run some *layers*, which are revisions of groups' configs.
-"""
+"""What fleetd remembers about the machine's config, across its own restarts and reboots."""
 
 from __future__ import annotations
 
