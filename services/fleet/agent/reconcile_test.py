@@ -163,3 +163,23 @@ def test_a_replica_lingers_if_its_clients_can_go_elsewhere(desired, text, restar
     assert not lingers("web.service"), "that would only make the outage longer"
     assert not lingers("web@1.service", ports=())
     assert not lingers("web@1.service", health=Health.UNHEALTHY)
+
+
+@pytest.mark.parametrize(
+    ("assignment", "may_finish"),
+    [
+        pytest.param(Assignment(INACTIVE, graceful=True), True, id="move"),
+        pytest.param(Assignment(LAUNCHED, UNIT.hash), True, id="new file"),
+        pytest.param(Assignment(LOADED, UNIT.hash), False, id="stop"),
+        pytest.param(Assignment(INACTIVE), False, id="forced move"),
+    ],
+)
+def test_a_running_job_may_finish_unless_it_is_stopped(assignment, may_finish):
+    def steps(state, reported):
+        assigned, local = AssignedUnit(UNIT, assignment), LocalUnit(state, KEEP, is_job=True)
+        session = Session(expires=30.0, ttl=30.0, current=True)
+        return reconcile({"u": assigned}, {"u": local}, {"u": reported}, set(), session, 0.0).steps
+
+    running, ended = replace(OLD, active="activating"), replace(OLD, active="inactive")
+    assert bool(steps(running, running)) == bool(steps(ended, running)) != may_finish
+    assert steps(ended, ended)

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from services.fleet.engine import pursue, step
 from services.fleet.engine.testkit import Harness, machine, moves, unit
-from services.fleet.events import GoalSet, MachineSet, StateSet, UnitSet
+from services.fleet.events import GoalSet, MachineGone, MachineSet, StateSet, UnitSet
 from services.fleet.goals import Progress, Rebalance
 from services.fleet.model import Affinity, CutOff, Data, Drain, JobState, Resources, UnitState
 
@@ -192,3 +192,21 @@ def test_gathered_instances_are_parted_only_by_a_rebalancing():
     assert harness.send(MachineSet(machine("b")), MachineSet(machine("c"))) == []
     harness.submit(*(unit(f"{name}{n}", machine=name) for name in "bc" for n in range(3)))
     assert planned(harness) == ["web@1>b", "web@2>c"]
+
+
+def test_a_hand_written_unit_with_data_fails_over_unless_its_machine_was_drained():
+    for is_drained, expected in ((False, ["db>b"]), (True, [])):
+        harness = Harness(machine("a"), machine("b"))
+        running(harness, unit("db", data=Data.LOCAL))
+        if is_drained:
+            assert drain(harness, "a") == []
+        assert moves(harness.send(MachineGone("a"))) == expected
+
+
+def test_the_volume_of_an_image_holds_a_unit_until_it_is_unloaded_while_its_machine_is_down():
+    harness, db = Harness(machine("a"), machine("b")), unit("db", data=Data.AS_IMAGE)
+    harness.submit(db)
+    harness.send(StateSet(UnitState(db.name, "a", db.hash, "loaded", "active", has_volumes=True)))
+    assert harness.send(MachineGone("a")) == []
+    harness.submit(replace(db, desired=JobState.INACTIVE))
+    assert harness.submit(db) == "db:b"

@@ -166,7 +166,8 @@ class Scheduler:
             self.cluster.update_job(job, unit)
             job.gone = False
         self.queue.append(job)
-        self.enqueue(self.cluster.pending.get(unit.name, ()))
+        if blocked := self.cluster.pending.get(unit.name):
+            self.enqueue(blocked)
         self.enqueue_successors(job)
         return job
 
@@ -559,8 +560,8 @@ class Scheduler:
             if keeper.machine.id not in job.assignments:  # Otherwise wait for its release.
                 self.place(job, keeper, "it kept running there")
             return
-        if mutual_replacement := cluster.mutual_replacement(job):
-            cluster.set_pending(job, mutual_replacement)
+        if requirements.replaces and (rival := cluster.mutual_replacement(job)):
+            cluster.set_pending(job, rival)
             return
         # A unit that still has a holder is failing over, and one with a source was forced to move.
         may_go_home = cluster.homes and not (job.holder or job.source or requirements.machine)
@@ -632,9 +633,8 @@ class Scheduler:
                 cluster.remove_assignment(previous, job)
         job.holder = host
         self.assign(job, host, reason, previous)
-        for other in self.replaced_jobs(job, host):
-            other.failed_moves.clear()
-            self.evict(other, host, f"it is replaced by {job.unit.name}")
+        if job.unit.requirements.replaces:
+            self.evict_replaced(job, host)
         if job.source or len(job.assignments) > 1:
             self.queue.append(job)  # Its move gets a deadline, even if the machine never reports.
         self.enqueue_dependents(job)
@@ -682,12 +682,12 @@ class Scheduler:
         if successors and not job.starting:
             self.enqueue(successors)
 
-    def replaced_jobs(self, job: Job, host: MachineRecord) -> list[Job]:
-        """Return the units on `host` that `job` evicts through `Replaces=`."""
-        if not job.unit.requirements.replaces:
-            return []
+    def evict_replaced(self, job: Job, host: MachineRecord) -> None:
+        """Evict the units on `host` that `job` names in `Replaces=`."""
         others = [self.cluster.jobs[name] for name in host.jobs if name != job.unit.name]
-        return [other for other in others if job.replaces(other)]
+        for other in filter(job.replaces, others):
+            other.failed_moves.clear()
+            self.evict(other, host, f"it is replaced by {job.unit.name}")
 
     def unassign(
         self, job: Job, host: MachineRecord, reason: str, *, graceful: bool = False

@@ -1,8 +1,8 @@
 """The routes that need no certificate: machines join, and machines and people renew.
 
-A machine joins with a token, and sends its public key and its `proof`.
-The cluster stores the key and the proof's hash in an `Enrollment`. From then
-on, the proof alone gets a new certificate for that key, even if the last one has expired.
+A machine joins with a token, and sends its public key and its `proof`. The cluster stores the key
+and the proof's hash in an `Enrollment`. From then on, the proof alone gets a new certificate for
+that key, even if the last one has expired.
 
 A join also depends on these keys in etcd:
 

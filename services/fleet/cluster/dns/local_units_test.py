@@ -124,6 +124,10 @@ async def test_podmans_health_comes_from_its_log(machine):
     await until(lambda: machine.state.address)
     assert machine.state.health is Health.STARTING
     (container,) = machine.units.containers.running.values()
+    # A container that has never been healthy is still starting, whatever podman calls it.
+    Path(container.health_file).write_text(json.dumps({"Status": "unhealthy"}))
+    await until(lambda: machine.units.containers.health[container.id] is Health.UNHEALTHY)
+    assert machine.state.health is Health.STARTING
     for codes, health in (((1, 0), Health.OK), ((0, 1, 1), Health.UNHEALTHY)):
         log = {"Status": "healthy", "Log": [{"ExitCode": code} for code in codes]}
         Path(container.health_file).write_text(json.dumps(log))

@@ -1,6 +1,6 @@
 """The rollout: a state machine that turns a snapshot and the time into transactions.
 
-A machine is
+The states of a machine:
 
     live          while its fleetd holds a lease
     ordered       while it has a target that it has not taken yet
