@@ -180,7 +180,7 @@ class _Draining:
     def _old_copy(self, job: Job) -> RemainingUnit:
         """Report on a copy that keeps running here until the new machine's copy is healthy."""
         name, holder = job.unit.name, job.holder
-        failure = holder and moves.failure_of(job, holder)
+        failure = moves.failure_of(job, holder) if holder else None
         if failure is None or name in self._cluster.updating:
             return RemainingUnit(name, Progress.MOVING, _arrival(job))
         reason = f"the new copy of {moves.describe(name, failure)}"

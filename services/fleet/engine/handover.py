@@ -8,17 +8,28 @@ left to try, it returns to the source.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from services.fleet.engine import moves
 from services.fleet.engine.moves import Move
 from services.fleet.engine.records import Job, MachineRecord
-from services.fleet.engine.state import SHORT_ID_LENGTH
+from services.fleet.engine.state import SHORT_ID_LENGTH, ClusterState
 from services.fleet.goals import Failure
 from services.fleet.model import START_TIMEOUT_S, JobState
 
-if TYPE_CHECKING:
-    from services.fleet.engine.scheduler import Scheduler
+
+class Scheduler(Protocol):
+    """What a move needs of `scheduler.Scheduler`, which calls this module."""
+
+    cluster: ClusterState
+
+    def place(self, job: Job, host: MachineRecord, reason: str) -> None: ...
+
+    def unassign(
+        self, job: Job, host: MachineRecord, reason: str, *, graceful: bool = False
+    ) -> None: ...
+
+    def check_healthy(self, job: Job, machine_id: str) -> bool: ...
 
 
 def begin(scheduler: Scheduler, move: Move, reason: str) -> None:
@@ -120,11 +131,10 @@ def _redirect_on_failure(
 
 def _source_of(scheduler: Scheduler, group: list[Job]) -> MachineRecord | None:
     for job in group:
-        old_hosts = moves.old_hosts(scheduler.cluster, job)
-        if source := job.source or next(filter(job.is_serving, old_hosts), None):
-            return source
-        if old_hosts:
-            return old_hosts[0]
+        if job.source:
+            return job.source
+        if old_hosts := moves.old_hosts(scheduler.cluster, job):
+            return max(old_hosts, key=job.is_serving)
     return None
 
 

@@ -268,7 +268,9 @@ class History:
         name = f"{service}@{world.random.randint(1, SERVICES[service][0] + 1)}.service"
         # To unload a unit while its machine is down is the operator's way to give up its data.
         is_any_down = world.now < self._down_until
-        commands = [JobState.LOADED] if is_any_down else [JobState.LOADED, JobState.INACTIVE, None]
+        commands: list[JobState | None] = [JobState.LOADED]
+        if not is_any_down:
+            commands += [JobState.INACTIVE, None]
         desired = world.random.choice(commands) if name in self._wanted else JobState.LAUNCHED
         if desired is None:
             world.destroy(name)
