@@ -48,7 +48,7 @@ create() {
     [ "$is_tag_current" = yes ] ||
         [ "$(podman image inspect --format '{{.Id}}' $image 2>/dev/null)" = $image_id ] ||
         image=sha256:$image_id
-    id=$(podman_create) || return
+    create_secrets && id=$(podman_create) || return
     mkdir -p ${created%/*} && echo ${wanted%% *} $id $secret_names >$created &&
         sync $created ${created%/*}
 }
@@ -78,9 +78,10 @@ launch() {
     before_start && create || return
     touch $created
     podman_start && return
-    # `podman system prune` removes stopped containers.
-    podman container exists $id
-    [ $? = 1 ] && remove && create && podman_start
+    [ -z "$secret_names" ] || { create_secrets && podman_start && return; }
+    # `podman system prune` removes stopped containers, and a power cut may lose a new one's layer.
+    podman container inspect --format= $id 2>&1 | grep -Eq 'no such container|not known' &&
+        remove && create && podman_start
 }
 
 start() {

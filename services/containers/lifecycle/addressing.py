@@ -167,15 +167,13 @@ def _create(network: Network) -> PodmanNetwork | None:
     and the limit.
     """
 
-    def create(subnets: Sequence[Subnet]) -> PodmanNetwork | None:
-        proc.run(networks.creation(network, subnets), base=podman.system_environment())
-        queries.forget("network")
-        return host_network.podman_networks().get(network.name)
-
-    found = create(network.subnets)
+    proc.run(networks.creation(network, network.subnets), base=podman.system_environment())
+    queries.forget("network")
+    found = host_network.podman_networks().get(network.name)
     if found and not network.subnets:
         podman.run("network", "rm", network.name, check=False)
-        return create(found.subnets)
+        # The network is then the same again, so podman need not be asked about it.
+        proc.run(networks.creation(network, found.subnets), base=podman.system_environment())
     return found
 
 

@@ -58,8 +58,8 @@ def text(container: Container, variables: Variables | None = None) -> str:
     create = "podman create " + " \\\n        ".join(words)
     hooks = shlex.join(link.hook_options(container.links))
     functions: dict[str, Iterable[str]] = {
+        "create_secrets": secrets.commands(podman_secrets),
         "podman_create": [
-            *secrets.commands(podman_secrets),
             *_network_creations(container),
             create,
         ],

@@ -289,7 +289,9 @@ def _list(
             more = [row.get(key) or "-" for key in ("Health", "Name")] if like_compose else []
             cells.append([name, *states, ",".join(texts) or "-", row["Image"], *more])
         header = ["ID", "ACTIVE", "SUB", "LOAD", "TYPE", "PORTS", "IMAGE"]
-        print(format_table([[*header, "HEALTH", "NAME"] if like_compose else header, *cells]))
+        if like_compose:
+            header += ["HEALTH", "NAME"]
+        print(format_table([header, *cells]))
     return report_errors(outcomes)
 
 
