@@ -47,6 +47,11 @@ def is_stopped_by_owner(container: Container) -> bool:
     return is_disabled and read(service.path(container.name)) == service.text(container)
 
 
+def is_started(container: Container) -> bool:
+    """Return whether a container is meant to run: neither gear nor its owner has stopped it."""
+    return container.started and not is_stopped_by_owner(container)
+
+
 def _owner(path: PurePosixPath) -> str:
     return syntax.owner_of(str(read(path))) if paths.real(path).is_file() else ""
 

@@ -64,6 +64,19 @@ def test_a_scheduled_update_leaves_a_stopped_service_alone(host, deploy):
     assert host.image_of("shop-web-1") is None
 
 
+@pytest.mark.parametrize("command", ["install web:2 web", "rollback web", "clean --repair"])
+def test_only_a_start_ends_a_docker_stop(host, command):
+    host.gear("install web:2 web --start")
+    host.gear("install web:1 web")
+    host.docker_stop("web")
+    host.gear(command)
+    host.reboot()
+    assert not host.running and "At boot: stopped" in host.gear("status web")
+    host.gear("start web")
+    host.reboot()
+    assert host.image_of("web")
+
+
 def test_an_edit_that_an_update_leaves_out_is_named(host, deploy):
     deploy()
     host.gear("update")

@@ -107,7 +107,7 @@ def install(request: InstallRequest, progress: Progress, *, watch: bool = False)
         mount_sources.create(wanted, request.create_paths)
         if before := store.find(wanted.name):
             links = before.container.links if request.keep_links else wanted.links
-            started = wanted.started or before.container.started
+            started = wanted.started or inventory.is_started(before.container)
             wanted = replace(wanted, links=links, started=started)
         request = request._replace(container=wanted)
         result = _install(before, request, image, variables, progress, watch=watch)
@@ -209,8 +209,7 @@ def update(name: str, progress: Progress, *, scheduled: bool = False, login: str
     # A name with a digest, a local build and an image ID have no tag that could move.
     if re.search(r"@|^localhost/|^(sha256:)?[0-9a-f]{12,64}$", container.image):
         raise Invalid(f"{name} runs {container.image}, which is not a tag in a registry")
-    is_started = container.started and not inventory.is_stopped_by_owner(container)
-    if scheduled and not is_started:
+    if scheduled and not inventory.is_started(container):
         return Result(container, changed=False, started=False)
     if local_images.is_built(container.image):
         raise Invalid(f"{name} runs {container.image}, which was built here", "install it again")
@@ -229,8 +228,7 @@ def update(name: str, progress: Progress, *, scheduled: bool = False, login: str
         if image.id == before.container.image_id or is_unwanted:
             return Result(before.container, changed=False, started=False)
         wanted = data.follow_links(before.container, before.container, progress)
-        if inventory.is_stopped_by_owner(wanted):
-            wanted = replace(wanted, started=False)
+        wanted = replace(wanted, started=inventory.is_started(before.container))
         try:
             return _install(before, InstallRequest(wanted), image, None, progress)
         except (health.Unhealthy, one_off.Failed):
@@ -258,7 +256,7 @@ def roll_back(name: str, progress: Progress) -> Result:
             raise Conflict(f"{name} has no previous version")
         if not (image := local_images.find_image(previous.image_id)):
             raise NotFound(f"the previous image of {name}, {previous.image}, has been removed")
-        wanted = replace(previous, links=current.links, started=current.started)
+        wanted = replace(previous, links=current.links, started=inventory.is_started(current))
         wanted = data.follow_links(current, wanted, progress, is_rollback=True)
         check_host(wanted)
         identifier = wanted.environment_id

@@ -64,6 +64,7 @@ def describe(record: Record) -> dict[str, Any]:
     secrets = [{"Name": secret.path} for secret in container.settings.secrets]
     return documents.to_request(container) | {
         **({"Secrets": secrets} if secrets else {}),
+        "Started": inventory.is_started(container),
         "ImageId": container.image_id,
         "Mounts": [
             {"Path": path, "Source": source, "ReadOnly": read_only}
@@ -159,13 +160,12 @@ def _text(record: Record, document: Mapping[str, Any], link_lines: list[str]) ->
     container, previous, *_ = record
     on_demand = " (socket-activated)" if container.socket_activated else ""
     pending = " (changed; restart the container to apply it)" if document["RestartNeeded"] else ""
-    starts_at_boot = container.started and not inventory.is_stopped_by_owner(container)
     verdict = [document[key] for key in ("Health", "HealthReason") if document.get(key)]
     rows = [
         ("Active", f"{document['ActiveState']} ({document['SubState']})"),
         ("Health", ": ".join(verdict)),
         ("Result", container.has_finished and "finished with status 0"),
-        ("At boot", "started" if starts_at_boot else "stopped"),
+        ("At boot", "started" if document["Started"] else "stopped"),
         ("Process", document["Pid"]),
         ("Image", f"{container.image} ({container.image_id[:12]})"),
         ("Previous", previous and f"{previous.image} ({previous.image_id[:12]})"),
