@@ -288,6 +288,20 @@ def test_only_changed_limits_are_sent(machine: MockMachine, browser: Browser) ->
     assert browser.evaluate("document.activeElement.ariaLabel") == "Limits of web"
 
 
+def test_the_reboot_window_can_be_changed(machine: MockMachine, browser: Browser) -> None:
+    backend = "/usr/lib/strake/console reboots"
+    machine.set_updates(IDLE)
+    machine.answers[backend] = {"strategy": "reboot", "start": "04:00", "length": ""}
+    machine.answers[f"{backend} -- reboot 04:00 2h"] = {}
+    machine.open("updates")
+    browser.click(f"#reboot-settings{ENABLED}")
+    browser.wait_for_text("dialog", "The window opens")
+    browser.type("#field-length", "2h")
+    browser.click("#dialog-submit")
+    browser.wait_for("!document.querySelector('dialog')")
+    assert f"{backend} -- reboot 04:00 2h" in machine.commands
+
+
 def test_a_hidden_page_starts_no_report_while_the_last_one_runs(machine: MockMachine) -> None:
     machine.set_updates(IDLE)
     machine.open("updates")

@@ -59,6 +59,28 @@ def test_only_a_further_disk_is_formatted_and_only_on_request(
     browser.wait_for_text("#recovery-key", "0123abcd")
 
 
+def test_an_unused_image_can_be_left_out(machine: MockMachine, browser: Browser) -> None:
+    images = [
+        {"id": name, "names": [f"{name}:1"], "bytes": 1 << 20, "is_local": name == "built"}
+        for name in ("old", "wanted", "built")
+    ]
+    machine.answers |= {
+        "strakectl disk list --json": {"disks": [], "tpm": False},
+        "strakectl status --json": {"problems": []},
+        f"{CONSOLE} storage state": STATE,
+        f"{CONSOLE} storage usage": [{"kind": "containers", "path": "/var/lib", "bytes": 1 << 20}],
+        f"{CONSOLE} storage unused-images": images,
+        f"{CONSOLE} storage remove-images old": 1,
+    }
+    machine.open("storage")
+    browser.click(f"#usage button{ENABLED}")
+    browser.wait_for_text("dialog", "old:1 (1")
+    browser.click("#field-wanted")
+    browser.click("#dialog-submit")
+    browser.wait_for_text("#notices", "No space was freed")
+    assert f"{CONSOLE} storage remove-images old" in machine.commands
+
+
 def test_rates_start_again_after_a_reboot(machine: MockMachine, browser: Browser) -> None:
     def report(seconds: int, received: int) -> None:
         counters = f"\n\neth0: {received}{' 0' * 15}\n"
