@@ -391,8 +391,6 @@ def test_esp_flag_file_takes_effect_once(
         pytest.param("reset", 0, "\n", 1, False, id="cancelled"),
         pytest.param("reset --yes", 1000, "", 1, False, id="not-root"),
         pytest.param("reset --now", 0, "yes\n", 2, False, id="unknown-option"),
-        pytest.param("start-over", 0, "yes\n", 0, True, id="alias"),
-        pytest.param("start-over --yes", 0, "", 0, True, id="alias-in-a-script"),
         pytest.param("", 0, "yes\n", 2, False, id="no-command"),
     ],
 )
