@@ -5,7 +5,7 @@ __defaults__({python_tests: dict(skip_mypy=True, batch_compatibility_tag="unit")
 # For tests that run Pants in a temporary source tree.
 files(name="build-tool", sources=["pants", "pants.toml"])
 # For the tests that check the commands in the documentation.
-file(name="readme", source="README.md")
+files(name="readme", sources=["README.md", "CHANGELOG.md"])
 target(name="docs", dependencies=[":readme", "docs:docs"])
 file(name="strake", source="strake")
 file(name="licence", source="LICENSE")

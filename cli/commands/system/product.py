@@ -256,7 +256,7 @@ def _print_upgrade_notes(bases: BaseCache, root: Path, settings: Settings, selec
     try:
         _fetch_current_base(bases, root, settings)
     except ProductError as error:
-        log(f"warning: read docs/migrate/upgrading.md of the new base, because {error.message}")
+        log(f"warning: read CHANGELOG.md of the new base, because {error.message}")
         return
     for page in upgrade_notes.between(bases.git, settings.base.commit, selected.commit):
         click.echo("\n".join(("", *map(printable, page.splitlines()), "")))

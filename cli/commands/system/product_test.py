@@ -87,19 +87,19 @@ def test_base_update_finds_checks_and_commits_a_newer_base(
     monkeypatch.setattr(product, "run_in_assembled_tree", run_in_assembled_tree)
     assert "324.0.0 is the newest" in call("base", "update").stdout
     text = (base.root / VERSION).read_text()
-    notes = "# Upgrade\n"
+    notes = "# Changelog\n\n## Base 2027-02-01\n"
     for number in (1, 2):
         base.write(VERSION, text.replace("patch = 0", f"patch = {number}"))
         notes += f"- Change {number}.\n"
-        base.write("docs/migrate/upgrade-2027-02-01.md", notes)
-        base.git("add", "docs")
+        base.write("CHANGELOG.md", notes)
+        base.git("add", "CHANGELOG.md")
         base.git("commit", "-qam", f"Cut 324.0.{number}")
     brand = acme / "brand.toml"
     brand.write_text(brand.read_text().replace("packages = []", 'packages = ["tmux"]'))
 
     first = call("base", "update", "324.0.1").stdout
     assert "from 324.0.0 to 324.0.1" in first
-    assert "# Upgrade\n- Change 1.\n\n" in first
+    assert "## Base 2027-02-01\n- Change 1.\n\n" in first
     assert "acme is based on 324.0.1" in call("base", "show").stdout
     second = call("base", "update")
     assert "is not compatible with base 324.0.2 yet" in str(second.exception)

@@ -1,39 +1,40 @@
-"""Collect the upgrade notes that a product must read when it moves to a newer base.
-
-The notes are pages of the base's manual.
-"""
+"""Collect the part of the changelog that a product must read when it moves to a newer base."""
 
 from __future__ import annotations
 
 import difflib
+import re
 from collections.abc import Iterator
-from fnmatch import fnmatchcase
 from pathlib import Path
 
 from release.source_tree.git import WorkTree
 
-_PAGES = "docs/migrate/upgrade-*.md"
+_CHANGELOG = Path("CHANGELOG.md")
 
 
 def between(bases: WorkTree, old: str, new: str) -> Iterator[str]:
-    """Yield the notes that the commit `new` has and the commit `old` lacks, oldest page first.
+    """Yield the changelog's sections that the commit `new` has and `old` lacks, oldest first.
 
-    A new page is yielded whole. Of a page that both commits have, only the added or changed lines
-    are yielded, below the page's title.
+    Of a section that both commits have, only the added or changed lines are yielded.
 
     Raises:
         GitError: a commit is not in the repository.
     """
-    for name in sorted(bases.differing_paths(old, new)):
-        path = Path(name)
-        if not fnmatchcase(name, _PAGES) or not bases.has_path(new, path):
-            continue
-        text = bases.read(new, path).strip()
-        if not bases.has_path(old, path):
+    known = _sections(bases, old)
+    # Bases up to 2027-01-04 have a page for each date instead, such as upgrade-2027-01-04.md.
+    pages = " ".join(bases.differing_paths(old, new))
+    last_date = max(re.findall(r"docs/migrate/upgrade-([\d-]+)\.md", pages), default="")
+    for title, text in sorted(_sections(bases, new).items()):
+        if title not in known and title.split()[-1] > last_date:
             yield text
-        elif added := _added_lines(bases.read(old, path), text):
-            title = text.partition("\n")[0]
+        elif title in known and (added := _added_lines(known[title], text)):
             yield "\n".join((f"{title}: new or changed since your base", "", *added))
+
+
+def _sections(bases: WorkTree, commit: str) -> dict[str, str]:
+    text = bases.read(commit, _CHANGELOG) if bases.has_path(commit, _CHANGELOG) else ""
+    sections = re.split(r"(?m)^(?=## )", text)[1:]
+    return {section.partition("\n")[0]: section.strip() for section in sections}
 
 
 def _added_lines(old: str, new: str) -> list[str]:

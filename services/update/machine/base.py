@@ -4,5 +4,5 @@ Upgrade notes are written for the base. Each vendor numbers its own releases, so
 does not tell which of those notes apply to it. This date does.
 """
 
-DATE = "2027-01-04"
-"""The date of the newest upgrade notes in docs/migrate. A test keeps the two equal."""
+DATE = "2027-01-05"
+"""The date of the newest section of CHANGELOG.md. A test keeps the two equal."""

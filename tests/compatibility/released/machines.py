@@ -55,7 +55,7 @@ for part in dev proc sys run var boot; do mount --rbind /$part /tmp/new/$part; d
 chroot /tmp/new /usr/lib/strake/update-engine services.update.agent --server {url}
 rm /var/tmp/new
 """
-"""The steps of docs/migrate/upgrade-2026-12-26.md for a machine that has no update agent."""
+"""The steps of CHANGELOG.md for a machine that has no update agent."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,8 @@ from tests.recordings.sessions import SCENES
 from tests.repository.docs.manual import DOCS, PAGES, README, WRITTEN
 
 MARKS = {"machine", "invalid", "metal", "first", "second", "third", "vm", "remote", "output"}
-UPGRADE_NOTES = ("migrate/upgrading.md", "migrate/upgrade-")
+UPGRADE_NOTES = "migrate/upgrade-notes.md"
+CHANGELOG = pages.Page("../CHANGELOG.md", (DOCS.parent / "CHANGELOG.md").read_text("utf-8"))
 OLD_RELEASE = re.compile(
     r"\b3[0-9]{2}\.[0-2]\.[0-9]+\b|\b(?:[Rr]eleases?|[Vv]ersions?) (?:up to |before )?3[0-9]{2}\b"
     r"|\b(?:3153178|d512a4a|3e2dd32|3a3097f)"
@@ -23,7 +24,7 @@ def words(text):
 
 def test_links_and_anchors_resolve():
     broken = []
-    for page in (*PAGES.values(), README):
+    for page in (*PAGES.values(), README, CHANGELOG):
         for target, anchor in page.links():
             path = target.removeprefix("../docs/")
             if path in PAGES:
@@ -88,7 +89,7 @@ def test_only_the_upgrade_notes_name_old_releases():
 
 
 def test_the_base_has_the_date_of_the_newest_upgrade_notes():
-    assert max(DOCS.glob("migrate/upgrade-*.md")).stem == f"upgrade-{base.DATE}"
+    assert re.findall(r"(?m)^## Base (.*)", CHANGELOG.text)[0] == base.DATE
 
 
 def test_the_top_folder_has_no_other_pages():
