@@ -13,6 +13,13 @@ _DEVICE = "/dev/disk/system/ESP"
 _MOUNT_POINT = Path("/run/strake/esp")
 
 
+def has_esp(root: Path) -> bool:
+    """Return whether the machine has booted from a disk, unlike a live system or a container."""
+    if root != Path("/"):
+        return (root / "boot").is_dir()
+    return "dm-mod.create=" in Path("/proc/cmdline").read_text()
+
+
 @contextmanager
 def mounted_esp(root: Path) -> Iterator[Path]:
     """Mount the ESP. /boot is of no use, because it waits for the end of provisioning."""

@@ -24,7 +24,15 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from services.config import addresses, afterburn, downloads, early_network, foreign_networks
-from services.config.apply import first_boot, nodes, record, scripts, separate_var, system_disk
+from services.config.apply import (
+    first_boot,
+    nodes,
+    record,
+    scripts,
+    separate_var,
+    system_disk,
+    wipes,
+)
 from services.config.apply.accounts import EVERY_BOOT, FIRST_BOOT, MANUAL, KeyStore
 from services.config.apply.perform import perform
 from services.config.apply.plan import plan
@@ -419,7 +427,9 @@ class Provisioner:
         """
         if not (filesystem := separate_var.pending(desired, self._machine)):
             return desired
-        refusals = plan(first_boot.remaining(desired, self._machine), self._machine).refusals
+        if (remaining := self._remaining(desired)) is None:
+            return None
+        refusals = plan(remaining, self._machine).refusals
         if keys == MANUAL:
             refusals = ("only a config that is applied at boot can move /var",)
         self.fail(refusals)
@@ -539,19 +549,33 @@ class Provisioner:
             return first_boot.with_markers(steps, desired, data, is_last=is_last)
 
         self._announce(Stage.APPLYING, "applying the config")
-        outcome = self._apply(
-            first_boot.remaining(desired, self._machine), FIRST_BOOT, with_markers
-        )
+        if (remaining := self._remaining(desired)) is None:
+            return Outcome.FAILED
+        outcome = self._apply(remaining, FIRST_BOOT, with_markers)
         if outcome in (Outcome.APPLIED, Outcome.PARTLY_APPLIED):
             self.fail(intent.save(desired, self._root))
         return outcome
+
+    def _remaining(self, desired: DesiredState) -> DesiredState | None:
+        """Return what is left to do of a first-boot config, and say which disks that erases."""
+        try:
+            used = wipes.load(self._root) if wipes.wiping(desired) else wipes.UsedWipes()
+            remaining = first_boot.remaining(desired, self._machine, used)
+            notes = list(wipes.describe(desired, remaining, self._machine))
+        except (ConfigError, OSError, ValueError) as error:
+            self.fail([f"the disks cannot be examined: {error}"])
+            return None
+        for note in notes:
+            self._log(note)
+        self._note(notes)
+        return remaining
 
     def _record(self, *, is_rejected: bool, is_whole: bool) -> None:
         """Update the files that tell later boots and the update agent about this run.
 
         `is_whole` means that all datasources and all configs could be read.
         """
-        steps: list[Step] = [*first_boot.cleanup(self._machine)]
+        steps: list[Step] = []
         if is_rejected:
             text = b"the config was not applied: see `strakectl config status`\n"
             steps.append(Write(str(record.FAILED), text, 0o644))

@@ -3,6 +3,7 @@ from __future__ import annotations
 import errno
 import json
 import os
+import shutil
 from pathlib import Path
 from typing import Any
 
@@ -417,8 +418,18 @@ def test_a_disk_is_wiped_once_despite_a_power_cut(
     marker = json.loads(machine.text("var/lib/strake/config/applied.json") or "")
     assert marker == {"sha256": record.digest(WIPING)}
     (machine.root / "var/lib/strake/config/applied.json").unlink()
+    assert "/dev/vdb is kept" in machine.boot(WIPING).report.notes[0]
+    assert machine.text("disk") == "formatted\n"
+
+
+def test_a_factory_reset_wipes_no_disk_again(machine: FakeMachine) -> None:
+    (machine.root / "boot").mkdir()
     machine.boot(WIPING)
-    assert machine.text("disk") == "formatted\n" * 2
+    assert machine.logged == ["the config erases /dev/vdb, which contains ext4 ''"]
+    for directory in ("etc", "var"):
+        shutil.rmtree(machine.root / directory)
+    assert machine.boot(WIPING).report.outcome == "applied"
+    assert machine.text("disk") == "formatted\n"
 
 
 @pytest.mark.parametrize(("full_at", "wiped"), [("applied.json.new", None), ("a", "formatted\n")])
@@ -456,7 +467,7 @@ def test_the_user_can_log_in_while_a_server_is_down(
     provisioner = Provisioner(local, log, root=machine.root, publish=published.append)
     provisioner.apply_user_data(Metadata(user_data=WIPING))
     assert published == [Report(outcome=Outcome.IN_PROGRESS, notes=("waiting",))]
-    assert (provisioner.report.outcome, machine.logged) == ("applied", ["waiting"])
+    assert (provisioner.report.outcome, machine.logged[0]) == ("applied", "waiting")
     assert machine.keys == {"first/core": "own"}
 
 

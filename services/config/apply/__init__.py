@@ -7,8 +7,9 @@ The parts, from top to bottom:
     shell                      runs a script as a transient unit
     plan                       compares the desired state with a `MachineView`, and returns steps or
                                refusals before anything is written
-    first_boot                 orders the markers of a first-boot config, so that no disk is wiped
+    first_boot                 orders the records of a first-boot config, so that no disk is wiped
                                twice
+    wipes                      remembers which entries have used their permission to wipe
     accounts, privileges       plan users, groups and SSH keys; passwords and sudo rules
     core_ids                   plans the IDs that `core` has on Flatcar
     scripts                    plans the scripts of user data

@@ -49,7 +49,7 @@ def plan(desired: DesiredState, machine: MachineView, refusals: list[str]) -> Di
         elif volume.system:
             before += _system_partitions(disk, volume, refusals)
         else:
-            before += _partitions(disk, volume, refusals)
+            before += partition_steps(disk, volume, refusals)
     if refusals:
         return DiskPlan()  # do not wait for the partitions of a missing disk
     repartitioned = desired.disks if any(step != _GROW_STATE for step in before) else ()
@@ -60,13 +60,13 @@ def plan(desired: DesiredState, machine: MachineView, refusals: list[str]) -> Di
     if desired.state_volume:
         before.insert(0, ConfigureState(desired.state_volume))
     for luks in desired.volumes:
-        is_new = luks.device in mapped or any(_is_on(luks.device, disk) for disk in repartitioned)
+        is_new = luks.device in mapped or any(is_on(luks.device, disk) for disk in repartitioned)
         if not is_new and (reason := volumes.obstacle(luks, machine.volume(luks.device))):
             refusals.append(reason)
         before.append(EnsureVolume(luks))
     mapped |= {path for luks in desired.volumes for path in Luks.paths(luks.name)}
     for filesystem in desired.filesystems:
-        if filesystem.device in mapped or any(_is_on(filesystem.device, d) for d in repartitioned):
+        if filesystem.device in mapped or any(is_on(filesystem.device, d) for d in repartitioned):
             before.append(EnsureFilesystem(filesystem))
         else:
             before += format_steps(filesystem, machine.volume(filesystem.device), refusals)
@@ -98,14 +98,14 @@ def _arrays(
     """Yield a step for each array. Devices that exist already are checked before any change."""
     nested = {path for array in desired.arrays for path in array.paths}
     for array in desired.arrays:
-        disks = [next((d for d in repartitioned if _is_on(x, d)), None) for x in array.devices]
+        disks = [next((d for d in repartitioned if is_on(x, d)), None) for x in array.devices]
         if not any(disks) and nested.isdisjoint(array.devices):
             found = [machine.volume(device) for device in array.devices]
             arrays.commands(array, found, refusals, overwrite=False)
         yield EnsureArray(array, overwrite=all(disk and disk.wipe for disk in disks))
 
 
-def _is_on(device: str, disk: Disk) -> bool:
+def is_on(device: str, disk: Disk) -> bool:
     """Return whether `device` is on `disk`, judging by its name, partition label or GUID."""
     names = {name for part in disk.partitions for name in (part.label, part.guid.lower())}
     return device.startswith(disk.device) or device.rpartition("/")[2] in names
@@ -118,7 +118,7 @@ def _system_partitions(disk: Disk, volume: Volume, refusals: list[str]) -> list[
     steps: list[Step] = []
     if size:
         steps.append(Run((*sfdisk, "-N", str(STATE_NUMBER), disk.device), stdin=f",{size}MiB\n"))
-    steps += _partitions(
+    steps += partition_steps(
         added, replace(volume, partitions=volume.partitions[STATE_NUMBER:]), refusals, sfdisk
     )
     if steps:
@@ -128,7 +128,7 @@ def _system_partitions(disk: Disk, volume: Volume, refusals: list[str]) -> list[
     return steps
 
 
-def _partitions(
+def partition_steps(
     disk: Disk, volume: Volume, refusals: list[str], sfdisk: tuple[str, ...] = _SFDISK
 ) -> Iterator[Step]:
     """Yield the sfdisk commands for a disk.

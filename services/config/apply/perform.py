@@ -13,7 +13,7 @@ from contextlib import ExitStack, suppress
 from itertools import takewhile
 from pathlib import Path
 
-from services.config.apply import arrays, disks, scripts
+from services.config.apply import arrays, disks, scripts, wipes
 from services.config.apply.record import APPLIED
 from services.config.apply.steps import (
     Commit,
@@ -26,6 +26,7 @@ from services.config.apply.steps import (
     MakeLink,
     Marker,
     Owner,
+    RecordWipes,
     Remove,
     Run,
     RunScript,
@@ -119,6 +120,8 @@ def _execute(step: Step, root: Path, undo: ExitStack | None) -> None:
                 undo.callback(subprocess.run, step.undo, capture_output=True, check=False)
         case EnsureArray():
             _ensure_array(step)
+        case RecordWipes():
+            wipes.add(step.entries, LocalMachine(root), root)
         case EnsureFilesystem():
             _ensure_filesystem(step)
         case EnsureVolume():

@@ -6,7 +6,7 @@ import re
 import shlex
 from dataclasses import dataclass, field
 
-from services.config.desired import Filesystem, Luks, Raid, Script
+from services.config.desired import Disk, Filesystem, Luks, Raid, Script
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,6 +138,16 @@ class EnsureFilesystem:
 
 
 @dataclass(frozen=True, slots=True)
+class RecordWipes:
+    """A step that records that entries have used their permission to wipe."""
+
+    entries: tuple[Disk | Luks | Filesystem, ...]
+
+    def __str__(self) -> str:
+        return "record which disks have been wiped"
+
+
+@dataclass(frozen=True, slots=True)
 class EnsureArray:
     """A step that creates or reuses a RAID array. `overwrite` lets it replace other data."""
 
@@ -232,4 +242,5 @@ Step = (
     | RunScript
     | WriteMarker
     | Commit
+    | RecordWipes
 )

@@ -2,7 +2,7 @@ from dataclasses import replace
 
 import pytest
 
-from services.config.apply import first_boot
+from services.config.apply import first_boot, wipes
 from services.config.apply.plan import plan
 from services.config.desired import DesiredState, Filesystem, Luks, Tang
 from services.config.encryption import cryptsetup, recovery, volumes
@@ -107,8 +107,6 @@ def test_a_volume_is_opened_before_its_file_system_and_wiped_only_once(tmp_path,
     machine = MachineView(tmp_path)
     steps = first_boot.with_markers(plan(desired, machine).steps, desired, b"", is_last=True)
     names = [type(step).__name__ for step in steps]
-    assert names[2:6] == ["EnsureVolume", "EnsureFilesystem", "Commit", "ListVolume"]
-    marker = tmp_path / steps[4].path[1:]
-    marker.parent.mkdir(parents=True)
-    marker.touch()
-    assert not first_boot.remaining(desired, machine).volumes[0].wipe
+    assert names[2:6] == ["EnsureVolume", "EnsureFilesystem", "RecordWipes", "ListVolume"]
+    wipes.add(steps[4].entries, machine, tmp_path)
+    assert not first_boot.remaining(desired, machine, wipes.load(tmp_path)).volumes[0].wipe

@@ -1,0 +1,169 @@
+"""A config's permission to wipe a device is used once.
+
+The machine remembers each entry that has wiped, and the UUID that its device got, so that the entry
+may later call the device by another name. The record is on the ESP, which a factory reset keeps. A
+machine without an ESP, such as a live system, remembers only as long as it has /var.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from services.config.apply import disks, record
+from services.config.desired import DesiredState, Disk, Filesystem, Luks
+from services.config.encryption import volumes
+from services.config.errors import ConfigError
+from services.config.esp import has_esp, mounted_esp
+from services.config.machine import MachineView, Volume
+from services.lib import files
+
+Entry = Disk | Luks | Filesystem
+
+_FILE = "wiped.json"
+
+
+@dataclass(frozen=True, slots=True)
+class UsedWipes:
+    """The wipes that have happened.
+
+    Attributes:
+        names: the digests of their entries, and the UUIDs of their devices.
+        is_incomplete: whether base 2027-01-04 or an earlier one, which kept no record, may have
+            provisioned the machine. Every device that matches its entry is then kept.
+    """
+
+    names: frozenset[str] = frozenset()
+    is_incomplete: bool = False
+
+    def covers(self, entry: Entry, found: Volume | None) -> bool:
+        """Return whether an entry has used its permission."""
+        is_known = self.is_incomplete or bool(found and found.uuid in self.names)
+        return _digest(entry) in self.names or (is_known and _matches(entry, found))
+
+
+def wiping(desired: DesiredState) -> tuple[Entry, ...]:
+    """Return the entries that permit a wipe."""
+    return (
+        *(disk for disk in desired.disks if disk.wipe or any(p.replace for p in disk.partitions)),
+        *(volume for volume in desired.volumes if volume.wipe),
+        *(filesystem for filesystem in desired.filesystems if filesystem.wipe),
+    )
+
+
+def without_used(desired: DesiredState, machine: MachineView, used: UsedWipes) -> DesiredState:
+    """Take the permissions that have been used out of a config."""
+    found = {entry: _probe(entry.device, desired, machine) for entry in wiping(desired)}
+    spent = {
+        entry
+        for entry, volume in found.items()
+        if used.covers(entry, volume) and not (volume and volume.system)
+    }
+    return replace(
+        desired,
+        disks=tuple(_kept(disk) if disk in spent else disk for disk in desired.disks),
+        volumes=tuple(replace(v, wipe=False) if v in spent else v for v in desired.volumes),
+        filesystems=tuple(replace(f, wipe=False) if f in spent else f for f in desired.filesystems),
+    )
+
+
+def describe(given: DesiredState, remaining: DesiredState, machine: MachineView) -> Iterator[str]:
+    """Yield a sentence for each device with data that a config erases, or no longer erases."""
+    erasing = {entry.device for entry in wiping(remaining) if entry.wipe}
+    for device in dict.fromkeys(entry.device for entry in wiping(given) if entry.wipe):
+        found = _probe(device, given, machine)
+        if not found or found.system or not (found.kind or found.partitions):
+            continue
+        content = f"{found.kind} {found.label!r}" if found.kind else "partitions"
+        if device in erasing:
+            yield f"the config erases {device}, which contains {content}"
+        else:
+            yield (
+                f"{device} is kept, because the config has wiped it before;"
+                f" to erase it again, first run: sudo wipefs --all {device}"
+            )
+
+
+def load(root: Path) -> UsedWipes:
+    """Read the record. Raises ConfigError or OSError."""
+    with _directory(root) as directory:
+        return _read(directory)
+
+
+def add(entries: tuple[Entry, ...], machine: MachineView, root: Path) -> None:
+    """Record that entries have wiped their devices. Raises ConfigError or OSError."""
+    names = {_digest(entry) for entry in entries}
+    names |= {found.uuid for entry in entries if (found := machine.volume(entry.device))}
+    with _directory(root) as directory:
+        used = _read(directory)
+        document = {
+            "format": 1,
+            "incomplete": used.is_incomplete,
+            "names": sorted((used.names | names) - {""}),
+        }
+        directory.mkdir(parents=True, exist_ok=True)
+        files.write(directory / _FILE, json.dumps(document).encode())
+
+
+@contextmanager
+def _directory(root: Path) -> Iterator[Path]:
+    if not has_esp(root):
+        yield root / record.APPLIED.parent.relative_to("/")
+        return
+    with mounted_esp(root) as esp:
+        yield esp
+
+
+def _read(directory: Path) -> UsedWipes:
+    try:
+        document = json.loads((directory / _FILE).read_bytes())
+        return UsedWipes(frozenset(document["names"]), document["incomplete"])
+    except FileNotFoundError:
+        has_been_updated = len(list(directory.glob("EFI/Linux/*.efi"))) > 1
+        return UsedWipes(is_incomplete=has_been_updated)
+    except (ValueError, LookupError, TypeError) as error:
+        raise ConfigError(
+            f"/boot/{_FILE} is damaged, so it is unknown which disks were wiped before; delete it"
+        ) from error
+
+
+def _probe(device: str, desired: DesiredState, machine: MachineView) -> Volume | None:
+    """Probe a device. There is no waiting for one that the config itself has yet to create."""
+    mapped = {path for array in desired.arrays for path in array.paths}
+    mapped |= {path for volume in desired.volumes for path in Luks.paths(volume.name)}
+    others = (disk for disk in desired.disks if disk.device != device)
+    is_made_by_config = device in mapped or any(disks.is_on(device, disk) for disk in others)
+    return None if is_made_by_config and not machine.node(device) else machine.volume(device)
+
+
+def _digest(entry: Entry) -> str:
+    layout: tuple[object, ...]
+    if isinstance(entry, Disk):
+        layout = tuple((p.number, p.label, p.start, p.size, p.guid) for p in entry.partitions)
+    else:
+        layout = (entry.kind if isinstance(entry, Filesystem) else "", entry.label, entry.uuid)
+    return record.digest(json.dumps([type(entry).__name__, entry.device, layout]).encode())
+
+
+def _kept(disk: Disk) -> Disk:
+    partitions = tuple(replace(partition, replace=False) for partition in disk.partitions)
+    return replace(disk, wipe=False, partitions=partitions)
+
+
+def _matches(entry: Entry, found: Volume | None) -> bool:
+    """Return whether a device needs no wipe to become what its entry asks for."""
+    if found is None:  # It appears once its array or its encrypted volume is set up.
+        return True
+    if isinstance(entry, Luks):
+        return not volumes.obstacle(replace(entry, wipe=False), found)
+    refusals: list[str] = []
+    if isinstance(entry, Filesystem):
+        list(disks.format_steps(replace(entry, wipe=False), found, refusals))
+    elif entry.partitions:
+        list(disks.partition_steps(_kept(entry), found, refusals))
+    else:
+        return not found.partitions
+    return not refusals
