@@ -34,6 +34,7 @@ IMAGE_SERVICES = (
     "services/fleet/cluster/flannel",
     "services/fleet/cluster/setup",
     "services/health",
+    "services/health/workloads",
     "services/installer",
     "services/selinux",
     "services/update/agent",

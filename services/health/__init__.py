@@ -7,6 +7,7 @@ The layers, from top to bottom:
 
     __main__, status       `strakectl health`, with the login message; `strakectl status`
     metrics, bundle        `strakectl metrics`, with its socket; `strakectl support-bundle`
+    workloads              the check that what ran before an update runs again
     licences               `strakectl licences`
     report                 the list, and its formats
     privileged             the socket of the checks that need root

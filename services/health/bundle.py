@@ -29,7 +29,7 @@ from services.lib.text.times import rfc3339
 _COMMANDS = {
     "health.json": "strakectl health --json",
     "status.json": "strakectl status --json",
-    "history.txt": "strakectl history",
+    "history.json": "strakectl history --json",
     "etc-changes.txt": "strakectl etc diff",
     "encryption.txt": "strakectl encryption status",
     "denials.txt": "strakectl denials",

@@ -1,6 +1,7 @@
 """The checks of what breaks without a failed unit. tests/machine has them on a real system."""
 
 import datetime
+import json
 import os
 from types import SimpleNamespace
 
@@ -16,7 +17,10 @@ from services.health import (
     shares,
     sshd,
     storage,
+    system,
 )
+from services.health.service_manager import ServiceManager
+from services.health.testkit import FakeSystemd
 
 BUILT = datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC)
 
@@ -64,6 +68,40 @@ def test_the_clock(tmp_path, days, release, is_synchronized, is_wrong):
     if is_synchronized:
         write(tmp_path, "run/systemd/timesync/synchronized")
     assert any(clock.implausible(tmp_path, BUILT + datetime.timedelta(days))) == is_wrong
+
+
+@pytest.mark.parametrize(
+    ("hours", "servers", "is_problem"),
+    [
+        ({"synchronized": 25, "started": 99}, "ntp.example.org", True),
+        ({"synchronized": 23, "started": 99}, "ntp.example.org", False),
+        ({"synchronized": 25, "started": 99}, "", False),
+        ({"started": 25}, "ntp.example.org", True),
+        ({"started": 23}, "ntp.example.org", False),
+        ({"synchronized": 25}, "ntp.example.org", False),
+    ],
+)
+def test_a_clock_without_synchronization(tmp_path, monkeypatch, hours, servers, is_problem):
+    files = {"synchronized": clock._SYNCHRONIZED, "started": clock._STARTED}
+    for name, age in hours.items():
+        write(tmp_path, files[name])
+        os.utime(tmp_path / files[name], (0, BUILT.timestamp() - age * 3600))
+    monkeypatch.setattr(clock.proc, "run", lambda *_, **__: SimpleNamespace(text=f"\n{servers}\n"))
+    assert [servers in found.message for found in clock.unsynchronized(tmp_path, BUILT)] == (
+        [True] if is_problem else []
+    )
+
+
+@pytest.mark.parametrize(
+    ("status", "subjects"), [("starting", []), ("healthy", []), ("unhealthy", ["web"])]
+)
+def test_podman_decides_whether_a_container_is_unhealthy(monkeypatch, status, subjects):
+    units = FakeSystemd({f"{'f2db' * 16}-67622b4d7a5be56d.service": "ActiveState=failed"})
+    event = json.dumps({"PODMAN_HEALTH_STATUS": status, "PODMAN_NAME": "web"})
+    monkeypatch.setattr(containers.proc, "run", lambda *_, **__: SimpleNamespace(text=event))
+    manager = ServiceManager(units.ask)
+    assert list(system.failing(manager)) == []
+    assert [found.subject for found in containers.unhealthy(manager)] == subjects
 
 
 @pytest.mark.parametrize(
@@ -128,10 +166,10 @@ def test_the_entries_of_a_notice_are_one_problem(tmp_path):
     ],
 )
 def test_the_containers_of_docker_engine(status, actions, kinds):
-    actor = {"ID": "a" * 64, "Attributes": {"exitCode": "1"}}
+    actor = {"ID": "a" * 64, "Attributes": {"exitCode": "1", "name": "web"}}
     common = {"Type": "container", "Actor": actor, "timeNano": 0}
     events = [common | {"Action": action} for action in actions.split()]
-    found = docker.judge([{"Id": actor["ID"], "Status": status}], events, 10)
+    found = docker.judge([{"Names": ["/web"], "Status": status}], events, 10)
     assert [problem.kind for problem in found] == kinds
 
 

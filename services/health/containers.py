@@ -1,14 +1,16 @@
-"""Containers that podman's own restart policy keeps restarting, from podman's journal events."""
+"""Containers that keep restarting or are unhealthy, from podman's events in the journal."""
 
 from __future__ import annotations
 
 import json
+import re
 import time
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
 from services.health import system
+from services.health.service_manager import ServiceManager
 from services.lib import proc
 from services.lib.machine.problems import Problem
 
@@ -18,7 +20,7 @@ _MIN_QUICK_RESTARTS = 6
 """So many in a minute are no periodic job, even if each run ends with status 0."""
 _EVENTS = (
     *("journalctl", "--boot", "--quiet", "--since=-10min", "--lines=1000", "--output=json"),
-    "--output-fields=PODMAN_EVENT,PODMAN_ID,PODMAN_EXIT_CODE,_UID",
+    "--output-fields=PODMAN_EVENT,PODMAN_ID,PODMAN_NAME,PODMAN_EXIT_CODE,_UID",
     "PODMAN_TYPE=container",
     *(f"PODMAN_EVENT={name}" for name in ("died", "restart", "stop", "remove")),
 )
@@ -49,7 +51,8 @@ def looping(events: Iterable[Event], now: float) -> Iterator[Problem]:
             histories.pop(key, None)
         else:
             histories.setdefault(key, []).append(event)
-    for (uid, container), history in histories.items():
+    for (uid, short_id), history in histories.items():
+        container = str(history[-1].get("PODMAN_NAME") or short_id)
         restarts = _restarts_after_failure(history)
         fails = len(restarts) >= system.MIN_RESTARTS and now - restarts[-1] < system.STABLE_S
         recent = [
@@ -64,6 +67,27 @@ def looping(events: Iterable[Event], now: float) -> Iterator[Problem]:
         if uid != "0":
             hint = f"log in as the user with UID {uid}, and {hint.replace('sudo ', '')}"
         yield Problem("container-restarting", message, hint, "critical", container)
+
+
+def with_failed_check(manager: ServiceManager) -> list[str]:
+    """Return the IDs of the containers whose last health check has failed. Raises StrakeError."""
+    failed = (name for name, unit in manager.listed.items() if unit.active == "failed")
+    return [found[1] for name in failed if (found := re.fullmatch(system.HEALTH_CHECK, name))]
+
+
+def unhealthy(manager: ServiceManager, uid: int = 0) -> Iterator[Problem]:
+    """Yield the containers that podman calls unhealthy, after their start period and retries."""
+    for container_id in with_failed_check(manager):
+        matches = (f"_UID={uid}", f"PODMAN_ID={container_id}", "PODMAN_EVENT=health_status")
+        argv = ("journalctl", "--boot", "--quiet", "--lines=1", "--output=json", *matches)
+        event = json.loads(proc.run(argv, timeout=system.TIMEOUT_S).text or "{}")
+        # Without events in the journal, the failed check is all that is known.
+        if event.get("PODMAN_HEALTH_STATUS", "unhealthy") == "unhealthy":
+            name = event.get("PODMAN_NAME", container_id[:12])
+            hint = f"see why: {'' if uid else 'sudo '}podman logs --tail=20 {name}"
+            yield system.unit_problem(
+                "container-unhealthy", name, "is unhealthy", hint, manager.user, noun="container"
+            )
 
 
 def _restarts_after_failure(history: Iterable[Event]) -> list[float]:

@@ -35,13 +35,13 @@ def judge(
     """Docker keeps only 256 events, so a container that waits for its restart counts too."""
     looping = {problem.subject for problem in containers.looping(_translated(events), now)}
     for container in listed:
-        name = container["Id"][:12]
+        name = container["Names"][0].removeprefix("/")
         hint = f"see why: sudo docker logs --tail=20 {name}"
         if name in looping or container["Status"].startswith("Restarting"):
             message = f"the container {name} keeps exiting, and Docker keeps restarting it"
             yield Problem("container-restarting", message, hint, "critical", name)
         elif "(unhealthy)" in container["Status"]:
-            message = f"the container {name} has failed its health check"
+            message = f"the container {name} is unhealthy"
             yield Problem("container-unhealthy", message, hint, "critical", name)
 
 
@@ -51,6 +51,7 @@ def _translated(events: Iterable[Mapping[str, Any]]) -> Iterator[containers.Even
             yield {
                 "PODMAN_EVENT": _AS_IN_PODMAN[event["Action"]],
                 "PODMAN_ID": event["Actor"]["ID"],
+                "PODMAN_NAME": event["Actor"]["Attributes"].get("name"),
                 "PODMAN_EXIT_CODE": event["Actor"]["Attributes"].get("exitCode", "0"),
                 "__REALTIME_TIMESTAMP": event["timeNano"] // 1000,
             }

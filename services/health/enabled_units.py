@@ -107,7 +107,7 @@ def failed_stops(manager: ServiceManager, uid: int | None = None) -> Iterator[Pr
     for name in names:
         last = unit_history.last_job(name, events)
         had_stop_job = last is not None and last.kind == "stop"
-        if not had_stop_job or _stopped_along_with(name, last, manager, events):
+        if not had_stop_job or stopped_along_with(name, last, manager, events):
             yield system.failure(name, manager)
 
 
@@ -175,7 +175,7 @@ def _cause(
         return _obstacle(name, manager) or _refused(last)
     if last is not None or has_run:
         # The unit was stopped. That is a problem only if a dependency did it, not the owner.
-        other = _stopped_along_with(name, last, manager, events)
+        other = stopped_along_with(name, last, manager, events)
         return _stopped_by(other, name, manager) if other else None
     # Nothing has tried to start the unit in this boot.
     if is_in_cycle:
@@ -226,7 +226,7 @@ def _ended_by_itself(name: str, manager: ServiceManager) -> _Cause | None:
     return None
 
 
-def _stopped_along_with(
+def stopped_along_with(
     name: str, stop: UnitEvent | None, manager: ServiceManager, events: Sequence[UnitEvent]
 ) -> str:
     """Return the dependency that has stopped a unit, or "" if the owner has."""

@@ -88,6 +88,8 @@ def _needed(root: Path, manager: ServiceManager) -> dict[str, Callable[[], Itera
     if essential_units.is_needed(root, manager.active_units()):
         needed["the essential units"] = partial(essential_units.collect, root)
     with suppress(StrakeError):  # The other checks of units report that systemd does not answer.
+        if containers.with_failed_check(manager):
+            needed["the health of containers"] = partial(containers.unhealthy, manager)
         if system_units.has_down_units(root, manager):
             needed["the enabled units"] = partial(system_units.collect, root, manager)
     return needed

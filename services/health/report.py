@@ -75,6 +75,7 @@ def _find(
         "/usr/local": lambda: storage.hidden_local_files(root),
         "the network interfaces": lambda: network.failed_interfaces(root),
         "the clock": lambda: clock.implausible(root, now),
+        "the time servers": lambda: clock.unsynchronized(root, now),
         "the kernel modules": lambda: kernel_modules.missing(root),
         "updates": update_problems,
         "the services": lambda: problems.posted(now.timestamp(), posts),

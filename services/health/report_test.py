@@ -191,13 +191,6 @@ def test_only_the_owner_may_unmount(tmp_path, monkeypatch, disk, unmounted, is_l
     assert (("not-mounted", "/var/a") in kinds(tmp_path)) == is_listed
 
 
-def test_a_failed_health_check_names_its_container(tmp_path, monkeypatch):
-    write(tmp_path, "run/systemd/system/x")
-    unit = f"{'f2db' * 16}-67622b4d7a5be56d.service"
-    FakeSystemd({unit: "ActiveState=failed"}).install(monkeypatch)
-    assert kinds(tmp_path) == [("container-unhealthy", "f2db" * 3)]
-
-
 @pytest.mark.parametrize(("stage", "is_listed"), [("applying", False), ("waiting", True)])
 def test_what_a_config_is_about_to_set_up_is_no_problem(tmp_path, stage, is_listed):
     write(tmp_path, "etc/fstab", "/dev/sdb /var/a ext4 nofail\n")

@@ -50,7 +50,13 @@ class ServiceManager:
     `user` is empty for the system's manager.
     """
 
-    def __init__(self, ask: Callable[..., str] = _ask_system, user: str = "") -> None:
+    def __init__(
+        self,
+        ask: Callable[..., str] = _ask_system,
+        user: str = "",
+        extra_properties: Iterable[str] = (),
+    ) -> None:
+        self._properties = (*_PROPERTIES, *extra_properties)
         self.user = user
         self._ask = ask
         self._listed: dict[str, ListedUnit] | None = None
@@ -87,7 +93,7 @@ class ServiceManager:
         """Get the properties of several units with one request."""
         if new := sorted(set(names) - self._shown.keys()):
             # `ask` takes only the arguments, so the name of the program is dropped.
-            output = self._ask(*systemctl.show_command(new, _PROPERTIES)[1:])
+            output = self._ask(*systemctl.show_command(new, self._properties)[1:])
             self._shown.update(systemctl.parse_show(new, output))
 
     def __getitem__(self, name: str) -> Properties:

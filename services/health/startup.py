@@ -21,6 +21,7 @@ _OF_THE_LIBRARY = (
     "cli.durations",
     "files",
     "machine.reboot_windows",
+    "machine.workloads",
     "oci.reference",
     "omaha",
     "proc",

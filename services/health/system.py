@@ -36,7 +36,7 @@ _PER_CLIENT = ("sshd@", "strake-metrics@", "strake-user-units@", "user@", "user-
 They start for each login or request, so they often look freshly started. systemd never restarts
 them.
 """
-_HEALTH_CHECK = r"([0-9a-f]{12})[0-9a-f]{52}(?:-[0-9a-f]+)?\.service"
+HEALTH_CHECK = r"([0-9a-f]{64})(?:-startup)?(?:-[0-9a-f]+)?\.service"
 """The units in which podman runs health checks. Their names begin with the container's ID."""
 _MAX_NOTICE_CHARACTERS = 4000
 _BETWEEN_ENTRIES = r"(?<=[^\s.:;,])\n(?=[A-Z][a-z])"
@@ -70,6 +70,8 @@ def failing(manager: ServiceManager, settled: Container[str] = ()) -> Iterator[P
     """
     failed, suspects = [], []
     for name, unit in manager.listed.items():
+        if re.fullmatch(HEALTH_CHECK, name):
+            continue  # One failed run is not podman's verdict; see `containers.unhealthy`.
         is_running = unit.sub == "running" or unit.active == "deactivating"
         is_suspect = unit.active == "activating" or (is_running and name not in settled)
         if unit.active == "failed":
@@ -96,6 +98,7 @@ def failed_while_stopping(manager: ServiceManager) -> list[str]:
     systemd records as a failure.
     """
     failed = [name for name, unit in manager.listed.items() if unit.active == "failed"]
+    failed = [name for name in failed if not re.fullmatch(HEALTH_CHECK, name)]
     manager.load(failed)
     # When the unit began to start, when it began to stop, and when its process ended.
     events = ("InactiveExit", "ActiveExit", "ExecMainExit")
@@ -126,11 +129,6 @@ def is_looping(values: Mapping[str, str], now: float) -> bool:
 def failure(unit: str, manager: ServiceManager) -> Problem:
     """Return the problem of a unit that has failed."""
     user = manager.user
-    if found := re.fullmatch(_HEALTH_CHECK, unit):
-        short_id = found[1]
-        command = f"{'' if user else 'sudo '}podman ps --all --filter id={short_id}"
-        what, hint = "has failed its health check", f"see its name and status: {command}"
-        return unit_problem("container-unhealthy", short_id, what, hint, user, noun="container")
     what = f"has failed{_missing_environment(manager[unit])}"
     return unit_problem(
         FAILED_UNIT, unit, what, f"see why: {manager.command('status', unit)}", user

@@ -15,7 +15,7 @@ import pwd
 from collections.abc import Iterator
 from pathlib import Path
 
-from services.health import enabled_units, quadlets, system, unit_history, unit_links
+from services.health import containers, enabled_units, quadlets, system, unit_history, unit_links
 from services.health.service_manager import ServiceManager
 from services.lib import proc
 from services.lib.machine.problems import Problem
@@ -26,12 +26,12 @@ _BOOT_TARGETS = ("default.target", "timers.target", "sockets.target", "paths.tar
 
 def is_needed(root: Path) -> bool:
     """Return whether any user lingers."""
-    return bool(_lingering(root))
+    return bool(lingering(root))
 
 
 def collect(root: Path) -> Iterator[Problem]:
     """Check each user. If one user's systemd does not answer, the others are still checked."""
-    for name in _lingering(root):
+    for name in lingering(root):
         try:
             user = pwd.getpwnam(name)
         except KeyError:
@@ -50,13 +50,12 @@ def _of_user(root: Path, user: pwd.struct_passwd) -> Iterator[Problem]:
     """Yield the problems of one user's units."""
 
     def systemctl_as_user(*words: str) -> str:
-        ids = (f"--reuid={user.pw_uid}", f"--regid={user.pw_gid}", "--clear-groups")
-        env = {"XDG_RUNTIME_DIR": f"/run/user/{user.pw_uid}"}
-        argv = ["setpriv", *ids, *systemctl.command("--user", *words)]
-        return proc.run(argv, env=env, timeout=system.TIMEOUT_S).text
+        argv = (*as_user(user), *systemctl.command("--user", *words))
+        return proc.run(argv, timeout=system.TIMEOUT_S).text
 
     manager = ServiceManager(systemctl_as_user, user.pw_name)
     yield from system.failing(manager)
+    yield from containers.unhealthy(manager, user.pw_uid)
     yield from enabled_units.failed_stops(manager, user.pw_uid)
     manager.load(_BOOT_TARGETS)
     enabled = {name for target in _BOOT_TARGETS for name in manager.related(target, "Wants")}
@@ -73,7 +72,14 @@ def _of_user(root: Path, user: pwd.struct_passwd) -> Iterator[Problem]:
     yield from quadlets.of_user(root, user)
 
 
-def _lingering(root: Path) -> list[str]:
+def as_user(user: pwd.struct_passwd) -> tuple[str, ...]:
+    """Return the words that run a command as a user, with access to that user's systemd."""
+    ids = (f"--reuid={user.pw_uid}", f"--regid={user.pw_gid}", "--clear-groups")
+    return ("setpriv", *ids, "env", f"XDG_RUNTIME_DIR=/run/user/{user.pw_uid}")
+
+
+def lingering(root: Path) -> list[str]:
+    """Return the users whose systemd runs without a login."""
     try:
         return sorted(os.listdir(root / "var/lib/systemd/linger"))
     except FileNotFoundError:

@@ -33,6 +33,8 @@ def root(tmp_path, monkeypatch):
             raise proc.ProgramTimeout("systemctl timed out")
         if argv[0] == "systemctl":
             return SimpleNamespace(text="", returncode=int("user@1003.service" in argv))
+        if argv[0] == "journalctl":
+            return SimpleNamespace(text='{"PODMAN_NAME": "db"}')
         assert "--reuid=1001" in argv
         return SimpleNamespace(text=FakeSystemd(UNITS).ask(*argv))
 
@@ -49,13 +51,13 @@ def test_each_manager_is_asked_as_its_user(root):
     found = list(user_units.collect(root))
     assert [(each.kind, each.subject) for each in found] == [
         ("unit-failed", "ann/web.service"),
-        ("container-unhealthy", f"ann/{CONTAINER[:12]}"),
         ("unit-restarting", "ann/loop.service"),
+        ("container-unhealthy", "ann/db"),
         ("check-failed", "the units of bob"),
     ]
     assert found[0].message == "the unit web.service of the user ann has failed"
     assert found[0].hint == "log in as ann, and see why: systemctl --user status web.service"
-    assert "sudo" not in found[1].hint and "journalctl --user" in found[2].hint
+    assert "sudo" not in found[2].hint and "journalctl --user" in found[1].hint
 
 
 @pytest.mark.parametrize("is_whole", [True, False])

@@ -23,7 +23,7 @@ from services.lib.errors import StrakeError
 from services.lib.release.version import parse_version
 from services.lib.web import style_sheet
 from services.update.agent.reboot_report import Report
-from services.update.ctl import deployments, log, show
+from services.update.ctl import deployments, installations, log, show
 from services.update.ctl.local import Releases
 from services.update.history.catalog import Catalog
 from services.update.history.contents import PackageChange
@@ -70,7 +70,7 @@ class MockMachine(ThreadingHTTPServer):
         rows = list(log.rows(known, releases, snapshot.state))
         self.answers |= {
             "strakectl status --json": show.as_json(snapshot, NOW),
-            "strakectl history --json": show.history_as_json(snapshot.state),
+            "strakectl history --json": installations.as_json(snapshot.state),
             "strakectl log --json": {"channel": "stable", "releases": rows, "notes": []},
             "rpm-ostree status --json": deployments.document(
                 releases, "os", known, None, snapshot.status.operation

@@ -1,6 +1,6 @@
-python_sources()
+python_sources(sources=["*.py", "!*_test.py", "!conftest.py", "!testkit_*.py"])
 
-python_test_utils(name="conftest")
+python_test_utils(name="conftest", sources=["conftest.py", "testkit_*.py"])
 
 python_tests(
     name="tests",
@@ -14,3 +14,7 @@ machine_tests(
     name="machines",
     sources=["slots_test.py", "update_pin_test.py", "update_power_cuts_test.py", "update_test.py"],
 )
+
+lab_tests(name="workloads-lab", sources=["workloads_lab_test.py"], privileged=True)
+
+machine_tests(name="workloads", sources=["workloads_test.py"], builds=["os/image:strake"])

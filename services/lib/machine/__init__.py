@@ -13,6 +13,7 @@ The parts, from top to bottom:
     podman          runs podman
     problems        how a service adds to the machine's list of problems
     reboot_windows  reboot windows as in locksmith: daily or weekly, in a given time zone
+    workloads       what ran before an update, and what did not come back after it
     zincati         the node ID by which Zincati, and the update agent, are known to a FleetLock
                     server
 """

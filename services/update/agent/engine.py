@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from services.lib.errors import StrakeError
+from services.lib.machine.workloads import Blame, WorkloadFiles
 from services.lib.release.version import Version, parse_version
 from services.update.agent import follower, schedule, server_state
 from services.update.agent.installer_protocol import Installer
@@ -58,6 +59,8 @@ class Environment:
     server: ServerAccess = field(default_factory=ServerAccess)
     is_reboot_requested: Callable[[], bool] = lambda: False
     """Whether `locksmithctl send-need-reboot` has asked for a reboot without an update."""
+    record_workloads: Callable[[], None] = lambda: None
+    is_checking_workloads: Callable[[], bool] = lambda: False
 
 
 class Engine:
@@ -71,6 +74,8 @@ class Engine:
         self.recorder = Recorder(env.state_path, env.boot_id, env.on_status)
         self._link: ServerLink | None = None
         """The link to the update server during an operation, if the machine has a server."""
+        self._is_blame_undecided = False
+        """Whether the machine is back from a release, and still tries the workloads that failed."""
 
     def check(self) -> None:
         """Run the periodic update check, unless the settings forbid it or it is not due.
@@ -89,7 +94,7 @@ class Engine:
         due = is_due(state, self._env.now(), settings.check_interval_s)
         if settings.updates_off_reason:
             print(f"automatic updates are off: {settings.updates_off_reason}", flush=True)
-        elif due:
+        elif due and not state.retry_at(self._env.now()):
             self.update(periodic=True)
             return
         # The outbox has the events that the update server has not received yet.
@@ -153,6 +158,10 @@ class Engine:
         `requested`. A given `channel` is remembered for later checks.
         """
         with self._operation(channel) as installer:
+            if reason := self._reason_to_wait(periodic=periodic):
+                if requested is not None:
+                    raise UpdateError(reason, "try again in a few minutes")
+                return Outcome(None, reason, checked=False)
             settings = self._env.settings()
             if not channel and settings.is_channel_undecided(self.recorder.state):
                 self.recorder.state, stale_metadata = self._with_channel(
@@ -203,6 +212,8 @@ class Engine:
         machine stays on the running version.
         """
         with self._operation() as installer:
+            if reason := self._reason_to_wait():
+                raise UpdateError(reason, "try again in a few minutes")
             update = installer.next_boot_version
             if update is not None and update > installer.running:
                 return self._cancel_update(installer, update)
@@ -233,6 +244,15 @@ class Engine:
             if version is not None and installer.next_boot_version not in (None, version):
                 installer.cancel_staged()
             self.recorder.change(pin=version)
+
+    def _reason_to_wait(self, *, periodic: bool = False) -> str:
+        """Return why nothing may be staged yet after a rollback, or ""."""
+        state = self.recorder.state
+        if self._is_blame_undecided:
+            return f"the machine is still checking whether {state.staged} has caused its rollback"
+        if periodic and state.retry_at(self._env.now()):
+            return f"{state.history[-1].version} is tried again later"
+        return ""
 
     def _remember_channel(self, settings: Settings, given: str) -> None:
         """Store in the state which channel later checks follow.
@@ -318,7 +338,7 @@ class Engine:
             return
         if installer.boot_result(version) is Result.GOOD:  # It was chosen in the boot menu.
             return
-        if version > installer.running or self._may_demand_rebuilders():
+        if version > installer.running or self._may_require_rebuilders():
             raise NotOfferedError(
                 f"the inactive slot holds no release that has run here, but {version}, which was "
                 "cancelled before it booted",
@@ -326,7 +346,7 @@ class Engine:
                 command="strakectl update --to VERSION",
             )
 
-    def _may_demand_rebuilders(self) -> bool:
+    def _may_require_rebuilders(self) -> bool:
         """Return whether the settings require rebuilders. Return True if they cannot be read."""
         try:
             return self._env.settings().rebuilder_policy.applies
@@ -431,7 +451,7 @@ class Engine:
         """
         if self._link is None or installer is None:
             return
-        if installer.boot_unconfirmed:
+        if installer.boot_unconfirmed or self._is_blame_undecided:
             self._env.server.schedule_check(_HEALTH_POLL_S)
         else:
             self._link.finish(self.recorder.state, rebooting=rebooting)
@@ -452,12 +472,23 @@ class Engine:
     def _reconcile_after_boot(self, installer: Installer) -> None:
         """Record what became of a version that was staged in an earlier boot."""
         before = self.recorder.state
+        # The order matters: a check that has ended has written its findings.
+        is_back = before.staged not in (None, installer.running)
+        is_back = is_back and before.staged_during != self._env.boot_id
+        is_checking = is_back and self._env.is_checking_workloads()
+        files = WorkloadFiles(self._env.state_path.with_name("workloads"))
+        failure = files.failure_of(before.staged) if is_back else None
+        self._is_blame_undecided = bool(
+            is_checking and failure and failure.blame is Blame.UNDECIDED
+        )
         self.recorder.state = before.after_boot(
             installer.running,
             self._env.boot_id,
-            boot_unconfirmed=installer.boot_unconfirmed,
+            boot_unconfirmed=installer.boot_unconfirmed or self._is_blame_undecided,
             result=installer.boot_result,
         )
+        if failure:
+            self.recorder.state = self.recorder.state.with_cause(failure, self._env.now())
         if self._link is not None:
             # `observe` queues events for what has changed since the link last saw the state. The
             # link has its own file, and a power failure may have left that behind state.json. So
@@ -488,6 +519,7 @@ class Engine:
             staged, installer.running, self._env.boot_id, self._env.now()
         )
         self.recorder.change(staged_size=self.recorder.size)
+        self._env.record_workloads()
         if link is None or staged > installer.running:
             return outcome
         if link.server_state.has_granted(self.recorder.state):

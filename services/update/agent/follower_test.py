@@ -13,6 +13,7 @@ from release.repository import add, withdraw
 from release.testkit import NOW, make_release, make_repository, pinned_root
 from services.lib import omaha, trust
 from services.lib.errors import StrakeError
+from services.lib.machine import workloads
 from services.lib.omaha import Reason, UpdateCheck
 from services.lib.release import rebuilders
 from services.lib.release.testkit_rebuilders import public_key
@@ -31,6 +32,7 @@ from services.update.testkit import SmallMachine, small_release
 OLD, FIRST, NEXT, CAUTIOUS, BEYOND, WITHDRAWN = (f"{build}.0.0" for build in range(323, 329))
 POLICIES = {CAUTIOUS: Policy(rollout=0), BEYOND: Policy(barrier=v(NEXT))}
 OFFER = UpdateCheck(NEXT)
+WEB = workloads.Workload(workloads.Kind.UNIT, "web.service")
 PAUSED = UpdateCheck(reason=Reason("paused", "the rollout is paused"))
 KEYS = {"GROUP": "alpha", "SERVER": "http://127.0.0.1:1/v1/update/", "MACHINE_ZONE": "a"}
 
@@ -356,3 +358,29 @@ def test_a_machine_without_slots_still_shows_up(world, monkeypatch):
     assert [(app.update_check, app.wait_reason) for app in world.requests] == [
         (False, "no A/B slots")
     ]
+
+
+def _fail_on_next(world, blame):
+    world.check(OFFER)
+    world.reboot(healthy=False)
+    world.events()
+    failure = workloads.Failure(NEXT, {WEB: "has failed"}, blame=blame)
+    files = workloads.WorkloadFiles(world.path.with_name("workloads"))
+    files.save_findings(workloads.Findings(failure))
+
+
+def test_the_server_hears_which_unit_did_not_come_back(world):
+    _fail_on_next(world, workloads.Blame.RELEASE)
+    world.check(OFFER)
+    event = world.requests[0].events[0]
+    assert (event.kind, event.message) == ("rolled-back", "web.service has failed")
+
+
+def test_a_release_that_is_not_to_blame_is_no_rollback_and_is_tried_again(world):
+    _fail_on_next(world, workloads.Blame.ELSEWHERE)
+    world.check(OFFER)
+    assert [app.failed_versions for app in world.requests] == [()]
+    assert (world.events(), world.next_boot) == ([f"deferred {NEXT}"], "")
+    world.now += status.RETRY_DELAY
+    world.check(OFFER)
+    assert world.next_boot == NEXT

@@ -26,6 +26,7 @@ from time import monotonic
 
 from services.fleet.client.drain import DRAIN_TIMEOUT_S
 from services.lib.errors import StrakeError
+from services.lib.machine import workloads
 from services.lib.proc import ProgramError
 from services.update import settings
 from services.update.agent import hooks, reboot_approval, reboot_notice, reboot_schedule
@@ -80,6 +81,7 @@ def perform_reboot(
         reboot_approval.obtain(config, status.load())
         warned = _give_notice(config, version, sleep)
         _check_again(config, version)
+        workloads.finish_recording()
         # fleet's units get at most half of the time that is left before the hooks must begin.
         prepared.drain(min(DRAIN_TIMEOUT_S, _spare_time(config).total_seconds() / 2))
         _check_again(config, version)

@@ -19,8 +19,12 @@ def result_event(state: State, version: str, *, granted: bool) -> Event | None:
         why = "the machine booted without trying it" if passed_over else "cancelled"
         event = Event.of(EventKind.DEFERRED, version, previous_version=previous, message=why)
         return event if granted else None
+    if entry.retry_at:
+        why = f"{entry.cause}, but also on {previous}; {version} is tried again later"
+        event = Event.of(EventKind.DEFERRED, version, previous_version=previous, message=why)
+        return event if granted else None
     if entry.result is Result.FAILED:
-        why = f"{version} did not boot or failed its health checks"
+        why = entry.cause or f"{version} did not boot or failed its health checks"
         return Event.of(EventKind.ROLLED_BACK, version, previous_version=previous, message=why)
     if entry.previous in state.failed:
         why = f"the machine's owner rolled back from {previous}"

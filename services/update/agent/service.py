@@ -17,6 +17,7 @@ from jeepney.io.blocking import DBusConnection, open_dbus_connection
 
 from services.lib import proc
 from services.lib.errors import StrakeError
+from services.lib.machine import workloads
 from services.lib.release.version import Version, parse_version
 from services.lib.systemd import systemctl
 from services.update import settings
@@ -238,6 +239,8 @@ def run(connection: DBusConnection, installer: Callable[[], Installer]) -> None:
         now=utc_now,
         server=ServerAccess(_schedule_check, reboot_schedule.own_wait),
         is_reboot_requested=reboot_schedule.REQUESTED.exists,
+        record_workloads=workloads.start_recording,
+        is_checking_workloads=workloads.is_checking,
     )
     engine = Engine(env)
     service = Service(connection, on_bus(engine))

@@ -10,7 +10,8 @@ The parts, from top to bottom:
     vulnerabilities  shows the vendor's advisories about the running release
     problems         says what needs the owner
     rollback         `strakectl rollback`, with or without /etc
-    show             formats the status and history from the agent's files, without starting the
+    installations    formats the history of updates
+    show             formats the status from the agent's files, without starting the
                      agent
     local            what `log`, `diff` and `rpm-ostree` know about this machine's releases and its
                      repository

@@ -10,7 +10,8 @@ from collections.abc import Sequence
 from contextlib import closing
 
 from services.lib.cli.exits import report_errors
-from services.update.ctl import extension, preview, show, update_from
+from services.lib.machine.workloads import WorkloadFiles
+from services.update.ctl import extension, installations, preview, show, update_from
 from services.update.ctl.progress import ProgressLine, call_agent
 from services.update.machine import status
 from services.update.repository.origin import Origin
@@ -73,9 +74,12 @@ def run(args: argparse.Namespace) -> None:
         case "history":
             state = show.with_boot_result(status.load())
             if args.json:
-                print(json.dumps(show.history_as_json(state), indent=1))
+                print(json.dumps(installations.as_json(state), indent=1))
             else:
-                print(show.history(state) or "no updates have been installed")
+                print(
+                    installations.as_text(state, WorkloadFiles())
+                    or "no updates have been installed"
+                )
         case "update":
             with update_from.origin(args) as origin:
                 _update(args, origin)

@@ -12,7 +12,7 @@ from services.lib.release import development
 from services.update.ctl.show import Snapshot
 from services.update.machine import support
 from services.update.machine.boot import utc_now
-from services.update.machine.status import Result
+from services.update.machine.status import Installation, Result
 
 _STATUS = "see: strakectl status"
 
@@ -36,12 +36,7 @@ def problems(snapshot: Snapshot) -> Iterator[Problem]:
     # The last update is reported only while the machine runs the release that it rolled back to.
     for last in state.history[-1:]:
         if last.result is Result.FAILED and str(last.previous) == snapshot.version:
-            message = f"{last.version} failed to boot, and was rolled back to {last.previous}"
-            hint = (
-                "see why with `journalctl -u strake-health`; wait for a newer release, or try"
-                f" again: sudo strakectl update --to {last.version}"
-            )
-            yield Problem("update-rolled-back", message, hint, subject=str(last.version))
+            yield _rolled_back(last)
     if reboot.postponed is not None:
         message = f"the reboot is postponed: {reboot.postponed.message}"
         yield Problem("reboot-postponed", message, reboot.postponed.hint or _STATUS)
@@ -64,3 +59,18 @@ def problems(snapshot: Snapshot) -> Iterator[Problem]:
     if message := support.warning(snapshot.support_end, utc_now().date()):
         hint = "move to a release with a longer support period; see: strakectl update --dry-run"
         yield Problem("support-end", message, hint)
+
+
+def _rolled_back(entry: Installation) -> Problem:
+    version, previous = entry.version, entry.previous
+    again = f"wait for a newer release, or try again: sudo strakectl update --to {version}"
+    if entry.retry_at:
+        message = f"{version} is tried again, because {entry.cause} on it and on {previous}"
+        hint = "see the last lines: strakectl history"
+    elif entry.cause:
+        message = f"{version} was rolled back to {previous}, because {entry.cause}"
+        hint = f"see why with `strakectl history`; {again}"
+    else:
+        message = f"{version} failed to boot, and was rolled back to {previous}"
+        hint = f"see why with `journalctl -u strake-health`; {again}"
+    return Problem("update-rolled-back", message, hint, subject=str(version))

@@ -1,4 +1,4 @@
-"""The output of `strakectl status` and `strakectl history`, read from the agent's files.
+"""The output of `strakectl status`, read from the agent's files.
 
 The owner can require that independent rebuilders have reproduced a release. A release that still
 lacks their signatures is *awaited*.
@@ -17,7 +17,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
 from services.lib.errors import StrakeError
-from services.lib.machine import image_policy
+from services.lib.machine import image_policy, workloads
 from services.lib.release import architectures, development, flavors
 from services.lib.release.version import Version, parse_version
 from services.lib.systemd import systemctl
@@ -49,17 +49,10 @@ _OPERATIONS = {
     Operation.UPDATED_NEED_REBOOT: "{version} is staged, reboot required",
     Operation.REPORTING_ERROR_EVENT: "reporting an error",
 }
-_RESULTS = {
-    Result.STAGED: "staged, not yet marked good",
-    Result.GOOD: "marked good",
-    Result.FAILED: "failed, rolled back to {previous}",
-    Result.DROPPED: "cancelled or replaced before it was booted",
-}
 _MODIFIED = {
     development.IMAGE: "a development image, not this release",
     development.FILES: "by pushed files, until the next reboot",
 }
-_PASSED_OVER = "never started: the machine booted something else"
 
 
 @dataclass(frozen=True, slots=True)
@@ -189,12 +182,12 @@ def with_boot_result(state: State) -> State:
         return state
     boot_unconfirmed = not systemctl.is_active("boot-complete.target")
     version = parse_version(running())
-    try:
-        return state.after_boot(
+    failure = workloads.WorkloadFiles().failure_of(state.staged)
+    with suppress(StrakeError):
+        state = state.after_boot(
             version, boot_id(), boot_unconfirmed=boot_unconfirmed, result=_boot_result
         )
-    except StrakeError:
-        return state
+    return state.with_cause(failure, utc_now()) if failure else state
 
 
 def _boot_result(version: Version) -> Result:
@@ -298,15 +291,17 @@ def _lines(snapshot: Snapshot, now: datetime.datetime) -> Iterator[tuple[str, st
     yield "failed", ", ".join(map(str, sorted(state.failed - state.rejected)))
     if rejected := ", ".join(map(str, sorted(state.rejected))):
         yield "rejected", f"{rejected} (rolled back by hand)"
-    yield "last check", _when(state.last_check) if state.last_check else "never"
+    yield "last check", local_time(state.last_check) if state.last_check else "never"
     if retry_after := _retry_after(state, now):
-        yield "next check", f"not before {_when(retry_after)}, as the server asked"
+        yield "next check", f"not before {local_time(retry_after)}, as the server asked"
+    elif retry_at := state.retry_at(now):
+        yield "next check", f"not before {local_time(retry_at)}, to try the last release again"
     elif seconds := update_server.get("poll_interval"):
         yield "next check", f"every {seconds} s, as the update server asked"
     if count := update_server.get("unsent_events"):
         yield "reports", f"{count} not yet delivered to the update server"
     if snapshot.failure is not None:
-        yield "error", f"{snapshot.failure.message} ({_when(snapshot.failure.time)})"
+        yield "error", f"{snapshot.failure.message} ({local_time(snapshot.failure.time)})"
         yield "hint", snapshot.failure.hint
     for error in snapshot.errors:
         yield "error", error.message
@@ -383,33 +378,5 @@ def _server(snapshot: Snapshot) -> tuple[str, str]:
         return "", f"none: {error.message}; {error.hint}"
 
 
-def history(state: State) -> str:
-    """Return the output of `strakectl history`, oldest entry first."""
-    return "\n".join(
-        f"{_when(entry.time)}  {entry.previous} -> {entry.version}  {_outcome(entry)}"
-        for entry in state.history
-    )
-
-
-def history_as_json(state: State) -> dict[str, object]:
-    """Return the output of `strakectl history --json`, oldest entry first."""
-    entries = [
-        {
-            "time": entry.time.isoformat(),
-            "previous": str(entry.previous),
-            "version": str(entry.version),
-            "result": entry.result,
-            "description": _outcome(entry),
-        }
-        for entry in state.history
-    ]
-    return {"history": entries}
-
-
-def _outcome(entry: status.Installation) -> str:
-    template = _PASSED_OVER if entry.passed_over else _RESULTS[entry.result]
-    return template.format(previous=entry.previous)
-
-
-def _when(time: datetime.datetime) -> str:
+def local_time(time: datetime.datetime) -> str:
     return time.astimezone().strftime("%Y-%m-%d %H:%M %Z")

@@ -8,12 +8,13 @@ import pytest
 
 from services.lib import proc
 from services.lib.machine.reboot_windows import parse_window
+from services.lib.machine.workloads import WorkloadFiles
 from services.lib.omaha import Event, Reason
 from services.lib.trust import ServerBusyError
 from services.update.agent.reboot_report import Report
 from services.update.agent.server_state import ServerState
 from services.update.agent.testkit import NOW, ONE, THREE, TWO
-from services.update.ctl import show
+from services.update.ctl import installations, show
 from services.update.ctl.show import Snapshot
 from services.update.errors import UpdateError
 from services.update.machine import base, status
@@ -33,7 +34,8 @@ STAGED = replace(
 
 @pytest.fixture(autouse=True)
 def _utc(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(show, "_when", lambda time: f"{time:%Y-%m-%d %H:%M}")
+    monkeypatch.setattr(show, "local_time", shown := lambda time: f"{time:%Y-%m-%d %H:%M}")
+    monkeypatch.setattr(installations, "local_time", shown)
 
 
 def test_idle_status() -> None:
@@ -104,14 +106,14 @@ def test_json_status() -> None:
 
 def test_history() -> None:
     state = STAGED_STATE.with_result(Result.FAILED).after_staging(THREE, ONE, "boot", NOW)
-    assert show.history(state).splitlines() == [
+    assert installations.as_text(state, WorkloadFiles()).splitlines() == [
         "2026-12-21 08:00  324.0.0 -> 325.0.0  failed, rolled back to 324.0.0",
         "2026-12-21 08:00  324.0.0 -> 326.0.0  staged, not yet marked good",
     ]
 
 
 def test_history_as_json() -> None:
-    assert show.history_as_json(STAGED_STATE.with_result(Result.FAILED)) == {
+    assert installations.as_json(STAGED_STATE.with_result(Result.FAILED)) == {
         "history": [
             {
                 "time": NOW.isoformat(),
@@ -119,6 +121,8 @@ def test_history_as_json() -> None:
                 "version": "325.0.0",
                 "result": "failed",
                 "description": "failed, rolled back to 324.0.0",
+                "cause": None,
+                "retried": False,
             }
         ]
     }
@@ -128,7 +132,9 @@ def test_history_does_not_blame_a_release_that_never_started() -> None:
     state = STAGED_STATE.after_boot(
         ONE, "next", boot_unconfirmed=False, result=lambda _: Result.DROPPED
     )
-    assert show.history(state).endswith("never started: the machine booted something else")
+    assert installations.as_text(state, WorkloadFiles()).endswith(
+        "never started: the machine booted something else"
+    )
 
 
 def test_unreadable_settings_mean_no_reboot(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -19,6 +19,7 @@ from typing import TypeVar
 from services.fleet.client.drain import LocalMachine
 from services.fleet.client.errors import FleetError
 from services.lib.errors import StrakeError
+from services.lib.machine import workloads
 from services.lib.systemd import systemctl
 from services.update import settings
 from services.update.locksmith import (
@@ -74,8 +75,14 @@ def finish(current: RebootRecord) -> None:
     except LockError as error:
         obstacle = LockError(f"it cannot be uncordoned yet: {error.message}", error.hint)
     if current.lock is not None:
-        failed = _rolled_back(current)
-        obstacle = _failure(current, current.lock) if failed else _unhealthy(current) or obstacle
+        is_checking = workloads.is_checking()
+        failed = not is_checking and _rolled_back(current)
+        if failed:
+            obstacle = _failure(current, current.lock)
+        elif is_checking:
+            obstacle = LockError("what ran before the update has not all come back yet")
+        else:
+            obstacle = _unhealthy(current) or obstacle
         if obstacle is None:
             _block_abandoned(current)
             _release(current)
@@ -112,8 +119,11 @@ def _uncordon(current: RebootRecord) -> RebootRecord:
 
 
 def _rolled_back(current: RebootRecord) -> bool:
-    """Return whether the machine is back on the release that it left, after trying the new one."""
+    """Return whether the machine is back on the release that it left, because of the new one."""
     if current.version in ("", current.running) or boot.running() != current.running:
+        return False
+    failure = workloads.WorkloadFiles().failure_of(current.version)
+    if failure and failure.blame is workloads.Blame.ELSEWHERE:
         return False
     try:
         history = status.load().history
@@ -140,6 +150,8 @@ def _failure(current: RebootRecord, lock: Lock) -> LockError:
 
 
 def _unhealthy(current: RebootRecord) -> LockError | None:
+    if systemctl.value(workloads.CHECK_UNIT, "ActiveState") == "failed":
+        return LockError("what ran before the update has not come back")
     health = systemctl.show([_HEALTH], ("LoadState", "ActiveState")).get(_HEALTH, {})
     if health.get("ActiveState") == "failed":
         return LockError(

@@ -12,6 +12,7 @@ from services.etcd.client.testkit import cluster
 from services.fleet.client import drain
 from services.lib import files
 from services.lib.errors import StrakeError
+from services.lib.machine import workloads
 from services.lib.release.version import parse_version
 from services.update.agent import reboot, reboot_schedule
 from services.update.locksmith import notices, reboot_record, release
@@ -153,6 +154,29 @@ def test_rollback_keeps_the_lock_until_a_newer_release_is_healthy(machine, lock)
     machine.start("3.0.0")
     assert (release.main(), holders(lock)) == (0, ())
     assert [failure.version for failure in lock.read().failures()] == ["2.0.0"]
+
+
+def test_a_rollback_for_which_the_release_is_not_to_blame_frees_the_lock(
+    machine, lock, monkeypatch, tmp_path
+):
+    reboot.main()
+    machine.start()
+    files = workloads.WorkloadFiles(tmp_path / "workloads")
+    monkeypatch.setattr(workloads, "WorkloadFiles", lambda: files)
+    monkeypatch.setattr(workloads, "is_checking", lambda: True)
+    assert (release.main(), holders(lock), lock.read().failures()) == (RETRY, (MACHINE,), ())
+    failure = workloads.Failure("2.0.0", {}, blame=workloads.Blame.ELSEWHERE)
+    files.save_findings(workloads.Findings(failure))
+    monkeypatch.setattr(workloads, "is_checking", lambda: False)
+    assert (release.main(), holders(lock), lock.read().failures()) == (0, (), ())
+
+
+def test_the_workloads_are_recorded_before_the_drain_hooks_stop_them(machine, monkeypatch):
+    mark = machine.root / "drained"
+    machine.add_hook(f"touch {mark}")
+    seen = []
+    monkeypatch.setattr(workloads, "finish_recording", lambda: seen.append(mark.exists()))
+    assert (reboot.main(), mark.exists(), seen) == (0, True, [False])
 
 
 def test_unlock_ends_the_wait_after_a_rollback(machine, lock):

@@ -16,6 +16,7 @@ from typing import Any
 import pytest
 
 from services.lib import proc
+from services.lib.machine import workloads
 from services.lib.proc import Completed
 from services.lib.proc import run as run_program
 from services.lib.systemd import machine_id
@@ -173,6 +174,8 @@ def fake_machine(root: Path, patch: pytest.MonkeyPatch) -> RebootingMachine:
     patch.setattr(hooks, "DRAIN", root / "drain.d")
     patch.setattr(hooks, "HEALTH", root / "health.d")
     patch.setattr(proc, "run", machine.run)
+    patch.setattr(workloads, "finish_recording", lambda: None)
+    patch.setattr(workloads, "is_checking", lambda: False)
     for module in (reboot, reboot_schedule, release):
         patch.setattr(module, "boot_id", lambda: f"boot-{machine.boot}")
     for module in (reboot, reboot_schedule):

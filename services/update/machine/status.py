@@ -20,6 +20,7 @@ from typing import Any, Protocol
 
 from services.lib import files
 from services.lib.errors import StrakeError
+from services.lib.machine import workloads
 from services.lib.release.version import Version, parse_version
 from services.lib.text import textfile
 from services.lib.text.times import rfc3339
@@ -34,6 +35,9 @@ MAX_HISTORY = 50
 
 NO_VERSION = "0.0.0"
 """The version that update_engine reports while no update is available."""
+
+RETRY_DELAY = datetime.timedelta(minutes=30)
+"""The pause after a rollback for which the release was not to blame."""
 
 _PREFIX = "UPDATE_STATUS_"
 _MAX_PAUSE_S = 24 * 3600
@@ -118,6 +122,10 @@ class Installation:
     result: Result = Result.STAGED
     passed_over: bool = False
     """Whether the machine rebooted without the boot loader ever trying `version`."""
+    cause: str = ""
+    """The units and containers that did not come back, if those have made it fail."""
+    retry_at: datetime.datetime | None = None
+    """When `version` is tried again, if they have failed on `previous` too."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -199,6 +207,11 @@ class State:
             did_fail[entry.version] = entry.result is Result.FAILED
         return frozenset(version for version in self.failed if did_fail.get(version) is False)
 
+    def retry_at(self, now: datetime.datetime) -> datetime.datetime | None:
+        """Return the end of the pause before the last release is tried again, if it still lasts."""
+        end = self.history[-1].retry_at if self.history else None
+        return end if end and now < end <= now + RETRY_DELAY else None
+
     def has_run(self, version: Version) -> bool:
         """Return whether the state shows that this machine has run a version."""
         return version == self.rolled_back_to or any(
@@ -258,6 +271,16 @@ class State:
         *earlier, last = (state := self.with_result(found)).history
         last = replace(last, passed_over=found is Result.DROPPED)
         return replace(state, history=(*earlier, last))
+
+    def with_cause(self, failure: workloads.Failure, now: datetime.datetime) -> State:
+        """Return the state with the cause of the rollback that `after_boot` has just recorded."""
+        *earlier, last = self.history
+        if last.result is not Result.FAILED:
+            return self
+        last, failed = replace(last, cause=str(failure)), self.failed
+        if failure.blame is workloads.Blame.ELSEWHERE:
+            last, failed = replace(last, retry_at=now + RETRY_DELAY), failed - {last.version}
+        return replace(self, history=(*earlier, last), failed=failed)
 
 
 def load(path: Path = STATE) -> State:
@@ -349,6 +372,8 @@ def _state_to_json(state: State) -> dict[str, object]:
                 "time": _text(entry.time),
                 "result": entry.result,
                 **({"passed_over": True} if entry.passed_over else {}),
+                **({"cause": entry.cause} if entry.cause else {}),
+                **({"retry_at": _text(entry.retry_at)} if entry.retry_at else {}),
             }
             for entry in state.history
         ],
@@ -408,7 +433,10 @@ def _history(entries: Iterable[Mapping[str, str]]) -> Iterable[Installation]:
     for entry in entries:
         versions = parse_version(entry["version"]), parse_version(entry["previous"])
         result, passed_over = Result(entry["result"]), bool(entry.get("passed_over"))
-        yield Installation(*versions, _parse_time(entry["time"]), result, passed_over)
+        cause, retry_at = entry.get("cause", ""), _time(entry.get("retry_at"))
+        yield Installation(
+            *versions, _parse_time(entry["time"]), result, passed_over, cause, retry_at
+        )
 
 
 def _text(value: Version | datetime.datetime | None) -> str | None:

@@ -17,6 +17,7 @@ from typing import BinaryIO
 
 from services.lib import files, proc
 from services.lib.disk.verity import BLOCK
+from services.lib.machine import workloads
 from services.lib.release.version import Version, parse_version
 from services.lib.systemd import systemctl
 from services.update.delta import hashtree, uki
@@ -80,6 +81,7 @@ def install(read: Read, name: str, runs: Runs) -> None:
     except BaseException:
         systemctl.run("start", "update-engine.timer", check=False)
         raise
+    workloads.start_recording()
 
 
 def stage(machine: BootDisk, kernel: Path, name: str, runs: Runs, sent: Iterator[bytes]) -> None:

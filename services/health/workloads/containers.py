@@ -1,0 +1,120 @@
+"""Observe containers as workloads, from the `inspect` of podman or Docker Engine."""
+
+from __future__ import annotations
+
+import datetime
+import os
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from services.health.workloads.judge import Observation, Phase
+from services.lib.machine.workloads import Kind, Workload
+
+Inspection = Mapping[str, Any]
+
+_RESTART_POLICIES = ("always", "unless-stopped")
+_UNIT_LABEL = "PODMAN_SYSTEMD_UNIT"
+_HEALTH_DEFAULTS = {"StartPeriod": 0, "Interval": 30e9, "Timeout": 30e9, "Retries": 3}
+_NOT_EXPECTED = Observation(Phase.NOT_EXPECTED)
+
+
+@dataclass(frozen=True, slots=True)
+class EngineView:
+    """The containers of one engine, by name.
+
+    Attributes:
+        boot_time: the Unix time of the boot.
+        is_starting: whether the unit that starts containers by their restart policy is at work.
+    """
+
+    kind: Kind
+    user: str
+    containers: Mapping[str, Inspection]
+    boot_time: float
+    is_starting: bool = False
+
+    def listed(self, *, starts_at_boot: bool) -> Iterator[Workload]:
+        """Yield the containers with a restart policy or a health check.
+
+        A unit's container is left to its unit, except for its health.
+        """
+        for name, found in self.containers.items():
+            has_policy = found["HostConfig"]["RestartPolicy"]["Name"] in _RESTART_POLICIES
+            if starts_at_boot and has_policy and not _unit(found):
+                directory = found.get("StaticDir") or os.path.dirname(found["HostnamePath"])
+                yield Workload(self.kind, name, self.user, directory, must_start=True)
+            elif _health(found):
+                yield Workload(self.kind, name, self.user)
+
+    def observe(self, workload: Workload, now: float) -> Observation:
+        """Observe one container."""
+        found = self.containers.get(workload.name)
+        if found is None:
+            is_lost = workload.source and os.path.exists(workload.source)
+            cause = f"is unknown to {self.kind}, although its files exist"
+            return Observation(Phase.DOWN, cause) if is_lost else _NOT_EXPECTED
+        state, started = found["State"], self._time(found, "StartedAt")
+        if state["Status"] == "running":
+            return _running(found, started, now)
+        if not workload.must_start or state["Status"] == "paused" or self._was_stopped(found):
+            return _NOT_EXPECTED
+        if found["HostConfig"]["RestartPolicy"]["Name"] not in _RESTART_POLICIES:
+            return _NOT_EXPECTED
+        if started:
+            return Observation(Phase.DOWN, f"has exited with status {state['ExitCode']}", started)
+        if self.is_starting:
+            return Observation(Phase.STARTING)
+        return Observation(Phase.DOWN, "was not started")
+
+    def units_stopped_by_owner(self) -> set[str]:
+        """Return the units whose container was stopped in this boot, as by `docker stop`."""
+        return {
+            _unit(found)
+            for found in self.containers.values()
+            if self._time(found, "FinishedAt") and self._was_stopped(found)
+        }
+
+    def _was_stopped(self, found: Inspection) -> bool:
+        state = found["State"]
+        if self.kind is Kind.PODMAN:
+            return bool(state.get("StoppedByUser"))
+        # Docker Engine has no such field, but would be restarting any other container.
+        return state["Status"] == "exited" and not state["Error"]
+
+    def _time(self, found: Inspection, key: str) -> float:
+        """Return a time of the container's state in seconds since the boot, or 0 if it is older."""
+        time = datetime.datetime.fromisoformat(found["State"][key])
+        return max(time.timestamp() - self.boot_time, 0)
+
+
+def by_name(inspections: Iterable[Inspection]) -> dict[str, Inspection]:
+    return {found["Name"].removeprefix("/"): found for found in inspections}
+
+
+def _running(found: Inspection, started: float, now: float) -> Observation:
+    health = _health(found)
+    if health == "starting" and now - started < _longest_start_s(found):
+        return Observation(Phase.STARTING, started=started)
+    if health in ("starting", "unhealthy"):
+        return Observation(Phase.DOWN, "is not healthy", started)
+    restarts = found["RestartCount"]
+    return Observation(Phase.RUNNING, started=started, running_since=started, restarts=restarts)
+
+
+def _longest_start_s(found: Inspection) -> float:
+    """Return the time by which the engine has a verdict, if it runs the health check at all."""
+    if found["Config"].get("StartupHealthCheck"):
+        return float("inf")
+    given = {key: value for key, value in (found["Config"]["Healthcheck"] or {}).items() if value}
+    check = _HEALTH_DEFAULTS | given
+    attempts = check["Retries"] + 1
+    return float(check["StartPeriod"] + attempts * (check["Interval"] + check["Timeout"])) / 1e9
+
+
+def _health(found: Inspection) -> str:
+    return str((found["State"].get("Health") or {}).get("Status", ""))
+
+
+def _unit(found: Inspection) -> str:
+    return str((found["Config"]["Labels"] or {}).get(_UNIT_LABEL, ""))

@@ -1,0 +1,101 @@
+"""Record the workloads before an update, and check them in the boots that follow it."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from dataclasses import replace
+from typing import Protocol
+
+from services.health.workloads import judge
+from services.health.workloads.judge import Observation, Phase, Wait
+from services.lib.machine.workloads import Blame, Failure, Kind, Record, Workload, WorkloadFiles
+from services.lib.release.version import parse_version
+
+PROBE = Workload(Kind.PROBE, "podman")
+_POLL_S = 3
+
+
+class WorkloadHost(Protocol):
+    """What the steps need of a machine."""
+
+    @property
+    def version(self) -> str: ...
+    @property
+    def is_development_image(self) -> bool: ...
+    @property
+    def is_boot_counted(self) -> bool:
+        """Whether the boot loader falls back to another release unless this boot is marked good."""
+
+    def now(self) -> float:
+        """Return the seconds since the boot."""
+
+    def sleep(self, seconds: float) -> None: ...
+    def survey(self) -> Mapping[Workload, Observation]:
+        """Observe all workloads that the machine has."""
+
+    def observe(self, workloads: Collection[Workload]) -> Mapping[Workload, Observation]: ...
+    def last_lines(self, workload: Workload) -> str: ...
+
+
+def record(host: WorkloadHost, files: WorkloadFiles) -> Record:
+    """Write down what runs steadily. Raises OSError."""
+    observations, now = host.survey(), host.now()
+    steady = tuple(key for key, seen in observations.items() if judge.is_steady(seen, now))
+    files.save_findings(replace(files.findings(), failure=None))
+    files.save_record(found := Record(host.version, steady))
+    return found
+
+
+def check(host: WorkloadHost, files: WorkloadFiles) -> Failure | None:
+    """Do what this boot needs. Return a failure if the boot must not be marked good."""
+    before = files.record()
+    if not host.is_boot_counted or (before and not _is_update(host, before)):
+        if before and before.version == host.version:
+            _decide_blame(host, files)
+        files.remove_record()
+        return None
+    # An older release leaves no record.
+    recorded = (*(before.workloads if before else ()), PROBE)
+    findings = files.findings()
+    counted = judge.counted(recorded, findings)
+    failed, running = _wait_for(host, counted)
+    uncounted = host.observe([workload for workload in recorded if workload not in counted])
+    running |= {key for key, seen in uncounted.items() if judge.is_steady(seen, host.now())}
+    updated = judge.after_trial(findings, host.version, failed, running)
+    with suppress(OSError):  # A full disk must not change the result.
+        if updated != findings:
+            files.save_findings(updated)
+        if updated.failure:
+            logs = (f"{workload}:\n{host.last_lines(workload)}" for workload in failed)
+            files.save_log(host.version, "\n".join(logs))
+    return updated.failure
+
+
+def _is_update(host: WorkloadHost, before: Record) -> bool:
+    """Going back to an older release is the owner's way out, so nothing is expected of it."""
+    return host.is_development_image or parse_version(host.version) > parse_version(before.version)
+
+
+def _decide_blame(host: WorkloadHost, files: WorkloadFiles) -> None:
+    findings = files.findings()
+    if findings.failure and findings.failure.blame is Blame.UNDECIDED:
+        _, running = _wait_for(host, findings.failure.causes)
+        with suppress(OSError):
+            files.save_findings(judge.after_rollback(findings, running))
+
+
+def _wait_for(
+    host: WorkloadHost, workloads: Collection[Workload]
+) -> tuple[Mapping[Workload, str], set[Workload]]:
+    """Return the workloads that did not come back, with the causes, and those that did."""
+    wait = Wait(deadline=host.now() + judge.GRACE_S)
+    while True:
+        began = host.now()
+        observations = host.observe(workloads)
+        wait = judge.judge(wait, observations, host.now())
+        if wait.failed is not None:
+            running = {key for key, seen in observations.items() if seen.phase is Phase.RUNNING}
+            return wait.failed, running - wait.failed.keys()
+        # On a slow machine, the workloads get at least half of the time.
+        host.sleep(max(_POLL_S, host.now() - began))

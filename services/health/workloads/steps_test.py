@@ -1,0 +1,41 @@
+import os
+from collections import Counter
+
+from services.health.workloads import steps
+from services.health.workloads.testkit import Service, World, search
+from services.lib.machine.workloads import Kind, Workload
+from services.lib.release.version import Version
+
+
+def test_random_histories(tmp_path, monkeypatch):
+    monkeypatch.setattr(os, "fsync", lambda _: None)
+    search(range(25), tmp_path)
+
+
+def test_a_service_that_survives_no_reboot_delays_one_release_twice(tmp_path):
+    world = World(0, tmp_path, counts := Counter())
+    world.services = {Workload(Kind.UNIT, "a.service"): Service(True, False, 1)}
+    boot = world.boot
+    world.boot = lambda: setattr(world, "is_outage", True) or boot()
+    for hour in range(4):
+        if hour in (0, 3):
+            world.installer.offered = Version(2 + hour, 0, 0)
+        world.is_outage = False  # The owner starts it by hand.
+        world.hour()
+    assert (counts["retried"], counts["kept"], world.version) == (2, 2, "5.0.0")
+
+
+def test_going_back_expects_nothing(tmp_path):
+    world = World(0, tmp_path, Counter())
+    steps.record(world, world.files)
+    world.installer.running, world.installer.boot_unconfirmed = Version(0, 0, 9), True
+    world.breaks = {"0.9.0": set(world.services)}
+    assert world.boot()
+
+
+def test_a_quick_service_delays_the_good_mark_by_less_than_a_minute(tmp_path):
+    world = World(0, tmp_path, Counter())
+    world.services = {Workload(Kind.UNIT, "a.service"): Service(False, True, 1)}
+    steps.record(world, world.files)
+    world.installer.running, world.installer.boot_unconfirmed = Version(2, 0, 0), True
+    assert world.boot() and world.uptime < 60

@@ -1,0 +1,137 @@
+"""Observe the units of the system's or a user's systemd as workloads."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection, Iterator
+
+from services.health import enabled_units, unit_history
+from services.health.service_manager import ServiceManager
+from services.health.workloads.judge import Observation, Phase
+from services.lib.machine.workloads import CHECK_UNIT, RECORD_UNIT, Kind, Workload
+
+PROPERTIES = """
+    Transient FragmentPath SourcePath BusName WantedBy RequiredBy UpheldBy Before
+    ActiveEnterTimestampMonotonic
+""".split()
+"""What this module needs beyond the usual properties of a `ServiceManager`."""
+
+_TYPES = (".service", ".mount", ".automount", ".swap", ".socket", ".timer", ".path")
+_NO_WORKLOADS = (
+    *("getty@", "serial-getty@", "console-getty.", "sshd@", "user@", "user-runtime-dir@"),
+    *(
+        "update-",
+        "locksmith-release.",
+        "podman-restart.",
+        "strake-health.",
+        CHECK_UNIT,
+        RECORD_UNIT,
+    ),
+)
+"""Units of logins and of the update itself, and one whose containers are observed one by one."""
+_QUADLET_DIRECTORY = "/containers/systemd/"
+_NOT_EXPECTED = Observation(Phase.NOT_EXPECTED)
+
+
+def listed(manager: ServiceManager) -> Iterator[Workload]:
+    """Yield the units that are not inactive, have a unit file, and are no scheduled job."""
+    names = [
+        name
+        for name in manager.listed
+        if name.endswith(_TYPES) and not name.startswith(_NO_WORKLOADS)
+    ]
+    manager.load(names)
+    for name in names:
+        values = manager[name]
+        triggers = manager.related(name, "TriggeredBy")
+        is_job = any(trigger.endswith((".timer", ".path")) for trigger in triggers)
+        has_file = values["FragmentPath"] and values["Transient"] != "yes"
+        if has_file and (_is_wanted(name, manager) or not is_job):
+            source = values["SourcePath"] if _QUADLET_DIRECTORY in values["SourcePath"] else ""
+            yield Workload(Kind.UNIT, name, manager.user, source)
+
+
+def observe(
+    workloads: Collection[Workload], manager: ServiceManager, uid: int | None
+) -> dict[Workload, Observation]:
+    """Observe units of one manager. `uid` is None for the system's. Raises StrakeError."""
+    manager.load(workload.name for workload in workloads)
+    return {workload: _observe(workload, manager, uid) for workload in workloads}
+
+
+def _observe(workload: Workload, manager: ServiceManager, uid: int | None) -> Observation:
+    name = workload.name
+    values = manager[name]
+    started, restarts = manager.time(name, "InactiveExit"), int(values.get("NRestarts") or 0)
+    # A unit that is deactivating at the shutdown has run until then.
+    is_stopped_by_job = values["ActiveState"] == "deactivating" and values["Job"]
+    if values["ActiveState"] in ("active", "reloading", "refreshing") or is_stopped_by_job:
+        has_process = name.endswith(".service") and values["SubState"] != "exited"
+        can_crash = has_process and (restarts or not _starts_on_demand(name, manager))
+        since = manager.time(name, "ActiveEnter") if can_crash else None
+        return Observation(Phase.RUNNING, started=started, running_since=since, restarts=restarts)
+    if values["ActiveState"] == "activating":
+        return Observation(Phase.STARTING, started=started)
+    if values["Job"]:
+        return _NOT_EXPECTED if _waits_for_check(name, manager) else Observation(Phase.STARTING)
+    cause = _why_not_loaded(workload, manager) or _why_down(name, manager, uid)
+    return Observation(Phase.DOWN, cause, started) if cause else _NOT_EXPECTED
+
+
+def _why_not_loaded(workload: Workload, manager: ServiceManager) -> str:
+    state = manager[workload.name]["LoadState"]
+    if state == "not-found" and workload.source and os.path.exists(workload.source):
+        return f"was not generated from {workload.source}"
+    return "cannot be loaded" if state in ("bad-setting", "error") else ""
+
+
+def _why_down(name: str, manager: ServiceManager, uid: int | None) -> str:
+    """Return why a unit is down, or "" if it is meant to be."""
+    values = manager[name]
+    if values["LoadState"] != "loaded":
+        return ""
+    events = unit_history.read(enabled_units.history_units([name], manager), uid)
+    last_job = unit_history.last_job(name, events)
+    if last_job and last_job.kind == "stop":
+        dependency = enabled_units.stopped_along_with(name, last_job, manager, events)
+        has_failed = dependency and manager.state(dependency) == "failed"
+        return f"was stopped along with {dependency}, which has failed" if has_failed else ""
+    if values["ActiveState"] != "inactive":
+        return "has failed"
+    if last_job and last_job.result == "dependency":
+        return "was not started, because a unit that it needs has failed"
+    is_daemon = name.endswith(".service") and values["Type"] != "oneshot"
+    if manager.time(name, "Condition") and values["ConditionResult"] == "no":
+        # The conditions of a unit of the release are the vendor's decision.
+        is_owners = not values["FragmentPath"].startswith("/usr/")
+        return "was skipped by a condition" if is_daemon and is_owners else ""
+    if values["Result"] == "exec-condition" or _starts_on_demand(name, manager):
+        return ""
+    if manager.time(name, "InactiveExit"):
+        return "has exited" if is_daemon else ""
+    return "was not started" if _is_wanted(name, manager) else ""
+
+
+def _starts_on_demand(name: str, manager: ServiceManager) -> bool:
+    is_activatable = manager[name].get("TriggeredBy") or manager[name].get("BusName")
+    return bool(is_activatable) and not _is_wanted(name, manager)
+
+
+def _is_wanted(name: str, manager: ServiceManager) -> bool:
+    """Return whether a unit that is active, or about to be, pulls this one in."""
+    dependents = manager.related(name, "WantedBy", "RequiredBy", "UpheldBy")
+    return any(dependent in manager.listed for dependent in dependents)
+
+
+def _waits_for_check(name: str, manager: ServiceManager) -> bool:
+    """Return whether a unit's job is queued behind this check, as after boot-complete.target."""
+    if manager.user:
+        return False
+    queued, newest = set[str](), {CHECK_UNIT}
+    while newest:
+        later = {other for unit in newest for other in manager.related(unit, "Before")}
+        listed_later = later & manager.listed.keys()
+        manager.load(listed_later)
+        newest = {other for other in listed_later if manager[other]["Job"]} - queued
+        queued |= newest
+    return name in queued
