@@ -59,8 +59,8 @@ END
 echo 't-ignored  # It is known to be fragile.' >/etc/strake/health.ignore
 ln -s /dev/null strake-fall-back.service
 systemctl daemon-reload
-systemctl enable $(ls t-*.service | grep -v helper)
-systemctl start $(ls t-*.service | grep -v helper) t-quadlet
+systemctl enable $(ls t-*.service | grep -v ^t-helper)
+systemctl start $(ls t-*.service | grep -v ^t-helper) t-quadlet
 systemctl stop t-was-stopped
 run() {{ podman run --detach --network=none --stop-timeout=1 -v /etc:/host:ro "$@"; }}
 run --name c-good --restart=unless-stopped shell sleep 9000
