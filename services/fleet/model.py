@@ -246,8 +246,11 @@ class UnitState:
     """The ports at that address, such as `http:80/tcp` and `7000/udp`."""
     last_run: float = 0.0
     """For a calendar timer, the Unix time at which its last completed run began."""
-    has_volumes: bool = False
-    """Whether the machine keeps volumes for the unit, because its image declares them."""
+    has_volumes: bool | None = None
+    """Whether the machine keeps volumes that the unit's image declares. None if it has not looked.
+
+    It looks only for a unit with `Data.AS_IMAGE`, and a machine of base 2027-01-04 never does.
+    """
 
 
 @dataclass(frozen=True, slots=True)

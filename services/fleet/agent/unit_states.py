@@ -227,6 +227,7 @@ class UnitStates:
             active = sub = "failed"
         published = self.local.get(unit.name)
         before = published.state if published else None
+        follows_image = unit.requirements.data is Data.AS_IMAGE
         state = UnitState(
             *(unit.name, self._machine_id, unit.hash, status.load, active, sub, entry.since),
             used=before.used if before else Resources(),
@@ -234,8 +235,7 @@ class UnitStates:
             cause=cause,
             restarts=run.restarts,
             last_run=timer.last_run if timer else 0.0,
-            has_volumes=unit.requirements.data is Data.AS_IMAGE
-            and self._files.volumes(unit.name).exists(),
+            has_volumes=self._files.volumes(unit.name).exists() if follows_image else None,
         )
         # The reconciler stops a unit if the cluster's request is later than this time. Until a stop
         # has succeeded, -1 makes every request look new, so that a failed stop is tried again.

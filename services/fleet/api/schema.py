@@ -91,7 +91,7 @@ def state_json(state: UnitState) -> Json:
         cause=failures.cause(state),
         restarts=state.restarts,
         health=state.health,
-        hasVolumes=state.has_volumes,
+        hasVolumes=bool(state.has_volumes),
     )
 
 

@@ -203,6 +203,15 @@ def test_a_hand_written_unit_with_data_fails_over_unless_its_machine_was_drained
         assert moves(harness.send(MachineGone("a"))) == expected
 
 
+def test_the_volume_of_an_image_holds_a_unit_also_on_a_machine_that_has_rolled_back():
+    for later_report, stays in ((None, True), (False, False)):
+        harness, db = Harness(machine("a"), machine("b")), unit("db", data=Data.AS_IMAGE)
+        harness.submit(db)
+        state = UnitState(db.name, "a", db.hash, "loaded", "active", has_volumes=True)
+        harness.send(StateSet(state), StateSet(replace(state, has_volumes=later_report)))
+        assert drain(harness, "a") == ([] if stays else ["db>b"])
+
+
 def test_the_volume_of_an_image_holds_a_unit_until_it_is_unloaded_while_its_machine_is_down():
     harness, db = Harness(machine("a"), machine("b")), unit("db", data=Data.AS_IMAGE)
     harness.submit(db)

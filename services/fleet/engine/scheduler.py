@@ -273,6 +273,8 @@ class Scheduler:
     def note_data(self, job: Job, host: MachineRecord, state: UnitState) -> None:
         """Record where a unit's data is, once the unit has run there."""
         data = job.unit.requirements.data
+        if data is Data.AS_IMAGE and state.has_volumes is None:
+            return  # A machine that has rolled back to an older release still has the volumes.
         if state.active in UP or state.outcome is Outcome.FINISHED:
             has_data = data is Data.LOCAL or (data is Data.AS_IMAGE and state.has_volumes)
             self.cluster.set_home(job, host if has_data else None)

@@ -207,7 +207,9 @@ def report(state: UnitState, lease: int, kept: bool = False) -> Change:
     used = encode_resources(state.used)
     details = _present(outcome=state.outcome, cause=state.cause, restarts=state.restarts)
     details |= _present(health=state.health, address=state.address, ports=state.ports)
-    details |= _present(last_run=state.last_run, has_volumes=state.has_volumes)
+    details |= _present(last_run=state.last_run)
+    if state.has_volumes is not None:
+        details["has_volumes"] = state.has_volumes
     if details:
         used["details"] = details
     if used:
@@ -412,5 +414,5 @@ def decode_state(machine: str, name: str, value: bytes) -> UnitState:
         address=blank_controls(details.get("address", "")),
         ports=tuple(map(blank_controls, details.get("ports", ()))),
         last_run=checked_time(details.get("last_run", 0.0)),
-        has_volumes=bool(details.get("has_volumes")),
+        has_volumes=bool(details["has_volumes"]) if "has_volumes" in details else None,
     )

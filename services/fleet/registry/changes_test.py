@@ -46,3 +46,9 @@ def test_finished_mark_belongs_to_one_run():
             assert (await registry.unit(job.name)).finished == finished
 
     tasks.run(body())
+
+
+def test_no_volumes_differs_from_no_report_about_them():
+    for has_volumes in (True, False, None):
+        ((_, value),) = changes.report(UnitState("a", "m", "h", has_volumes=has_volumes), 1).puts
+        assert changes.decode_state("m", "a", value).has_volumes is has_volumes
