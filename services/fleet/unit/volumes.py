@@ -24,6 +24,7 @@ _VOLUME = re.compile(
     r"""(?<![\w-])(?:--volume[= ]|-[dit]*v[= ]?)\s*((?:"[^"]+"|'[^']+')?[^\s;]*)"""
 )
 _MOUNT = re.compile(r"""(?<![\w-])--mount[= ]\s*([^\s;]+)""")
+_VOLUMES_FROM = re.compile(r"""(?<![\w-])--volumes-from[= ]\s*["']?([^\s;"']+)""")
 _ENGINE = re.compile(r"\b(?:docker|podman|rkt)\b")
 _FROM_FLEETCTL = "/usr/bin/podman run --name=%N --rm --replace --sdnotify=conmon --cgroups=split "
 _FROM_GEAR = "/usr/bin/gear prepare-unit "
@@ -75,9 +76,10 @@ def mounted(options: Sequence[Option]) -> Iterator[str]:
         for line in (*commands, *(value for name, value in lines if name == "Environment")):
             yield from _volumes_in(line)
     for name, value in lines:
-        if name == "BindPaths":
-            for paths in value.split():
-                yield paths.lstrip("-") if ":" in paths else f"{paths.lstrip('-')}:/"
+        if name in ("BindPaths", "ReadWritePaths"):
+            for word in value.split():
+                paths = word.lstrip("-+")
+                yield paths if ":" in paths else f"{paths}:/"
 
 
 def generated_image(options: Sequence[Option]) -> str:
@@ -97,6 +99,9 @@ def _volumes_in(command: str) -> Iterator[str]:
         yield _as_volume(value) if ",kind=" in value else value  # The former is rkt's syntax.
     for match in _MOUNT.finditer(command):
         yield _as_volume(match[1].replace('"', "").replace("'", ""))
+    for match in _VOLUMES_FROM.finditer(command):
+        container, _, flags = match[1].partition(":")
+        yield f"{container}:/:{flags}"
 
 
 def _as_volume(mount: str) -> str:

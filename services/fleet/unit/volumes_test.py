@@ -28,6 +28,8 @@ def requirements(lines):
         'Environment="OPTIONS=-v /srv/db:/data"\nExecStart=/usr/bin/docker run $OPTIONS db',
         "StateDirectory=db",
         "BindPaths=/srv/db",
+        "ReadWritePaths=/run/db -/srv/db",
+        "ExecStart=/usr/bin/docker run --volumes-from db-data db",
     ],
 )
 def test_a_hand_written_unit_with_a_volume_has_local_data_but_fails_over(line):
@@ -43,6 +45,7 @@ def test_a_hand_written_unit_with_a_volume_has_local_data_but_fails_over(line):
         "docker run -v /srv/agent.sock:/agent -v /run/dbus:/run/dbus -v /sys:/host/sys agent",
         "docker run -v /etc/localtime:/etc/localtime web",
         "docker run --rm -v /scratch web",
+        "docker run --volumes-from=assets:ro web",
         "podman run --mount type=bind,src=/srv/www,dst=/www,readonly web",
         "podman run --mount type=tmpfs,dst=/tmp web",
         "rkt run --volume www,kind=host,source=/srv/www,readOnly=true web",
