@@ -259,14 +259,19 @@ def of_machines(machines: Sequence[Json]) -> Iterator[Problem]:
 
 
 def of_units(units: Iterable[Json], machines: Sequence[Json]) -> Iterator[Problem]:
-    """Name the units that should run and have no running machine. `units` has no global ones."""
+    """Name the units that should run and have no running machine. `units` has no global ones.
+
+    A launched unit that keeps a machine which is down, as for its data, is an outage.
+    """
     running = {machine["id"] for machine in machines}
-    waiting = [
-        unit["name"]
-        for unit in units
-        if unit.get("desiredState", "inactive") != "inactive" and not unit.get("finished")
-        if unit.get("machineID") not in running
-    ]
+    down, waiting = list[str](), list[str]()
+    for unit in units:
+        desired, machine_id = unit.get("desiredState", "inactive"), unit.get("machineID")
+        if desired != "inactive" and not unit.get("finished") and machine_id not in running:
+            (down if machine_id and desired == "launched" else waiting).append(unit["name"])
+    if down:
+        message = f"units are waiting for their machine, which is down: {_some(down)}"
+        yield Problem("waiting-units", message, f"run `fleetctl explain {down[0]}`", "critical")
     if waiting:
         message = f"units are waiting for a machine: {_some(waiting)}"
         yield Problem("waiting-units", message, f"run `fleetctl explain {waiting[0]}`")

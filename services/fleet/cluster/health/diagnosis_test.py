@@ -98,11 +98,14 @@ def test_scheduling():
     units = [
         {"name": "placed", "desiredState": "launched", "machineID": "a" * 32},
         {"name": "stranded", "desiredState": "launched", "machineID": "b" * 32},
+        {"name": "stopped", "desiredState": "loaded", "machineID": "b" * 32},
+        {"name": "new", "desiredState": "launched"},
         {"name": "job", "desiredState": "launched", "finished": True},
         {"name": "idle", "desiredState": "inactive"},
     ]
-    (waiting,) = diagnosis.of_units(units, machines)
-    assert waiting.message.endswith(": stranded")
+    down, waiting = diagnosis.of_units(units, machines)
+    assert (down.severity, down.message.partition(": ")[2]) == ("critical", "stranded")
+    assert (waiting.severity, waiting.message.partition(": ")[2]) == ("warning", "stopped, new")
 
 
 @pytest.mark.parametrize(
