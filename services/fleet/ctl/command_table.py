@@ -93,9 +93,7 @@ COMMANDS = (
                 "Also move units away from their data, and stop jobs and units that cannot move",
                 boolean,
             ),
-            Flag(
-                "keep-single-writers", "Leave units with their data; this is the default", boolean
-            ),
+            Flag("keep-single-writers", "Leave units with their data, even with --force", boolean),
             ATTEMPTS,
             NO_BLOCK,
         ),
@@ -282,7 +280,9 @@ COMMANDS = (
                 repeated=True,
                 short="e",
             ),
-            Flag("volume", "Mount a volume, as HOST_PATH:CONTAINER_PATH", repeated=True),
+            Flag(
+                "volume", "Mount a volume, as NAME:PATH or EXISTING_HOST_PATH:PATH", repeated=True
+            ),
             Flag(
                 "data",
                 "Let the unit move: its volumes are `shared` by all machines, or `disposable`",

@@ -340,8 +340,12 @@ def test_drain_names_what_stays_and_what_leaves_its_data(transcript, tmp_path):
         ! Unit db.service stays on 113f16a7.../172.17.8.103: db.service stays with its data
         ! Unit ssd.service stays on 113f16a7.../172.17.8.103: no other machine fits ssd.service
         ! Machine 113f16a7.../172.17.8.103 is cordoned, but not drained
-        ! hint: remove the causes above and try again, or pass --force to stop these units
+        ! hint: remove the causes above and try again, or pass --force --keep-single-writers to stop the units without data; --force alone also starts the others elsewhere, without their data
         [1]
+        $ fleetctl drain --force --keep-single-writers 113f
+        ! Unit db.service stays on 113f16a7.../172.17.8.103: db.service stays with its data
+        Unit ssd.service is stopped, and waits for a machine
+        Machine 113f16a7.../172.17.8.103 drained and cordoned; only global units and units with local data remain
         $ fleetctl unload ssd
         ! Successfully unloaded units [ssd.service].
         Unit ssd.service inactive

@@ -11,7 +11,7 @@ from services.fleet.client.drain import MachineDrain
 from services.fleet.client.errors import FleetError
 from services.fleet.client.units import desired, machine_label_for, requirements_of
 from services.fleet.client.verdicts import ExpectedState, is_up
-from services.fleet.ctl.flags import Arguments, UsageError, wait_of
+from services.fleet.ctl.flags import Arguments, wait_of
 from services.fleet.ctl.maintenance import interruption_warning, machines_of
 from services.fleet.goals import STAYS_WITH_DATA
 from services.fleet.model import Data
@@ -24,8 +24,6 @@ _QUIET_ATTEMPTS = 5
 
 def drain(client: Client, flags: Arguments) -> int:
     """Cordon machines, and wait until their units are up elsewhere and no copy is left."""
-    if flags.force and flags.keep_single_writers:
-        raise UsageError("--force cannot be used with --keep-single-writers")
     machines = machines_of(client, flags)
     # Cordon the later machines now, so that the first drain moves no units onto them.
     for machine_id, _ in machines[1:]:
@@ -57,13 +55,14 @@ class _Display:
     def run(self) -> bool:
         """Return whether nothing is left that should have moved. Raises FleetError."""
         flags = self._flags
-        request = {"force": flags.force, "keepSingleWriters": not flags.force}
+        keeps_data = flags.keep_single_writers or not flags.force
+        request = {"force": flags.force, "keepSingleWriters": keeps_data}
         # Warn before the drain begins, of the units that the server expects to take down.
         expected = self._client.preview(f"machines/{self._machine_id}/preview-drain", request)
         self._warn_of_interruptions(expected)
         self._warn_of_data(expected)
         goal = MachineDrain(
-            self._client, self._machine_id, force=flags.force, keep_single_writers=not flags.force
+            self._client, self._machine_id, force=flags.force, keep_single_writers=keeps_data
         )
         self._announce(goal)
         moving = self._leaving.keys() - {unit["name"] for unit in goal.staying}
@@ -76,6 +75,12 @@ class _Display:
         staying = goal.staying
         if any(not unit["reason"].endswith(STAYS_WITH_DATA) for unit in staying):
             hint = "remove the causes above and try again, or pass --force to stop these units"
+            if any(unit["reason"].endswith(STAYS_WITH_DATA) for unit in staying):
+                hint = (
+                    "remove the causes above and try again, or pass --force --keep-single-writers"
+                    " to stop the units without data; --force alone also starts the others"
+                    " elsewhere, without their data"
+                )
             self._warn(f"Machine {self._label} is cordoned, but not drained\nhint: {hint}")
             return False
         if not flags.no_block:
