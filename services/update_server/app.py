@@ -22,6 +22,7 @@ from services.lib.runtime import tasks
 from services.update_server import locks, web
 from services.update_server.api import delivery
 from services.update_server.api.app import install as install_api
+from services.update_server.auth import closed
 from services.update_server.auth.machines import MachineCredentials
 from services.update_server.auth.roles import Role
 from services.update_server.checks.admission import Admission
@@ -61,6 +62,7 @@ class App:
         self._database_moved = False
         place = options.repository
         location = Location(place, options.max_metadata_age) if place else None
+        self._location = location
         self._mirror = Mirror(server, location, options.root, cache) if location else None
         if location is None:
             server.files.served = frozenset()
@@ -80,7 +82,7 @@ class App:
             options.brand_css,
         )
         self._others.router.routes += [
-            *([files.route(location)] if location else []),
+            *([files.route(location, self._may_read)] if location else []),
             *locks.routes(locks.Locks(server.db, server.clock), self._may_lock),
             *web.routes(brand),
         ]
@@ -113,6 +115,8 @@ class App:
         """
         if self._mirror:
             await self._mirror.start()
+        async with self._server.db.write() as conn:
+            await closed.end_needless_opening(conn, has_login=self._has_login)
         await self._tick()
         db, clock, options = self._server.db, self._server.clock, self._options
         retention = Retention(options.gone_after, options.forget_after, options.audit_retention)
@@ -160,14 +164,29 @@ class App:
             return self._server.files.outage
         return ""
 
+    @property
+    def _has_login(self) -> bool:
+        return self._location is not None and self._location.has_login
+
+    async def _closed(self) -> closed.Closed:
+        async with self._server.db.read() as conn:
+            return await closed.load(conn, has_login=self._has_login)
+
+    async def _may_read(self, request: Request, name: str) -> bool:
+        """Return whether a request may read a file of the repository."""
+        caller = await self._credentials.identify(request.headers.get("authorization"))
+        if caller and any(grant.app_id in (None, omaha.OS_APP_ID) for grant in caller.grants):
+            return True
+        return not (await self._closed()).has_file(name)
+
     async def _may_lock(self, request: Request, client: str) -> bool:
         """Return whether a request may take or release the reboot lock in a client's name.
 
-        If the server requires credentials for locks, the request needs a valid machine credential.
-        `client` may be the lock ID of a machine whose update group requires credentials too. The
-        request's credential must then be valid for that group.
+        If the locks are closed, the request needs a valid machine credential. `client` may be the
+        lock ID of a machine whose update group requires credentials. The request's credential must
+        then be valid for that group.
         """
-        if not self._options.require_lock_credential:
+        if not (self._options.require_lock_credential or (await self._closed()).locks):
             return True
         caller = await self._credentials.identify(request.headers.get("authorization"))
         if caller is None:

@@ -202,7 +202,8 @@ def _parser() -> argparse.ArgumentParser:
     add(
         "--require-lock-credential",
         action="store_true",
-        help="give reboot locks only to clients with a machine credential",
+        help="give reboot locks only to clients with a machine credential, even if no group"
+        " requires one",
     )
     add(
         "--gone-after",

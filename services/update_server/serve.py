@@ -5,10 +5,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import gc
+import os
 import resource
 import signal
 import socket
 import ssl
+import sys
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -17,6 +19,7 @@ from typing import cast
 import uvicorn
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 
+from services.lib import files
 from services.lib.systemd.notify import sd_notify
 from services.update_server import data_dir
 from services.update_server.app import OMAHA_PATHS, App
@@ -26,6 +29,7 @@ from services.update_server.errors import InvalidError
 from services.update_server.options import Options
 from services.update_server.store.database import FILE_NAME, Database
 
+_TOKEN_FILE = "admin-token"
 _BACKLOG = 4096
 _MAX_HEAD = 64 * 1024
 _REQUEST_TIMEOUT = 90
@@ -133,7 +137,7 @@ async def serve(options: Options) -> None:
         with http.capture_signals():
             token = await first_admin_token(db, force=options.api.new_admin_token)
             data_dir.remember(directory, db.name if options.database else FILE_NAME)
-            _announce(_url(listener, options), token)
+            _announce(_url(listener, options), token, directory)
             # What exists now lives as long as the process. Scanning it would delay requests.
             gc.freeze()
             gc.set_threshold(20_000, 20, 20)
@@ -198,9 +202,21 @@ def _url(listener: socket.socket, options: Options) -> str:
     return f"{scheme}://[{host}]:{port}" if ":" in host else f"{scheme}://{host}:{port}"
 
 
-def _announce(url: str, token: str | None) -> None:
+def _is_logged() -> bool:
+    """Return whether standard output goes to the journal, or to a container's log."""
+    output = os.fstat(sys.stdout.fileno())
+    is_journal = os.environ.get("JOURNAL_STREAM") == f"{output.st_dev}:{output.st_ino}"
+    return is_journal or os.getpid() == 1
+
+
+def _announce(url: str, token: str | None, directory: Path) -> None:
     # The token comes first, so that a script can stop reading at the URL.
-    if token:
+    if token and _is_logged():
+        files.write(directory / _TOKEN_FILE, f"{token}\n".encode(), mode=0o600)
+        print(
+            f"The admin token is in {directory / _TOKEN_FILE}. Keep it safe, and delete the file."
+        )
+    elif token:
         print(f"Admin token: {token}\nKeep the token safe. It is not shown again.")
     print(f"Listening on {url}/", flush=True)
     sd_notify("READY=1")

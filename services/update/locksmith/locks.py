@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from urllib.parse import quote
+
 from services.lib.machine.zincati import node_id
 from services.lib.systemd import machine_id
 from services.update.locksmith.connection import Connection
@@ -29,5 +31,14 @@ def configured(config: Settings, etcd: EtcdSetup) -> Lock:
         client = config.values.get("LOCKSMITHD_FLEET_LOCK_ID", "").strip() or node_id(
             machine_id.read()
         )
-        return FleetLock(config.fleet_lock_url, client, group or DEFAULT_GROUP)
+        return FleetLock(_fleet_lock_url(config), client, group or DEFAULT_GROUP)
     return EtcdLock(etcd.cluster or Connection(), group)
+
+
+def _fleet_lock_url(config: Settings) -> str:
+    """Return the lock server's URL, with the machine's credential if it is the update server."""
+    url = config.fleet_lock_url
+    token = config.token_for(url)
+    if not token or "@" in url:
+        return url
+    return url.replace("://", f"://machine:{quote(token, safe='')}@", 1)

@@ -45,6 +45,7 @@ def source(
     elif trust.is_url(location):
         # The login in update.conf is for SERVER, and not for a place that a command names.
         own = replace(settings, user="") if _is_elsewhere(settings, channel, location) else settings
+        own = _with_token(own, channel, location)
         podman = Places(auth_file=settings.values.get("REGISTRY_AUTH_FILE", ""))
         found = trust.Source.at(location, fetcher(own), podman)
     else:
@@ -53,6 +54,16 @@ def source(
             "use https://…, oci://…, or the path of a directory",
         )
     return with_demand(replace(found, expiry=expiry), settings)
+
+
+def _with_token(settings: Settings, channel: str, location: str) -> Settings:
+    """Use the machine's credential as the login, if the update server serves the repository."""
+    token = settings.token_for(location, channel)
+    return (
+        replace(settings, user="machine", password=token)
+        if token and not settings.user
+        else settings
+    )
 
 
 def with_demand(found: trust.Source, settings: Settings, work: Path = WORK) -> trust.Source:

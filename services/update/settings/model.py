@@ -207,6 +207,16 @@ class Settings:
             return ""
         return self.update_server or (server if is_update_server(server) else "")
 
+    def token_for(self, url: str, channel: str = "") -> str:
+        """Return the machine's credential if `url` is on the update server, and otherwise ""."""
+        server = self.update_server_url(channel)
+        if not (is_http_url(url) and is_http_url(server)):
+            return ""
+        ours, other = urlsplit(server), urlsplit(url)
+        if (ours.scheme, ours.hostname, ours.port) != (other.scheme, other.hostname, other.port):
+            return ""
+        return self.values.get("UPDATE_SERVER_TOKEN") or unquote(ours.password or "")
+
     def repository_url(self, channel: str = "") -> str:
         """Return the repository URL of a channel, by default of the configured channel.
 

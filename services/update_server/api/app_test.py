@@ -342,7 +342,7 @@ def test_bad_input_gets_one_clear_error(admin):
         ("POST", f"{group}/rollouts", {"plan": {"stages": [{"percent": 5}] * 2}}, "higher"),
         ("POST", f"{group}/rollouts", {"version": "9.9.9"}, "no package 9.9.9"),
         ("POST", f"{group}/pause", {"until": 1}, "takes no body"),
-        ("POST", f"{app}/groups", {"id": "a/b", "channel": "main"}, "id: "),
+        ("POST", f"{app}/groups", {"id": "a/b", "channel": "main"}, "not a valid name"),
         ("POST", f"{app}/packages", {"version": "3.0", "url": "http://127.0.0.1/"}, "a file"),
         ("POST", "tokens", {"user": "x", "roles": ["root"]}, "not a role"),
         ("POST", "tokens", {"user": "x", "roles": ["viewer:"]}, "not a role"),

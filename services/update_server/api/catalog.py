@@ -27,12 +27,18 @@ _Size = Annotated[int, Field(ge=0, le=MAX_INTEGER)]
 _SIGNED_HINT = "publish or withdraw releases in the repository, and the server follows it"
 
 
-class AppChanges(Input):
+class _AppFields(Input):
     label: Text = ""
     description: Text = ""
 
 
-class NewApp(AppChanges):
+class AppChanges(_AppFields):
+    open_access: bool = Field(
+        default=False, description="Give out files and reboot locks without a credential."
+    )
+
+
+class NewApp(_AppFields):
     id: str | None = Field(
         default=None,
         pattern=r"^\{?[A-Za-z0-9][A-Za-z0-9._-]{0,127}\}?$",
@@ -118,6 +124,8 @@ async def update_app(access: Authenticated, app_id: AppId, new: AppChanges) -> m
     """Change the fields that are given."""
     access.caller.require(Role.ADMIN, app_id)
     async with access.db.write() as conn:
+        if new.open_access and not (await require_app(conn, app_id)).signed:
+            raise InvalidError(f"the server has no files of {app_id}", "name the application os")
         if values := new.model_dump(exclude_unset=True):
             await conn.execute(applications.update().filter_by(id=app_id).values(values))
             await access.record(conn, "app.updated", app_id, app_id, **values)

@@ -82,12 +82,15 @@ class Group(BaseModel):
     require_credential: bool
     paused: bool
     paused_at: float | None
-    halts: dict[str, model.Halt] = Field(description="The versions that were stopped or cancelled.")
+    halts: dict[str, model.Halt] = Field(description="The versions that no machine gets.")
     last_plan: model.Plan = Field(description="The plan of the last rollout that was no downgrade.")
     earlier: tuple[str, ...] = Field(
         description="The earlier versions for machines that cannot have the rollout's."
     )
     proven: dict[str, Proof] = Field(description="Those of them that have reached 100 %.")
+    alarms: tuple[model.Alarm, ...] = Field(
+        description="The machines that run a withdrawn or halted version, or are a day late."
+    )
     machines: int
     versions: dict[str, int]
     states: dict[str, int]

@@ -71,6 +71,7 @@ class _MachineFields(BaseModel):
     interval: int | None
     ordered_version: str | None
     ordered_at: float | None
+    pin: str = Field(description="The version to which its owner has pinned it, or empty.")
     first_seen: float
     last_seen: float
     changed_at: float

@@ -38,6 +38,8 @@ _GAUGES = {
     "machines_by_version": "Machines by version. Rare versions are counted as other.",
     "machines_waiting": "Machines by the reason for which they wait.",
     "group_paused": "Whether the group is paused.",
+    "alarm_machines": "Machines that run a withdrawn or halted version, or are a day late.",
+    "alarm_machine": "Some of those machines, with their version.",
     "rollout_state": "Whether the group's latest rollout is in this state.",
     "rollout_percent": "The share of the group that the rollout has reached.",
     "rollout_updates": "The rollout's updates by result.",
@@ -49,6 +51,7 @@ _GAUGES = {
     "lock_holders": "The clients that hold a slot.",
     "lock_oldest_holder_seconds": "The time for which the oldest holder has had its slot.",
     "repository_usable": "Whether machines can use the signed repository.",
+    "open_access": "Whether files and reboot locks are given out without a credential.",
     "webhook_deliveries_pending": "The deliveries that a webhook has not accepted yet.",
 }
 _Reading = tuple[str, Mapping[str, str], float]
@@ -96,6 +99,17 @@ def _of_group(group: groups.Group) -> Iterator[_Reading]:
         versions[version if has_own_series else "other"] += count
     for version, count in versions.items():
         yield "machines_by_version", labels | {"version": version}, count
+    for cause in model.AlarmCause:
+        alarms = [alarm for alarm in group.alarms if alarm.cause is cause]
+        yield "alarm_machines", labels | {"cause": cause}, sum(alarm.machines for alarm in alarms)
+        for late in (machine for alarm in alarms for machine in alarm.named):
+            named = {
+                "cause": cause,
+                "version": late.version,
+                "machine": late.id,
+                "alias": late.alias,
+            }
+            yield "alarm_machine", labels | named, 1
     if rollout := group.rollout:
         labels = labels | {"version": rollout.version}
         for phase in model.RolloutState:
@@ -144,10 +158,11 @@ async def _of_locks(access: Access, conn: AsyncConnection) -> list[_Reading]:
 
 
 async def _of_server(access: Access, conn: AsyncConnection) -> list[_Reading]:
-    signed = await conn.execute(applications.select().filter_by(signed=True))
+    signed = (await conn.execute(applications.select().filter_by(signed=True))).all()
     pending = await conn.execute(sa.select(sa.func.count()).select_from(deliveries))
     return [
         *(("repository_usable", {}, not (app.problem or access.files.outage)) for app in signed),
+        *(("open_access", {}, app.open_access) for app in signed),
         ("webhook_deliveries_pending", {}, pending.scalar_one()),
     ]
 

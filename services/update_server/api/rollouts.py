@@ -198,10 +198,12 @@ async def _steer(
     access: Access, rollout_id: int, step: _Step, verb: str, **details: Any
 ) -> Rollout:
     async with access.db.write() as conn:
-        rollout = await find(access, conn, rollout_id)
-        access.caller.require(Role.OPERATOR, rollout.app_id, rollout.group_id)
+        old = await find(access, conn, rollout_id)
+        access.caller.require(Role.OPERATOR, old.app_id, old.group_id)
         rollout = await step(conn, rollout_id, access.now)
-        await _record(access, conn, verb, rollout, **details)
+        is_repeated = verb in ("paused", "resumed") and rollout.state is old.state
+        if not is_repeated:
+            await _record(access, conn, verb, rollout, **details)
         return await _describe(access, conn, rollout)
 
 

@@ -32,6 +32,7 @@ from services.update_server.store.database import insert
 PREFIX = "/api/v1"
 MAX_INTEGER = 2**53
 
+_NAME = r"^[A-Za-z0-9][A-Za-z0-9._-]*$"
 _HEADERS = {"Cache-Control": "no-store", "X-Content-Type-Options": "nosniff"}
 _STATUSES: dict[type[Exception], int] = {
     UnauthenticatedError: 401,
@@ -46,7 +47,7 @@ _STATUSES: dict[type[Exception], int] = {
 _Item = TypeVar("_Item")
 
 Text = Annotated[str, Field(max_length=1000)]
-Name = Annotated[str, Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9._-]*$", max_length=128)]
+Name = Annotated[str, Field(pattern=_NAME, max_length=128)]
 Time = Annotated[float, Field(ge=0, le=1e11, description="Seconds since the epoch.")]
 
 
@@ -225,5 +226,10 @@ def _problem(error: dict[str, Any]) -> str:
         return f"unknown {'query parameter' if error['loc'][0] == 'query' else 'key'} {name}"
     if error["type"] == "missing":
         return f"{name} is missing"
+    if error["type"] == "string_pattern_mismatch" and error["ctx"]["pattern"] == _NAME:
+        return (
+            f"{error['input']!r} is not a valid name: use letters, digits, dots, hyphens and"
+            " underscores, and begin with a letter or a digit"
+        )
     text = error["msg"].removeprefix("Value error, ")
     return f"{name}: {text[:1].lower()}{text[1:]}"

@@ -6,7 +6,7 @@ About once a second, the ticker does this for each group:
 2. It marks updating machines as silent if they have not been heard from within the timeout.
 3. It counts the machines of each rollout into a `Snapshot`, and widens the rollout if the count and
    the elapsed time allow that. This includes replaced rollouts that some machines still need.
-4. It reports a rollout that has stalled.
+4. It reports a rollout that has stalled, and raises or clears the alarm about the machines.
 
 It also samples the machine counts for the charts. An outage of the server counts neither as a
 machine's silence nor as a stage's soak time.
@@ -19,7 +19,8 @@ from __future__ import annotations
 
 import logging
 import time
-from dataclasses import dataclass
+from collections import Counter
+from dataclasses import dataclass, replace
 
 import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncConnection
@@ -34,8 +35,9 @@ from services.update_server.checks.transaction import (
 )
 from services.update_server.context import Server
 from services.update_server.errors import UnavailableError
-from services.update_server.model import Group, Rollout, RolloutState, State
+from services.update_server.model import Alarm, Group, Rollout, RolloutState, State
 from services.update_server.policy import (
+    alarm,
     clock,
     following,
     lifecycle,
@@ -46,15 +48,13 @@ from services.update_server.policy import (
 from services.update_server.policy.decision import fallbacks
 from services.update_server.policy.group_state import GroupState
 from services.update_server.policy.machine_counts import GroupCount, Snapshot, StateCount
-from services.update_server.store import groups, machines, rollouts, rows, samples
+from services.update_server.store import alarms, groups, machines, rollouts, rows, samples
 from services.update_server.store.catalog import Catalogs
 from services.update_server.store.evidence import snapshot
 
 _COUNTED = (RolloutState.PENDING, RolloutState.RUNNING, RolloutState.PAUSED, RolloutState.STOPPED)
 _COUNTING_SHARE = 0.03
 """The share of its time that the database may spend on counting one stage's machines."""
-_SMALL_GROUP = 20_000
-"""With fewer machines than this, a group's current rollout is counted at every tick."""
 _EARLIER_INTERVAL = 10
 """The seconds between two counts of a replaced rollout. A group can have many of them."""
 _SMALL_TABLE = 150
@@ -90,6 +90,8 @@ class Ticker:
         """The rollouts that this tick has looked at. The counts of the others are dropped."""
         self._silence_checked: dict[tuple[str, str], float] = {}
         """When each group was last searched for silent machines."""
+        self._alarms_counted: dict[tuple[str, str], tuple[tuple[Alarm, ...], float]] = {}
+        """Each group's suspected alarms, and when their machines are counted again."""
         self._sampled = 0.0
         self._analyzed = 0
         """The number of machines at PostgreSQL's last ANALYZE."""
@@ -131,6 +133,7 @@ class Ticker:
         if (back := self._ticked - self._clock()) > clock.TOLERANCE:
             _log.warning("the clock has gone back by %d s", back)
             self._rewound, self._silence_checked, self._recent = False, {}, {}
+            self._alarms_counted = {}
         self._ticked = self._clock()
         # A rollout's soak advances by the time since its stored `ticked_at`, but only ticks that
         # change something are stored. After a pause of an hour, `ticked_at` may be an hour old, and
@@ -176,14 +179,13 @@ class Ticker:
         for candidate in filter(None, (*unlocked.earlier.values(), rollout)):
             group_count = machine_counts.of_group(candidate, counts)
             if candidate.state in _COUNTED or machine_counts.is_wanted(candidate, group_count):
-                counted.append(
-                    (group_count, await self._snapshot(unlocked, candidate, group_count))
-                )
+                counted.append((group_count, await self._snapshot(unlocked, candidate)))
         has_updating_machines = any(count.state in lifecycle.MAY_FALL_SILENT for count in counts)
         silent_since = self._silent_since(group) if has_updating_machines else None
         before = unlocked.rollout, dict(unlocked.earlier)
         self._advance(unlocked, counted, counts, self._clock(), since)
-        has_changed = (unlocked.rollout, unlocked.earlier) != before
+        await self._watch_versions(unlocked, counts)
+        has_changed = (unlocked.rollout, unlocked.earlier) != before or unlocked.group != group
         if not (has_changed or silent_since or following.version_to_follow(catalog, group)):
             return
         async with self._db.write() as conn:
@@ -196,9 +198,38 @@ class Ticker:
             await load_participants(conn, [locked], (), unlocked.earlier)
             state.files = self._files
             self._advance(state, counted, counts, now, since)
+            state.group = replace(
+                state.group,
+                outdated_since=unlocked.group.outdated_since,
+                alarms=unlocked.group.alarms,
+            )
             await save_group(conn, locked, now)
+            await alarms.announce(conn, locked.group, state.group)
             if locked.rollout:
                 await rollouts.announce_stall(conn, state, locked.rollout, now)
+
+    async def _watch_versions(self, state: GroupState, counts: list[StateCount]) -> None:
+        """Bring the alarms of `state.group` up to date.
+
+        Their machines are counted at once if the alarms concern other versions than before, and
+        otherwise within `_COUNTING_SHARE` of the time.
+        """
+        group, now, started = state.group, self._clock(), time.monotonic()
+        versions: Counter[str] = Counter()
+        for count in counts:
+            if count.state != State.GONE:
+                versions[count.version] += count.machines
+        state.group = replace(group, outdated_since=alarm.outdated_since(state, versions, now))
+        suspects = tuple(alarm.suspects(state, versions, now))
+        last_suspects, due = self._alarms_counted.get((group.app_id, group.id), ((), 0.0))
+        if not suspects:
+            state.group = replace(state.group, alarms=())
+        elif suspects != last_suspects or now >= due:
+            async with self._db.read() as conn:
+                found = await alarms.confirmed(conn, state, suspects, now)
+            state.group = replace(state.group, alarms=found)
+            due = now + (time.monotonic() - started) / _COUNTING_SHARE
+        self._alarms_counted[group.app_id, group.id] = suspects, due
 
     async def _mark_silent(
         self, conn: AsyncConnection, locked: LockedGroup, unseen_since: float, now: float
@@ -239,9 +270,7 @@ class Ticker:
             )
             state.rollout = stalls.watch(state, current, group_count, found, now)
 
-    async def _snapshot(
-        self, state: GroupState, rollout: Rollout, group_count: GroupCount
-    ) -> Snapshot:
+    async def _snapshot(self, state: GroupState, rollout: Rollout) -> Snapshot:
         """Return a count of a rollout's machines, which may be reused from an earlier tick.
 
         The slower a count is, the longer it is reused: one that took 0.3 s is kept for 10 s, so
@@ -253,9 +282,7 @@ class Ticker:
         if not (known and now < known.due and widening.can_use(known.snapshot, rollout)):
             async with self._db.read() as conn:
                 found = await snapshot(conn, state, rollout, now)
-            # The count of a small group is cheap, however long a busy host takes over it.
-            is_small = group_count.versions.total() < _SMALL_GROUP
-            pause = 0 if is_small else (time.monotonic() - started) / _COUNTING_SHARE
+            pause = (time.monotonic() - started) / _COUNTING_SHARE
             if rollout is not state.rollout:
                 pause = max(pause * len(state.earlier), _EARLIER_INTERVAL)
             known = self._recent[rollout.id] = _Recent(found, now + pause)

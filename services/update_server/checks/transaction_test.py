@@ -500,13 +500,14 @@ async def test_a_credential_acts_only_on_its_own_group(site):
 async def test_one_machine_cannot_fill_the_database(site):
     await site.create()
     started = site.now
+    assert await site.send("a") == NEW
     for _ in range(16):
         events = [
             each for n in range(16) for v in (OLD, NEW, f"9.{n}", "x") for each in rollback(v)
         ]
         await site.send("a", events=tuple(events))
     assert len(await site.column(schema.events, "id")) <= 102
-    assert (await site.column(schema.audit, "action")).count("machine.rolled-back") == 2
+    assert (await site.column(schema.audit, "action")).count("machine.rolled-back") == 1
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(strays, "MAX_KEPT", 10)
         await asyncio.gather(*(site.send(f"m{n}", group=f"typo{n}") for n in range(20)))
@@ -564,6 +565,7 @@ def test_a_star_in_a_canary_stays_within_one_label(replicas, canary):
 @on_both
 async def test_a_rollback_whose_event_was_lost_stops_the_rollout_once(site):
     await site.create()
+    assert await site.send("a") == NEW
     assert await site.send("a", failed=(NEW,)) == "rolled-back"
     assert await site.send("b") == "stopped"
     await site.do(rollouts.reset, (await site.rollout()).id, site.now)

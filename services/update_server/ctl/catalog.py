@@ -17,6 +17,10 @@ _CHANNEL_COLUMNS: Columns = {
 
 _THE_APP = Flag("app-id", "Application ID", required=True)
 _APP_FIELDS = (Flag("label", "Short name"), Flag("description", "Description"))
+_APP_CHANGES = (
+    *_APP_FIELDS,
+    Flag("open-access", "Give out files and reboot locks without a machine credential", boolean),
+)
 _CHANNEL = Flag("channel", "Channel name", required=True)
 _CHANNEL_FIELDS = (
     Flag(
@@ -39,7 +43,7 @@ def _create_app(call: Call) -> None:
 
 
 def _update_app(call: Call) -> None:
-    call.table(_APP_COLUMNS, call.client.send("PATCH", call.in_app(), call.changes(_APP_FIELDS)))
+    call.table(_APP_COLUMNS, call.client.send("PATCH", call.in_app(), call.changes(_APP_CHANGES)))
 
 
 def _delete_app(call: Call) -> None:
@@ -77,7 +81,7 @@ COMMANDS = (
         _create_app,
         (Flag("app-id", "Application ID (default: a random UUID)"), *_APP_FIELDS),
     ),
-    Command("app update", "Change an application.", _update_app, (_THE_APP, *_APP_FIELDS)),
+    Command("app update", "Change an application.", _update_app, (_THE_APP, *_APP_CHANGES)),
     Command("app delete", "Delete an application and all that it has.", _delete_app, (_THE_APP,)),
     Command("channel", "Manage channels, which name the versions that groups follow."),
     Command("channel list", "List an application's channels.", _list_channels, (APP,)),

@@ -142,6 +142,7 @@ def _show(call: Call) -> None:
         # The last five earlier versions whose rollouts have reached 100 %.
         "Proven": lambda group: list(group.get("proven", ()))[-5:],
         "States": partial(_counts, "states"),
+        "Alarm": lambda group: "; ".join(alarm["text"] for alarm in group.get("alarms", ())),
     }
     lines = [
         *fields(about, group),
@@ -185,6 +186,8 @@ def _update(call: Call) -> None:
     call.table(_COLUMNS, group)
     if call["interval"]:
         note_interval(group)
+    if call["require-credential"]:
+        _note_open_groups(call, group)
     plan, rollout = group["policy"]["plan"], group["rollout"]
     if plan and "plan" in changes.get("policy", ()):
         note(f"the plan is now: {plans.describe(plan)}")
@@ -193,6 +196,16 @@ def _update(call: Call) -> None:
                 f"the {rollout['state']} rollout of {rollout['version']} keeps its plan"
                 f" ({plans.describe(rollout['plan'])}); to apply the new one, run `rollout start`"
             )
+
+
+def _note_open_groups(call: Call, closed: Record) -> None:
+    """Name the groups whose machines now need a credential for their downloads too."""
+    if not call.client.get(call.in_app())["signed"]:
+        return
+    for group in call.items(call.in_app("groups")):
+        is_open = group["machines"] and not group["require_credential"]
+        if is_open and group["channel"] == closed["channel"]:
+            note(f"the machines of group {group['id']} need a credential too, for their downloads")
 
 
 def _delete(call: Call) -> None:

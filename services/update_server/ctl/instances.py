@@ -51,6 +51,7 @@ _FIELDS: Columns = {
     **_COLUMNS,
     "Target": "target",
     "Ordered": "ordered_version",
+    "Pinned": lambda row: row.get("pin"),
     "Error": lambda row: ": ".join(filter(None, (row["error"], row["error_text"]))),
     "Address": "address",
     "OEM": "oem",
@@ -172,6 +173,11 @@ def _order(call: Call) -> None:
     route = call.in_app("orders", _find(call)["id"])
     machine = call.client.send("PUT", route, {"version": call["version"]})
     line = f"ordered {machine['ordered_version']} for {machine['id']}, from its next check on"
+    if machine.get("pin") not in (None, "", machine["ordered_version"]):
+        line = (
+            f"ordered {machine['ordered_version']} for {machine['id']}, but `strakectl pin` keeps"
+            f" it on {machine['pin']} until you run `sudo strakectl unpin` on the machine"
+        )
     call.report(machine, text(line))
 
 

@@ -43,7 +43,7 @@ _COLUMNS: Columns = {
     "State": "state",
     "Percent": "percent",
     "Succeeded": "succeeded",
-    "Failed": "failed",
+    "Had failures": lambda row: row["failed"] - row["silent"],
     "Created": when("created_at"),
     "By": "created_by",
 }
@@ -57,9 +57,10 @@ _FIELDS: Columns = {
     "Plan": lambda row: plans.describe(row["plan"]),
     "Reached": lambda row: f"{text(round(row['percent'], 3))}% of the group",
     "Updated": lambda row: "{done} of {total} machines".format(**row["progress"]),
-    "Updates": lambda row: "{granted} granted, {succeeded} succeeded, {failed} failed".format(
-        **row
-    ),
+    "Failed": lambda row: row["progress"].get("failed") or "",
+    "Silent": lambda row: row["progress"].get("silent") or "",
+    "Updates": lambda row: f"{row['granted']} granted, {row['succeeded']} succeeded,"
+    f" {row['failed'] - row['silent']} had failures",
     "Time left": lambda row: span(left) if (left := row["progress"]["seconds_left"]) else "",
     # The last three rollouts that this one has replaced, and that go on for some machines.
     "Also running": lambda row: [

@@ -25,7 +25,7 @@ from sqlalchemy.ext.asyncio import AsyncConnection
 
 from services.update_server.auth.roles import Role
 from services.update_server.auth.tokens import revoke, unexpired
-from services.update_server.model import OS_APP_ID, Group, Rollout
+from services.update_server.model import OS_APP_ID, Group, Rollout, RolloutState
 from services.update_server.policy import replacement
 from services.update_server.policy import rollouts as rules
 from services.update_server.policy.waits import moment
@@ -48,7 +48,7 @@ class Replaced:
     Attributes:
         tokens: the IDs of its tokens.
         revoked: the IDs of the tokens that it has revoked, and of the webhooks that it has deleted.
-        paused_rollouts: the keys of the groups whose rollout is paused.
+        groups: its groups, in which the version of a paused rollout is halted.
         locks: the rows of `_LOCK_TABLES`.
         changes: the newest audit entries about operators' changes that a restore would undo.
         last_activity: the time of the newest audit entry or request.
@@ -59,7 +59,6 @@ class Replaced:
     tokens: set[str]
     revoked: set[str]
     groups: list[Group]
-    paused_rollouts: set[tuple[str, str]]
     locks: list[list[dict[str, Any]]]
     changes: Sequence[sa.Row[Any]]
     last_activity: float
@@ -69,10 +68,12 @@ class Replaced:
 
 async def read(conn: AsyncConnection) -> Replaced:
     """Read the database that is about to be replaced."""
-    found, paused = await _groups(conn), set()
-    for group in found:
-        if (rollout := await rollouts.current(conn, group)) and rules.is_paused(rollout):
-            paused.add((group.app_id, group.id))
+    found = []
+    for group in await _groups(conn):
+        rollout = await rollouts.current(conn, group)
+        if rollout and rollout.state is RolloutState.PAUSED:
+            group = rules.remember(group, rollout, 0, current=False)
+        found.append(group)
     locks = [await conn.execute(table.select()) for table in _LOCK_TABLES]
     log = schema.audit.c
     changes = schema.audit.select().where(
@@ -82,7 +83,6 @@ async def read(conn: AsyncConnection) -> Replaced:
         set(await conn.scalars(sa.select(schema.tokens.c.id))),
         set(await conn.scalars(schema.revocations.select())),
         found,
-        paused,
         [[row._asdict() for row in table] for table in locks],
         (await conn.execute(changes.order_by(log.id.desc()).limit(_MAX_CHANGES))).all(),
         max(await _last_entry(conn), await _last_request(conn)),
@@ -197,19 +197,16 @@ async def _keep_halts(conn: AsyncConnection, replaced: Replaced, now: float) -> 
     kept, paused, added, lost = [], [], [], []
     for later in replaced.groups:
         key = later.app_id, later.id
-        is_paused = key in replaced.paused_rollouts
-        is_held = later.halts or later.paused_at or is_paused
+        is_held = later.halts or later.paused_at
         # A channel's default group belongs to the operating system, and has the channel's name.
         of_new_channel = key == (OS_APP_ID, later.channel) and later.id not in channels
         if in_backup := backed_up.get(key):
-            rollout = await _keep_in_group(conn, in_backup, later, now, is_paused=is_paused)
-            if rollout and rules.is_paused(rollout):
+            rollout = await _keep_in_group(conn, in_backup, later, now)
+            if rollout and rollout.state is RolloutState.PAUSED:
                 paused.append(f"{rollout.version} in {_name(in_backup)}")
         elif later.app_id in apps and (is_held or of_new_channel):
-            # The group comes without its rollouts, so a rollout's pause becomes the group's.
             added.append(_name(later))
-            paused_at = now if is_paused else later.paused_at
-            group = replace(later, rollout_id=None, followed=None, earlier=(), paused_at=paused_at)
+            group = replace(later, rollout_id=None, followed=None, earlier=())
             await conn.execute(schema.groups.insert().values(rows.dump(group)))
         else:
             if is_held:
@@ -221,21 +218,15 @@ async def _keep_halts(conn: AsyncConnection, replaced: Replaced, now: float) -> 
         *_listed("these groups are newer than the backup, and stay with their rules", added),
         *_listed("these groups are lost with a pause or a halt; create them with --paused", lost),
         *_listed("these versions stay halted", kept),
-        *_listed("these rollouts are paused, and their successors start so", paused),
+        *_listed("these rollouts are paused", paused),
     ]
 
 
 async def _keep_in_group(
-    conn: AsyncConnection, old: Group, later: Group, now: float, *, is_paused: bool
+    conn: AsyncConnection, old: Group, later: Group, now: float
 ) -> Rollout | None:
     """Give a backup's group the halts and pauses of its `later` state, and return its rollout."""
     group, rollout = replacement.restored(old, await rollouts.current(conn, old), later, now)
-    if is_paused:
-        if rollout and rollout.state in rules.SERVING:
-            rollout = rules.pause(rollout, now)
-        elif rollout is None or not rules.is_paused(rollout):
-            # There is no rollout that could carry the pause.
-            group = replace(group, paused_at=now)
     await groups.save(conn, old, group)
     if rollout:
         await rollouts.write(conn, rollout)

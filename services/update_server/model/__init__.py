@@ -7,6 +7,7 @@ raises `InvalidError` when it is created with a value that is not valid.
 The parts, from top to bottom:
 
     catalog     applications with their packages, channels and groups
+    alarm       the machines of a group that run a version which they should have left
     rollout     a rollout: one version on its way to the machines of one group
     settings    what operators set: a group's policy and a rollout's plan
     advisories  the repository's lists of known vulnerabilities
@@ -16,6 +17,7 @@ The parts, from top to bottom:
 """
 
 from services.lib.omaha import OS_APP_ID
+from services.update_server.model.alarm import Alarm, AlarmCause, NamedMachine
 from services.update_server.model.catalog import (
     Application,
     Channel,
@@ -57,6 +59,8 @@ __all__ = [
     "FAILURES",
     "OS_APP_ID",
     "UNDER_WAY",
+    "Alarm",
+    "AlarmCause",
     "Application",
     "AwaitedMachine",
     "BarrierTrial",
@@ -68,6 +72,7 @@ __all__ = [
     "Group",
     "Halt",
     "MachineRecord",
+    "NamedMachine",
     "Offer",
     "Package",
     "Participant",

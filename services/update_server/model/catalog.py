@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from services.update_server.model.alarm import Alarm
 from services.update_server.model.settings import Plan, Policy
 
 
@@ -19,6 +20,8 @@ class Application:
     Attributes:
         signed: whether its packages and channels come from the TUF repository.
         problem: why no machine can use the repository now, or empty.
+        open_access: whether the repository's files and the reboot locks need no credential, where
+            they otherwise would. An upgraded server has this until its machines have credentials.
     """
 
     id: str
@@ -26,6 +29,7 @@ class Application:
     description: str = ""
     signed: bool = False
     problem: str = ""
+    open_access: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,7 +114,7 @@ class Channel:
 
 @dataclass(frozen=True, slots=True)
 class Halt:
-    """The stop or the cancellation of a version in a group. It outlasts the rollout.
+    """The stop, cancellation or pause of a version in a group. It outlasts the rollout.
 
     Attributes:
         rollout: the version of the rollout that was halted. That is usually the halted version
@@ -121,6 +125,7 @@ class Halt:
             the group went back. Otherwise empty.
         recalled: whether that downgrade had reached 100 % when a newer rollout replaced it. A
             machine that turns up later with the halted version is then still sent to `back_to`.
+        paused: whether the rollout was only paused when a newer one replaced it.
     """
 
     rollout: str
@@ -129,6 +134,7 @@ class Halt:
     cancelled: bool = False
     back_to: str = ""
     recalled: bool = False
+    paused: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,6 +150,7 @@ class Group:
         last_plan: the plan of the latest rollout that was not a downgrade.
         earlier: the versions, oldest first, whose rollouts go on although they were replaced.
             They serve the machines that the latest rollout has not reached.
+        outdated_since: for each version that machines run, since when a newer one is available.
     """
 
     app_id: str
@@ -158,6 +165,8 @@ class Group:
     halts: dict[str, Halt] = field(default_factory=dict)
     last_plan: Plan = Plan()
     earlier: tuple[str, ...] = ()
+    outdated_since: dict[str, float] = field(default_factory=dict)
+    alarms: tuple[Alarm, ...] = ()
 
     @property
     def next_plan(self) -> Plan:

@@ -172,6 +172,7 @@ class MachineRecord:
         left_version: the version from which an operator ordered it back, or empty. Rollouts do not
             bring the machine to that version again.
         updated_at: when it changed to `version`. None if it registered with that version.
+        pin: the version to which its owner has pinned it, or empty.
     """
 
     app_id: str
@@ -211,6 +212,7 @@ class MachineRecord:
     variant: str = ""
     left_version: str = ""
     updated_at: float | None = None
+    pin: str = ""
 
     def values(self) -> tuple[Any, ...]:
         """Return the fields in their order. `MachineRecord(*values)` is the quickest copy."""

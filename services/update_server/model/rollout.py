@@ -140,10 +140,6 @@ class Rollout:
         brake_granted, brake_failed, brake_rolled_back: like `granted`, `failed` and `rolled_back`,
             but counted since the last reset. They decide whether the rollout stops.
         retry_before: machines that failed before this time may try again.
-        was_paused: whether an operator's pause is in force although `state` is not `PAUSED`. For
-            example, the rollout of 401.0.0 is paused, and 402.0.0 is published. The old rollout
-            becomes `SUPERSEDED`, with this flag. The new one inherits the pause. If it is
-            `PENDING`, `STOPPED` or `CANCELLED` from the start, it gets this flag too.
         resets: how often an operator has reset it.
         failed_barriers: the update barriers that have failed on machines since the last reset.
         creator_subject: the OpenID Connect subject of `created_by`, or empty.
@@ -196,7 +192,6 @@ class Rollout:
     stuck_reason: str = ""
     had_members: bool = False
     skipped: tuple[int, ...] = ()
-    was_paused: bool = False
     resets: int = 0
     failed_barriers: tuple[str, ...] = ()
     creator_subject: str = ""
@@ -281,6 +276,9 @@ class Progress:
         warnings: sentences about machines that the rollout leaves out.
         machines: some of the machines that it waits for.
         earlier: the replaced rollouts that go on meanwhile.
+        blocked_since: if a running rollout waits for more than time, when it last moved.
+        failed: the group's machines whose last update ended with an error or a rollback.
+        silent: those that stopped reporting during an update.
     """
 
     total: int
@@ -292,3 +290,6 @@ class Progress:
     warnings: tuple[str, ...] = ()
     machines: tuple[AwaitedMachine, ...] = ()
     earlier: tuple[EarlierRollout, ...] = ()
+    blocked_since: float | None = None
+    failed: int = 0
+    silent: int = 0

@@ -2,6 +2,7 @@
 
 The parts, from top to bottom:
 
+    alarm            which machines run a version that they should have left
     stalls           when a rollout has stalled, and what the machines that it waits for are doing
     lifecycle        what a request, or silence, does to a machine and its rollout
     reported_events  what the events that a machine reports do to it
@@ -33,7 +34,7 @@ The parts, from top to bottom:
                      its variant
     catalog          which versions a channel can give, and which one it stands for
     limits           what a group's limits still allow
-    halts            the stops and cancellations that a group remembers
+    halts            the stops, cancellations and pauses that a group remembers
     shares           which machines a percentage includes, and which are canaries
     clones           the signs that several machines share an ID
     clock            what becomes of times that a wrong clock put into the future

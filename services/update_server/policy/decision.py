@@ -11,9 +11,7 @@
 
 An order skips the stage, earlier failures, and the third question.
 
-A machine that fails the second question is tried with the group's earlier rollouts. For example,
-402.0.0 has reached 10 % of a group, and 401.0.0 had reached all of it. A machine on 400.0.0 that is
-outside the 10 % gets 401.0.0.
+A machine that fails the second question is tried with the group's earlier rollouts.
 
 Nothing is changed here, so `decide` also serves to explain why a machine would wait.
 """

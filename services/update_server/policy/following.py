@@ -32,13 +32,10 @@ def follow(
     """Return the rollout that a group starts by itself when its channel moves to `version`.
 
     `previous` is the group's current rollout, and `earlier` is its last rollout of the same
-    version, if there was one. The new rollout is paused if either of them is. It takes over the
-    counts of `earlier`, and its progress as `_continued` describes. If the version is halted, the
-    new rollout is stopped or cancelled at once.
+    version, if there was one. The new rollout takes over the counts of `earlier`, and its progress
+    as `_continued` describes. If the version is halted, so is the new rollout.
     """
-    paused = previous is not None and rollouts.is_paused(previous)
-    paused = paused or (earlier is not None and earlier.was_paused)
-    rollout = rollouts.new(group, version, group.next_plan, AUTOMATIC, now, paused=paused)
+    rollout = rollouts.new(group, version, group.next_plan, AUTOMATIC, now)
     if previous and previous.state is RolloutState.RUNNING and previous.stalled_at is None:
         # The time of the last progress is kept. Otherwise, each new release would restart the wait
         # after which a stall is reported, and frequent releases would hide that nothing moves.
@@ -61,11 +58,7 @@ def follow(
 def _continued(group: Group, rollout: Rollout, earlier: Rollout) -> Rollout:
     """Let a new automatic rollout continue an `earlier` one of the same version.
 
-    For example, 401.0.0 was at 10 % when 402.0.0 replaced it, and 402.0.0 is then withdrawn. The
-    new rollout of 401.0.0 has the old plan, and goes on at 10 %. Only the stage's soak starts
-    again.
-
-    The progress is taken over in two cases:
+    The progress is taken over, but for the stage's soak, in two cases:
 
     - The new rollout is an upgrade, and the earlier one is still giving the version to the machines
       that its replacement has not reached. `group.earlier` lists such versions.

@@ -6,7 +6,6 @@ from dataclasses import replace
 
 from services.update_server.model import (
     BUSY,
-    FAILURES,
     Event,
     EventKind,
     MachineRecord,
@@ -102,6 +101,6 @@ def _waiting_state(state: GroupState, machine: MachineRecord, wait: Wait, *, sta
         return State.COMPLETE
     if wait.reason is Reason.UP_TO_DATE:
         return State.COMPLETE if machine.state is State.COMPLETE else State.IDLE
-    if machine.state in FAILURES and machine.target == version:
+    if machine.state in _AFTER_FAILURE.values() and machine.target == version:
         return machine.state
     return State.HELD if staged else State.WAITING

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from services.update_server.model import Group, MachineRecord, Participant, Rollout
+from services.update_server.model import Group, MachineRecord, Participant, Rollout, RolloutState
 from services.update_server.model.files import ServedFiles
 from services.update_server.policy import rollouts, stages
 from services.update_server.policy.catalog import Catalog
@@ -48,12 +48,12 @@ class GroupState:
         """Return whether a rollout may go on through its stages.
 
         The current rollout may do so while it is running or finished. A rollout that a newer one
-        has replaced may do so if neither of the two is paused, and its version is still in
+        has replaced may do so if the newer one is not paused, and its version is still in
         `group.earlier`. That field lists the replaced rollouts that go on, oldest first.
         """
         if self.rollout is None or rollout.version == self.rollout.version:
             return rollout.state in rollouts.SERVING
-        is_paused = rollout.was_paused or rollouts.is_paused(self.rollout)
+        is_paused = self.rollout.state is RolloutState.PAUSED
         return rollout.version in self.group.earlier and not is_paused
 
     def is_proven(self, version: str, machine: MachineRecord) -> bool:

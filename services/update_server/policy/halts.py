@@ -1,10 +1,7 @@
-"""The versions that are halted in a group, because their rollout was stopped or cancelled.
+"""The versions that are halted in a group, because a rollout was stopped, cancelled or paused.
 
 A halt outlasts its rollout, and ends only when an operator asks for the version again. An update
 barrier is halted too if machines rolled it back.
-
-A downgrade halts the versions that the group leaves. After a downgrade from 403.0.0 to 401.0.0,
-402.0.0 and 403.0.0 are halted, and the field `back_to` of both halts is 401.0.0.
 """
 
 from __future__ import annotations
@@ -19,13 +16,16 @@ def add(group: Group, rollout: Rollout, note: str, now: float) -> Group:
     """Halt a rollout's version, and the barriers that have failed in it.
 
     `note` says which failures stopped the rollout. It is empty for a rollout that was cancelled
-    without such failures, and the barriers are then not halted.
+    or paused without failures, and the barriers are then not halted.
     """
     halt = Halt(rollout.version, now, note, cancelled=rollout.state is RolloutState.CANCELLED)
+    if rollout.state is RolloutState.PAUSED and not note:
+        halt = Halt(rollout.version, rollout.halted_at or now, paused=True)
     versions = (rollout.version, *(rollout.failed_barriers if note else ()))
-    # A version that is halted already keeps its halt. But if an operator cancels a rollout that had
-    # stopped earlier, the halt of its version is replaced, so that it says "cancelled".
-    new = {version: halt for version in versions if version not in group.halts}
+    # A version that is halted already keeps its halt, unless that is only a pause. But if an
+    # operator cancels a rollout that had stopped earlier, its halt now says "cancelled".
+    kept = {version for version, old in group.halts.items() if not old.paused}
+    new = {version: halt for version in versions if version not in kept}
     is_cancelled_now = halt.cancelled and rollout.halted_at == now
     if is_cancelled_now:
         new[rollout.version] = halt
@@ -43,11 +43,7 @@ def extend(group: Group, new: dict[str, Halt]) -> Group:
 
 
 def recall(group: Group, back_to: str) -> Group:
-    """Make a finished downgrade to `back_to` outlast its rollout, which a newer one is replacing.
-
-    For example, the group went back from 403.0.0 to 401.0.0 while one machine was switched off. The
-    halt of 403.0.0 is marked as `recalled`, so that machine is still sent to 401.0.0 on its return.
-    """
+    """Make a finished downgrade to `back_to` outlast its rollout, for machines that return late."""
     left = {version: halt for version, halt in group.halts.items() if halt.back_to == back_to}
     return extend(group, {version: replace(halt, recalled=True) for version, halt in left.items()})
 
@@ -72,15 +68,17 @@ def wait(group: Group, wanted: str, next_version: str, since: float | None = Non
         halt = group.halts.get(version)
         if halt is None or (since is not None and halt.time <= since):
             continue
-        what = "was cancelled" if halt.cancelled else f"has stopped: {halt.note}"
-        if halt.cancelled and halt.back_to:
-            what = f"was cancelled by the downgrade to {halt.back_to}"
+        reason, what = Reason.STOPPED, f"has stopped: {halt.note}"
+        if halt.cancelled:
+            cause = f" by the downgrade to {halt.back_to}" if halt.back_to else ""
+            reason, what = Reason.CANCELLED, f"was cancelled{cause}"
+        elif halt.paused:
+            reason, what = Reason.PAUSED, "was paused"
         if version != wanted:
             return Wait(
                 Reason.FLOOR,
                 f"{wanted} requires {version} first, which is halted in this group until an"
                 f" operator starts a rollout of {version}: the rollout of {halt.rollout} {what}",
             )
-        reason = Reason.CANCELLED if halt.cancelled else Reason.STOPPED
         return Wait(reason, f"the rollout of {halt.rollout} {what}")
     return None

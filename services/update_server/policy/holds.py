@@ -43,6 +43,8 @@ def judge(rollout: Rollout, variant: str, machines: Sequence[MachineCount]) -> t
     tally = rollout.variants.get(variant, VariantTally())
     noun = f"{variant} update" if len(rollout.variants) > 1 else "update"
     verb = "failed" if errors or tally.rolled_back else "ended in silence"
+    if errors and errors_count_for == HOUR:
+        verb = "failed within an hour"
     failures = silent + errors + tally.rolled_back
     text = thresholds.over_threshold(rollout.plan, failures, tally.granted, noun, verb)
     return text, bool(text and silent)

@@ -152,6 +152,8 @@ def _arrive(known: MachineRecord | None, report: Report, now: float) -> Change:
     machine.board = report.board or machine.board
     if report.check or report.architecture or not machine.variant:
         machine.variant = architecture.variant(machine.board, report.architecture)
+    if report.check:
+        machine.pin = report.pin
     # A check that names no zone clears the zone, but a request with only events keeps it.
     machine.zone = machine.assigned_zone or report.zone or ("" if report.check else machine.zone)
     return change

@@ -74,9 +74,7 @@ def missing_files(
 def restriction(state: GroupState, rollout: Rollout, percent: float) -> Obstacle | None:
     """Return what keeps some of the first `percent` of the machines from booting the version.
 
-    A rollout widens in *stages*, and `percent` is the share of the group that its stage covers. For
-    example, a stage of 50 % cannot fill while the group limits updates to 20 %. A stage of 0 %
-    still updates its canaries, which are named machines, so a limit of 0 % is always an obstacle.
+    A stage of 0 % still updates its canaries, so a limit of 0 % is always an obstacle.
 
     The result is None if nothing is in the way. Call this only for a version without `suspension`.
     """

@@ -42,6 +42,7 @@ def complete(change: Change, previous: str) -> None:
 def fail(state: GroupState, change: Change, event: Event, outcome: State) -> None:
     """Record an error or a rollback, and count it in each group that hands out the version."""
     machine, version, rollout = change.machine, event.target, state.rollout
+    was_granted = bool(machine.granted_by) and version == machine.target
     # Pairs of a group and a goal: the failure counts in that group's rollout of that goal.
     counts_for: list[tuple[GroupState, str]] = []
     if change.origin and version == machine.target:
@@ -66,9 +67,10 @@ def fail(state: GroupState, change: Change, event: Event, outcome: State) -> Non
     change.enter(outcome)
     change.explain(None)
     for group, goal in counts_for or [(state, version)]:
-        count_failure(
-            group, change, goal, event, failed_before=is_unresolved and last_failed != goal
-        )
+        # Without a grant, anybody could stop a rollout with one request.
+        if was_granted or (goal, machine.id) in group.participants:
+            failed_before = is_unresolved and last_failed != goal
+            count_failure(group, change, goal, event, failed_before=failed_before)
 
 
 def infer_rollback(state: GroupState, change: Change, version: str, detail: str) -> None:

@@ -17,6 +17,7 @@ from collections.abc import Iterator, Sequence
 from services.lib.cli.durations import format_age
 from services.lib.text.plural import counted
 from services.update_server.model import (
+    FAILURES,
     AwaitedMachine,
     EarlierRollout,
     Progress,
@@ -31,7 +32,7 @@ from services.update_server.policy.catalog import is_newer
 from services.update_server.policy.group_state import GroupState
 from services.update_server.policy.machine_counts import DAY, GroupCount, is_enough
 from services.update_server.policy.obstacles import Obstacle
-from services.update_server.policy.waits import moment
+from services.update_server.policy.waits import moment, names_of
 
 MAX_NAMED = 5
 """The most machines that a rollout's progress names."""
@@ -50,14 +51,11 @@ def describe(
     awaited: Sequence[AwaitedMachine],
     now: float,
 ) -> Progress:
-    """Return a rollout's progress.
-
-    `awaited` are machines that it waits for. If there are more than `MAX_NAMED`, the text adds "and
-    others".
-    """
-    names = ", ".join(machine.alias or machine.id for machine in awaited[:MAX_NAMED])
-    names += " and others" if len(awaited) > MAX_NAMED else ""
+    """Return a rollout's progress. `awaited` are some of the machines that it waits for."""
+    names = names_of(awaited[:MAX_NAMED], len(awaited))
     blocked = _at_rest(state, rollout) or blocker(state, rollout, group_count, names)
+    if not blocked and awaited and all(machine.state in FAILURES for machine in awaited):
+        blocked = Obstacle(_activity(state, rollout, group_count, now), _look_at(names))
     text, hint = blocked or Obstacle(_activity(state, rollout, group_count, now))
     seconds = None
     if rollout.state is RolloutState.FINISHED:
@@ -76,11 +74,13 @@ def describe(
         text = "; ".join((f"no progress since {moment(rollout.moved_at)}: {text}", *causes))
     is_current = state.group.rollout_id == rollout.id
     warnings = _warnings(state, rollout, group_count, names) if is_current else ()
+    alarms = [alarm.text for alarm in state.group.alarms] if is_current else []
+    is_blocked = blocked and rollout.state is RolloutState.RUNNING
     return Progress(
         total=group_count.members,
         done=group_count.updated,
         needed=_needed(rollout),
-        status=text,
+        status="; ".join((text, *alarms)),
         seconds_left=seconds,
         hint=hint,
         warnings=tuple(
@@ -88,13 +88,15 @@ def describe(
         ),
         machines=tuple(awaited[:MAX_NAMED]),
         earlier=tuple(_going_on(state, group_count)) if is_current else (),
+        blocked_since=(rollout.moved_at or rollout.stage_started_at) if is_blocked else None,
     )
 
 
 def stands_still(rollout: Rollout, group_count: GroupCount, now: float) -> bool:
     """Return whether a running rollout has stalled, or has waited a day for machines to reboot."""
     is_put_off = group_count.reasons[Reason.MACHINE] and now - (rollout.moved_at or now) >= DAY
-    return rollout.state is RolloutState.RUNNING and bool(rollout.stalled_at or is_put_off)
+    is_stalled = rollout.stalled_at and rollout.stalled_at >= (rollout.moved_at or 0)
+    return rollout.state is RolloutState.RUNNING and bool(is_stalled or is_put_off)
 
 
 def _causes(group_count: GroupCount) -> Iterator[str]:
@@ -122,11 +124,7 @@ def _needed(rollout: Rollout) -> int:
 
 
 def _going_on(state: GroupState, group_count: GroupCount) -> Iterator[EarlierRollout]:
-    """Yield the replaced rollouts that are still on their way to some machines.
-
-    For example, the rollout of 402.0.0 has replaced that of 401.0.0. The old one is listed while
-    some machine runs a version below 401.0.0, unless one of the two rollouts is paused.
-    """
+    """Yield the replaced rollouts that are still on their way to some machines."""
     for version, rollout in state.earlier.items():
         is_needed = any(is_newer(version, running) for running in group_count.versions)
         if is_needed and rollout.state is RolloutState.SUPERSEDED and state.may_widen(rollout):
@@ -142,7 +140,9 @@ def _at_rest(state: GroupState, rollout: Rollout) -> Obstacle | None:
             text = f"paused, and cannot continue without a reset: {rollout.note}"
             return Obstacle(text, "run `rollout reset`, and then `rollout resume`")
         case RolloutState.PAUSED:
-            return Obstacle("paused", "run `rollout resume`")
+            return Obstacle(
+                f"paused since {moment(rollout.halted_at or 0)}", "run `rollout resume`"
+            )
         case RolloutState.STOPPED:
             hint = "publish a fixed release, or run `rollout reset`"
             return Obstacle(f"stopped: {rollout.note}", hint)
@@ -211,7 +211,7 @@ def blocker(
     )
     if left_out and group_count.updated + group_count.failed + left_out >= group_count.members:
         return next(_left_out(group_count))
-    return _waits_for_operator(rollout)
+    return waits_for_operator(rollout)
 
 
 def _held_up(rollout: Rollout, names: str) -> Iterator[Obstacle]:
@@ -231,7 +231,7 @@ def _held_up(rollout: Rollout, names: str) -> Iterator[Obstacle]:
             yield Obstacle(f"{stage} waits for {machines} that took the update and {what}", hint)
 
 
-def _waits_for_operator(rollout: Rollout) -> Obstacle | None:
+def waits_for_operator(rollout: Rollout) -> Obstacle | None:
     """Return an obstacle if the plan has ended below 100 %, or a stage needs a confirmation."""
     if not rollout.plan.stages or rollout.percent >= 100:
         return None
@@ -310,17 +310,6 @@ def _warnings(
             f"the channel's version {head} is halted",
             f"publish a fixed release, or if it is good, run `rollout start --version {head}`",
         )
-    for version, halt in state.group.halts.items():
-        # For example, the group was being downgraded from 402.0.0 to 401.0.0 (`back_to`). This
-        # rollout replaced the downgrade before it had reached 100 %, so `recalled` is false. The
-        # machines that are still on 402.0.0 then no longer go back.
-        is_ended = halt.back_to and not halt.recalled and not rollout.plan.downgrade
-        if is_ended and (machines := group_count.versions.get(version)):
-            yield Obstacle(
-                f"this rollout has ended a downgrade with {counted(machines, 'machine')}"
-                f" on {version}",
-                f"to finish that, run `rollout start --version {halt.back_to} --downgrade`",
-            )
 
 
 def _untested(rollout: Rollout, group_count: GroupCount) -> Iterator[Obstacle]:
@@ -424,9 +413,7 @@ def _seconds_to_update(
 ) -> float:
     """Estimate the time for the updates of all remaining stages, at the pace of the current one.
 
-    For example, the current stage has done half of its updates in 10 minutes, so a stage takes 20.
-    With two later stages, the estimate is 10 + 2 * 20 minutes. Until a machine has updated, a stage
-    is assumed to take one check interval.
+    Until a machine has updated, a stage is assumed to take one check interval.
     """
     policy, plan = state.group.policy, rollout.plan
     previous_percent = plan.stages[rollout.stage - 1].percent if rollout.stage else 0
@@ -439,7 +426,9 @@ def _seconds_to_update(
     interval = policy.interval or DEFAULT_INTERVAL
     per_stage = spent / part_done if part_done > 0 and rollout.members else interval
     stages_to_come = float(later_stages)
-    if later_stages and rollout.percent and (policy.max_concurrent or policy.max_per_zone):
+    if not (policy.max_concurrent or policy.max_per_zone):
+        per_stage = min(per_stage, interval + policy.silence_timeout)  # The rest was a standstill.
+    elif later_stages and rollout.percent:
         # If only so many machines may update at once, a stage takes longer the more machines it
         # has. If this stage goes from 10 % to 20 %, the remaining 80 % take eight times as long.
         percent_to_come = plan.stages[-1].percent - rollout.percent

@@ -139,11 +139,7 @@ def halt_wait(
 def later_barrier_halt(
     state: GroupState, source: str, wanted: str, next_version: str
 ) -> Wait | None:
-    """Return the halt of a barrier between `next_version` and `wanted`, or None.
-
-    If the way to 404.0.0 leads through 402.0.0 and 403.0.0, and 403.0.0 is halted, the machine does
-    not get 402.0.0 either.
-    """
+    """Return the halt of a barrier between `next_version` and `wanted`, or None."""
     for barrier in state.catalog.barriers(source, wanted):
         if is_newer(barrier, next_version) and (wait := halts.wait(state.group, wanted, barrier)):
             return wait
@@ -184,12 +180,7 @@ def futile_order(state: GroupState, machine: MachineRecord, report: Report) -> s
     if not wait:
         own = architecture.named(machine.board, report.architecture)
         wait = architecture.wait(catalog, report.channel or source, version, own)
-    # Suppose that a machine was ordered to 402.0.0, and the rollout of 402.0.0 is then paused or
-    # halted. While that rollout is the current one, it may resume, so the order only waits. Once
-    # the group has moved on to another rollout, the order is futile.
+    # A halted rollout may resume while it is the current one, so the order then only waits.
     if not wait and not (state.rollout and state.rollout.version == version):
-        ordered_at, replaced = machine.ordered_at or 0.0, state.earlier.get(version)
-        wait = halts.wait(group, version, version, ordered_at)
-        if replaced and replaced.was_paused and (replaced.halted_at or 0) > ordered_at:
-            return f"the rollout of {version} was paused after the order, and then replaced"
+        wait = halts.wait(group, version, version, machine.ordered_at or 0.0)
     return wait.text if wait else ""

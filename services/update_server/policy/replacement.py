@@ -1,9 +1,7 @@
 """What happens to a group when one rollout replaces another.
 
-A replaced rollout goes on, so that frequent releases keep no machine waiting. If 401.0.0 is at 10 %
-when 402.0.0 appears, 401.0.0 still goes through its stages, and a machine gets the newer of the two
-whose stage includes it. `Group.earlier` lists such versions. A replaced rollout ends in these
-cases:
+A replaced rollout goes on, so that frequent releases keep no machine waiting. A machine gets the
+newest version whose stage includes it. A replaced rollout ends in these cases:
 
 - It was stopped, cancelled or paused.
 - The group is paused or limited to less than 100 % when the rollout is replaced. The operator may
@@ -11,9 +9,9 @@ cases:
 - It is below 100 %, and either the new release is its hotfix or a newer rollout has reached 100 %.
 - It is a downgrade below 100 %, or the group moves to an older version.
 
-A stop or a cancellation halts the version in the group, and that outlasts the rollout. A downgrade
-halts the versions that it leaves. The group also remembers the last plan, for the next rollout that
-is given none.
+A stop, a cancellation or a pause halts the version in the group, and that outlasts the rollout. A
+downgrade halts the versions that it leaves. The group also remembers the last plan, for the next
+rollout that is given none.
 """
 
 from __future__ import annotations
@@ -43,16 +41,7 @@ def retire(
     """
     group = rollouts.remember(group, rollout, now, current=False)
     version, versions = rollout.version, set(group.earlier)
-    if rollouts.is_paused(rollout):
-        # If an operator paused this rollout, it ends. But an automatic rollout can also inherit its
-        # pause, and is then halted from the moment of its creation. For example, 401.0.0 goes on
-        # behind 402.0.0, which is paused and then withdrawn. The channel returns to 401.0.0, whose
-        # new rollout starts paused. That pause was meant for 402.0.0, so 401.0.0 still goes on.
-        is_automatic = rollout.created_by == following.AUTOMATIC
-        is_inherited = is_automatic and rollout.halted_at == rollout.created_at
-        if not is_inherited:
-            versions.discard(version)
-    elif rollout.state in rollouts.SERVING:
+    if rollout.state in rollouts.SERVING:
         if rollout.plan.downgrade and rollout.percent >= 100:
             # Machines that still run a version which the downgrade left must go on being sent back.
             group = halts.recall(group, version)
@@ -103,9 +92,7 @@ def default_version(catalog: Catalog, group: Group, current: Rollout | None) -> 
 
     A new rollout lifts its version's halt, which must not happen by accident. So if the channel's
     version is halted, and the group has been downgraded or has a rollout of another version, the
-    operator has to name the version. For example, the channel has 402.0.0, from which the group was
-    downgraded to 401.0.0. A rollout without a version is refused, since it would bring 402.0.0
-    back.
+    operator has to name the version.
 
     Raises:
         InvalidError: the channel has no version.
@@ -131,8 +118,7 @@ def choose(catalog: Catalog, group: Group, previous: Rollout | None, rollout: Ro
     The version's halt is lifted, unless the rollout still awaits approval. A replaced rollout of
     the same version ends, so that only the new plan decides which machines get the version.
 
-    A downgrade halts the versions that the group leaves. From 403.0.0 to 401.0.0, these are 402.0.0
-    and 403.0.0. A later 404.0.0 is not halted.
+    A downgrade halts the versions that the group leaves, but none that appears later.
     """
     group = replace(group, earlier=tuple(v for v in group.earlier if v != rollout.version))
     if rollout.state is not RolloutState.PENDING:
@@ -146,7 +132,9 @@ def choose(catalog: Catalog, group: Group, previous: Rollout | None, rollout: Ro
         # In an application without signed metadata, every version counts as part of the channel.
         in_channel = source in package.offers or not catalog.application.signed
         if in_channel and is_newer(version, rollout.version) and not is_newer(version, newest):
-            halt = group.halts.get(version) or Halt(version, 0, cancelled=True)
+            halt = group.halts.get(version)
+            if halt is None or halt.paused:
+                halt = Halt(version, 0, cancelled=True)
             left_behind[version] = replace(
                 halt, time=rollout.created_at, back_to=rollout.version, recalled=False
             )
@@ -165,12 +153,12 @@ def outlasts(group: Group, rollout: Rollout, version: str) -> bool:
 def steered(group: Group, old: Rollout, new: Rollout) -> Group:
     """Return a group whose rollout an operator has changed.
 
-    A reset, or the approval of an operator's rollout, lifts the version's halt. A stop or a
-    cancellation adds one. An approval does not lift the halt if the rollout has a `note`, which
-    says why its version was stopped before. That takes a reset.
+    A reset, a resumption, or the approval of an operator's rollout lifts the version's halt. A stop
+    or a cancellation adds one. A version that was stopped before (`note`) needs a reset.
     """
     approved = new.approved_by != old.approved_by and new.created_by != following.AUTOMATIC
-    if new.resets != old.resets or (approved and not new.note):
+    resumed = old.state is RolloutState.PAUSED and new.state is RolloutState.RUNNING
+    if new.resets != old.resets or resumed or (approved and not new.note):
         return halts.lift(group, new.version)
     return rollouts.remember(group, new, new.halted_at or 0.0)
 

@@ -49,16 +49,6 @@ def test_a_way_back_outlasts_a_later_release_and_its_withdrawal():
     assert world.check("good") == NEW
 
 
-def test_a_pause_outlasts_a_rollout_that_waited_for_approval():
-    world = World()
-    world.steer("pause")
-    world.set(require_approval=True)
-    publish(world)
-    world.set(require_approval=False)
-    publish(world, "4.0.0")
-    assert world.rollout.state == "paused"
-
-
 @pytest.mark.parametrize("board", ["aarch64-metal", "x86_64-metal"])
 def test_a_dropped_variant_gets_the_last_release_that_has_it(world, board):
     assert (world.check("other", board=board), world.check("pc")) == (NEW, NEWEST)
@@ -170,7 +160,7 @@ def test_a_way_back_ends_neither_by_accident_nor_silently_and_keeps_its_plan_to_
         replacement.default_version(world.state.catalog, world.state.group, world.rollout)
     publish(world)
     assert world.rollout.plan == Plan()
-    assert "ended a downgrade with 1 machine on 2.0.0" in world.progress().warnings[0]
+    assert [found.versions for found in world.suspects()] == [(NEW,)]
 
 
 def test_a_version_goes_on_with_its_own_plan_when_the_channel_returns_to_it():
@@ -215,21 +205,38 @@ def test_an_order_does_not_outlast_the_pause_of_its_rollout():
     world.now += 1
     world.steer("pause")
     publish(world)
-    assert (world.check("a"), world.machines["a"].ordered_version) == ("paused", None)
+    assert (world.check("a"), world.machines["a"].ordered_version) == ("stage", None)
 
 
-def test_an_inherited_pause_does_not_cost_a_proof(world):
+def test_a_pause_holds_its_own_version_and_no_other(world):
+    world.steer("pause")
+    publish(world, "4.0.0")
+    assert world.check("a", NEW) == "4.0.0"
+    publish(world, "4.0.0", withdrawn="bad")
+    assert (world.rollout.version, world.check("b", NEW)) == (NEWEST, "paused")
+    world.steer("resume")
+    assert (world.check("b", NEW), world.state.group.halts) == (NEWEST, {})
+
+
+def test_a_paused_version_is_no_barrier_to_pass_through():
+    world = World()
+    world.steer("pause")
+    publish(world, floor=NEW)
+    assert world.check("a") == "floor"
+    assert world.last.wait.text.endswith("the rollout of 2.0.0 was paused")
+
+
+def test_the_withdrawal_of_a_paused_release_does_not_pause_the_one_before(world):
     world.steer("pause")
     publish(world, withdrawn="bad")
-    publish(world, "4.0.0")
     assert world.check("a") == NEW
 
 
 def test_the_barrier_of_an_earlier_release_is_tested_by_one_machine_which_is_replaced_once():
     world = World(Plan((Stage(0, soak=0), Stage(100)), canaries=("c",)))
-    world.steer("pause")
+    world.set(percent=0)  # This ends the rollout of NEW when it is replaced.
     publish(world, floor=NEW)
-    world.steer("resume")
+    world.set(percent=100)
     assert (world.check("c", NEW), world.check("c", NEWEST)) == (NEWEST, "up-to-date")
     world.check("a")
     world.wait(10)

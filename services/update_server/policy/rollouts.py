@@ -5,10 +5,8 @@ Three things keep machines from getting the version after failures:
 - Errors and silent machines put a variant on hold, which ends when the machines work again.
 - Rollbacks stop the rollout until an operator resets it, and its `note` says why. The totals that
   decide this are the `brake_*` fields, which count from the last reset.
-- A stop or a cancellation also halts the version in the group, which outlasts the rollout.
-
-An operator's pause also outlasts a rollout. If a paused rollout is superseded, its state is no
-longer `PAUSED`, so `was_paused` records the pause.
+- A stop or a cancellation also halts the version in the group, which outlasts the rollout. So does
+  a pause, once a newer rollout has replaced the paused one.
 """
 
 from __future__ import annotations
@@ -53,7 +51,6 @@ def new(
         ticked_at=now,
         moved_at=now,
         percent=stages.first_percent(plan),
-        was_paused=paused and group.policy.require_approval,
     )
 
 
@@ -77,38 +74,27 @@ def require_version(catalog: Catalog, group: Group, version: str) -> None:
         )
 
 
-def is_paused(rollout: Rollout) -> bool:
-    """Return whether an operator's pause is in force, which a later rollout inherits."""
-    return rollout.state is RolloutState.PAUSED or rollout.was_paused
-
-
 def under_halt(group: Group, rollout: Rollout, now: float) -> Rollout:
-    """Return a rollout that is stopped or cancelled if its version is halted in the group.
+    """Return a rollout that is stopped, cancelled or paused if its version is halted in the group.
 
-    A rollout that waits for approval is not stopped yet. It only gets the halt's `note`, by which
-    `approve` stops it.
+    A rollout that waits for approval only gets the halt's note and time, by which `approve` acts.
     """
     halt = group.halts.get(rollout.version)
     if halt is None or rollout.state is RolloutState.CANCELLED:
         return rollout
-    rollout = replace(
-        rollout, note=halt.note, halted_at=halt.time, ended_at=None, was_paused=is_paused(rollout)
-    )
+    rollout = replace(rollout, note=halt.note, halted_at=halt.time, ended_at=None)
     if halt.cancelled:
         return replace(rollout, state=RolloutState.CANCELLED, ended_at=now)
     if rollout.state is RolloutState.PENDING:
         return rollout
-    return replace(rollout, state=RolloutState.STOPPED)
+    return replace(rollout, state=RolloutState.PAUSED if halt.paused else RolloutState.STOPPED)
 
 
 def supersede(rollout: Rollout, now: float) -> Rollout:
     """End a rollout because the group has a newer one. A finished or cancelled one is unchanged."""
     if rollout.state in (RolloutState.FINISHED, RolloutState.CANCELLED):
         return rollout
-    paused = is_paused(rollout)
-    return replace(
-        rollout, state=RolloutState.SUPERSEDED, ended_at=now, was_paused=paused, stalled_at=None
-    )
+    return replace(rollout, state=RolloutState.SUPERSEDED, ended_at=now, stalled_at=None)
 
 
 def remember(group: Group, rollout: Rollout, now: float, *, current: bool = True) -> Group:
@@ -117,13 +103,13 @@ def remember(group: Group, rollout: Rollout, now: float, *, current: bool = True
     The version is halted in three cases:
 
     - The rollout is stopped or cancelled.
-    - It is paused, and its `note` says that machines have rolled it back.
-    - A newer rollout has replaced it (`current` is False), and it has enough rollbacks for a stop.
+    - It is paused, and is being replaced (`current` is False), or machines have rolled it back.
+    - A newer rollout has replaced it, and it has enough rollbacks for a stop.
       A replaced rollout never enters the stopped state, so its rollbacks are compared here.
     """
     if rollout.state in (RolloutState.STOPPED, RolloutState.CANCELLED):
         return halts.add(group, rollout, rollout.note or thresholds.excess(rollout), now)
-    if rollout.state is RolloutState.PAUSED and rollout.note:
+    if rollout.state is RolloutState.PAUSED and (rollout.note or not current):
         return halts.add(group, rollout, rollout.note, now)
     note = "" if current else thresholds.excess(rollout)
     return halts.add(group, rollout, note, now) if note else group
@@ -146,7 +132,6 @@ def approve(rollout: Rollout, by: str, now: float) -> Rollout:
         state = RolloutState.PAUSED
     else:
         state = RolloutState.RUNNING
-    rollout = replace(rollout, was_paused=rollout.was_paused and state is RolloutState.STOPPED)
     return replace(
         rollout, state=state, approved_by=by, stage_started_at=now, ticked_at=now, moved_at=now
     )
@@ -201,7 +186,6 @@ def reset(rollout: Rollout, now: float, *, retry: bool) -> Rollout:
             for name, stage_state in rollout.by_variant.items()
         },
         moved_at=now,
-        was_paused=False,
         retry_before=now if retry else rollout.retry_before,
     )
 
@@ -210,8 +194,7 @@ def advance(rollout: Rollout, now: float, expected: int | None = None) -> Rollou
     """Go to the next stage, whether or not the current one has succeeded.
 
     Of the variants in the current stage, only the best tested ones go on: those that have passed
-    it, or else those with an updated machine that still checks in, or else all. For example, if a
-    metal machine has updated and no arm64 machine has, metal goes on and arm64 stays behind.
+    it, or else those with an updated machine that still checks in, or else all.
 
     If the rollout is in its last stage already, the variants that stayed behind catch up, and
     machines no longer wait for another machine to test an update barrier, which is a release that

@@ -177,11 +177,11 @@ def test_approval_needs_a_second_person_and_has_no_way_around():
     assert world.update(IDS)
 
 
-def test_an_automatic_rollout_inherits_the_stages_and_the_pause_but_no_downgrade():
+def test_an_automatic_rollout_inherits_the_stages_but_no_pause_or_downgrade():
     world = World(STAGED)
     world.start(NEW, Plan(downgrade=True))
     next_rollout = following.follow(world.state.group, rollouts.pause(world.rollout, 1), NEWEST, 2)
-    assert (next_rollout.plan, next_rollout.state) == (STAGED, RolloutState.PAUSED)
+    assert (next_rollout.plan, next_rollout.state) == (STAGED, RolloutState.RUNNING)
 
 
 def test_the_time_left_follows_the_pace_and_the_limits():
@@ -222,10 +222,3 @@ def test_no_part_of_an_outage_is_soak():
     counts = machine_counts.GroupCount(), world.snapshot(world.rollout)
     now = world.now + 20
     assert widening.tick(world.state, world.rollout, *counts, now, now - 1).elapsed == 1
-
-
-def test_a_pause_returns_with_its_version():
-    world = World()
-    earlier = rollouts.supersede(rollouts.pause(world.rollout, 1), 2)
-    world.start(NEWEST)
-    assert following.follow(world.state.group, world.rollout, NEW, 3, earlier).state == "paused"

@@ -55,10 +55,10 @@ def watch(
 ) -> Rollout:
     """Return a group's current rollout with `stalled_at` set or cleared.
 
-    Only a running or finished rollout can stall, and only while it has machines to update. Without
-    such machines, its `moved_at` is None. When one appears, the wait counts from that moment.
+    Only a running rollout can stall, and only while it has machines to update. Without such
+    machines, its `moved_at` is None. When one appears, the wait counts from that moment.
     """
-    if rollout.state not in rollouts.SERVING:
+    if rollout.state is not RolloutState.RUNNING:
         return replace(rollout, stalled_at=None) if rollout.stalled_at else rollout
     if not _has_work(rollout, group_count):
         return replace(rollout, moved_at=None, stalled_at=None)
@@ -95,10 +95,6 @@ def _is_held_up(rollout: Rollout, still_for: float) -> bool:
 
 def _has_work(rollout: Rollout, group_count: GroupCount) -> bool:
     """Return whether a rollout still has machines to update."""
-    if rollout.state is RolloutState.FINISHED:
-        # Some machines may still wait for others of their kind to try the update. For example,
-        # x86-64 has passed all stages, but arm64 is still in the first.
-        return group_count.reasons[Reason.UNPROVEN] > 0
     # A plan may end below 100 %. The machines outside its last share are then not waited for.
     if rollout.plan.stages and rollouts.is_last_stage(rollout) and rollout.percent < 100:
         return rollout.updated < rollout.members
@@ -141,12 +137,8 @@ def _is_own_window(reason: str) -> bool:
 def _is_overdue(policy: Policy, moved_at: float, now: float) -> bool:
     """Return whether a rollout that last moved at `moved_at` should have moved again by now.
 
-    The rollout gets a day, or the period of the group's limit plus an hour if that is longer. A
-    limit of five updates in 48 hours gives it 49 hours.
-
-    If the group has windows, the first window after the last move must also have opened at least
-    six hours ago. With a window on Saturdays at 22:00, a rollout that last moved in one window is
-    overdue at 04:00 on the Sunday of the following weekend.
+    The rollout gets a day, or the period of the group's limit plus an hour if that is longer. If
+    the group has windows, the first one after the last move must also have opened six hours ago.
     """
     pace = policy.period + HOUR if policy.max_per_period else 0
     if now < moved_at + max(DAY, pace):

@@ -16,6 +16,7 @@ from typing import Any
 from services.update_server.model import (
     BUSY,
     UNDER_WAY,
+    Alarm,
     Application,
     AwaitedMachine,
     Channel,
@@ -37,6 +38,7 @@ from services.update_server.model import (
 )
 from services.update_server.model.files import ServedFiles
 from services.update_server.policy import (
+    alarm,
     architecture,
     following,
     lifecycle,
@@ -248,6 +250,10 @@ class World:
     def progress(self, awaited: Sequence[AwaitedMachine] = ()) -> Progress:
         group_count = self._group_count(self.rollout)
         return progress.describe(self.state, self.rollout, group_count, awaited, self.now)
+
+    def suspects(self) -> list[Alarm]:
+        versions = Counter(machine.version for machine in self.machines.values())
+        return list(alarm.suspects(self.state, versions, self.now))
 
     def _group_count(self, rollout: Rollout) -> GroupCount:
         counts = (StateCount(m.state, m.version, m.reason, 1) for m in self.machines.values())

@@ -36,7 +36,7 @@ RULES = {
     "canaries": "the canaries' stage passes only if each entry matches a machine",
     "idle time": "a ramp stands still while no machine can update",
     "plan": "a rollout without a plan of its own has its version's, or the last forward one",
-    "pause": "a paused rollout, and those that follow it, reach no machine",
+    "pause": "a paused version reaches no machine, until an operator allows it",
     "halt": "a stopped or cancelled version reaches no machine, also after a restore",
     "way back": "a version that the group went back from reaches no machine",
     "rollback": "a rollback stops the rollout",
@@ -122,9 +122,7 @@ class _Memory:
     """The part of the history's own record that mirrors the database, and so is restored too."""
 
     plan: Plan = Plan()
-    paused: bool = False
-    last_paused: int | None = None
-    """The ID of the rollout that an operator paused. Its successors only inherit the pause."""
+    paused: set[str] = field(default_factory=set)
     forced: set[str] = field(default_factory=set)
     """The versions whose rollout an operator has advanced."""
     unfinished: dict[str, tuple[Plan, float] | None] = field(default_factory=dict)
@@ -372,10 +370,10 @@ class History:
         self.trace.append(action)
         if action == "advance":
             self.memory.forced.add(before.version)
+        elif self.world.rollout.state == "paused":
+            self.memory.paused.add(before.version)
         else:
-            self.memory.paused = self.world.rollout.state == "paused"
-        if action == "pause":
-            self.memory.last_paused = before.id
+            self.memory.paused.discard(before.version)
         if action == "reset":
             self._allow(before.version)
             self._forget_exposure(before.version)
@@ -412,6 +410,7 @@ class History:
         self.memory.opened_later = (later.unfinished.keys() - later.held) | later.opened_later
         self.backup = None
         self.memory.held -= self.memory.opened_later
+        self.memory.paused &= later.paused
         self.memory.finished.clear()
         self.world.restore(backup)
         self.open()
@@ -471,7 +470,7 @@ class History:
         self.world.start(version, plan)
         self._replaced(before)
         self._allow(version)
-        self.memory.paused = False
+        self.memory.paused.discard(version)
         self._forget_exposure(version)
         self.memory.forced.discard(version)
         self.memory.opened_later.discard(version)
@@ -482,10 +481,9 @@ class History:
         Its version must not be a fallback if an operator paused this very rollout. Nor must any
         version that is newer than the new rollout's.
         """
-        is_paused = rollout.state == "paused"
-        if is_paused and rollout.id == self.memory.last_paused:
+        if rollout.state == "paused":
             self.memory.held.add(rollout.version)
-        elif not is_paused:
+        else:
             self.memory.held.discard(rollout.version)
         self.memory.held.update(v for v in self.builds if v > self.world.rollout.version)
         if rollout.state == "finished" and not self.closed:
@@ -577,10 +575,10 @@ class History:
             self.expect("way back", version not in self.left_behind)
         if version < host.version:
             self.expect("downgrade", version in self.ways_back)
+        if self.memory.paused:
+            self.expect("pause", version not in self.memory.paused)
         if goal != rollout.version:  # The rule "held" covers only fallbacks that are upgrades.
             self.expect("held", goal < host.version or goal not in self.memory.held)
-            return
-        self.expect("pause", not self.memory.paused)
 
     def _judge_exposure(self, host: _Host, goal: str) -> None:
         """Check that an untested version reaches few machines outside its first stage.

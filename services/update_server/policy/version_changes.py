@@ -89,8 +89,7 @@ def _is_quick_return(
 def _settle_order(state: GroupState, change: Change, previous: str) -> None:
     """End the machine's order if its new version is the ordered one, or is not on the way there.
 
-    This also maintains `left_version`. When a machine on 402.0.0 carries out an order for 400.0.0,
-    the field becomes 402.0.0. It is cleared once the machine runs 402.0.0 or a newer version again.
+    This also sets `left_version` after an order back, until the machine has that version again.
     """
     machine = change.machine
     version, ordered = machine.version, machine.ordered_version

@@ -76,7 +76,7 @@ def test_errors_hold_only_their_variant_and_only_for_a_while():
         world.report(name, EventKind.FAILED, error_code=9)
     world.wait(10)
     assert world.progress().status.endswith(
-        "on hold: 3 of 3 arm64 updates failed, which is more than 5%"
+        "on hold: 3 of 3 arm64 updates failed within an hour, which is more than 5%"
     )
     assert (world.check("d", **ARM), world.check("pc")) == ("unproven", NEW)
     world.wait(3600, step=3600)

@@ -6,10 +6,11 @@ import itertools
 import logging
 import re
 import stat
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
 from typing import Any
 
+from starlette.concurrency import run_in_threadpool
 from starlette.requests import Request
 from starlette.responses import (
     FileResponse,
@@ -23,7 +24,11 @@ from tuf.api.exceptions import DownloadError, DownloadHTTPError
 
 from services.lib import omaha, trust
 from services.lib.errors import StrakeError
+from services.update_server.errors import UnavailableError
 from services.update_server.repository.location import Location
+
+Admit = Callable[[Request, str], Awaitable[bool]]
+"""Returns whether a request's credentials, or its lack of them, allow it to read a path."""
 
 # No component starts with a dot, which excludes `..` and the publisher's temporary files.
 _PATH = re.compile(
@@ -40,29 +45,42 @@ class _File(FileResponse):
     chunk_size = 256 * 1024
 
 
-def route(location: Location) -> Route:
+def route(location: Location, admit: Admit) -> Route:
     """Return the route for a repository.
 
     Machines are redirected to a URL that needs no login. Other remote files are passed through.
     """
 
-    def serve(request: Request) -> Response:
-        name, directory = request.path_params["name"], location.directory
+    async def respond(request: Request) -> Response:
+        name = request.path_params["name"]
         if not _PATH.fullmatch(name):
             return _not_found()
         if location.public_url:
             return RedirectResponse(f"{location.public_url}/{name}")
-        # A signed file never changes, except for the timestamp.
-        fixed = name != "metadata/timestamp.json" and not name.startswith(_OUTSIDE_TUF)
-        headers = {
-            "Cache-Control": "public, max-age=31536000, immutable" if fixed else "no-cache",
-            "X-Content-Type-Options": "nosniff",
-        }
-        if directory and (directory / "metadata").is_dir():
-            return _plain_file(directory, name, headers)
-        return _passed_through(location, name, request.headers.get("range", ""), headers)
+        try:
+            if not await admit(request, name):
+                challenge = {"WWW-Authenticate": 'Basic realm="updates"'}
+                return PlainTextResponse("a machine credential is required\n", 401, challenge)
+        except UnavailableError:
+            return PlainTextResponse("the server's database is not available\n", 503)
+        return await run_in_threadpool(_file, location, name, request)
 
-    return Route(f"{omaha.REPOSITORY_PATH}/{{name:path}}", serve, include_in_schema=False)
+    return Route(f"{omaha.REPOSITORY_PATH}/{{name:path}}", respond, include_in_schema=False)
+
+
+def _file(location: Location, name: str, request: Request) -> Response:
+    # A signed file never changes, except for the timestamp.
+    fixed = name != "metadata/timestamp.json" and not name.startswith(_OUTSIDE_TUF)
+    # A proxy must not pass on to anybody what it has fetched with one machine's credential.
+    audience = "private" if "authorization" in request.headers else "public"
+    headers = {
+        "Cache-Control": f"{audience}, max-age=31536000, immutable" if fixed else "no-cache",
+        "X-Content-Type-Options": "nosniff",
+    }
+    directory = location.directory
+    if directory and (directory / "metadata").is_dir():
+        return _plain_file(directory, name, headers)
+    return _passed_through(location, name, request.headers.get("range", ""), headers)
 
 
 def _plain_file(directory: Path, name: str, headers: dict[str, str]) -> Response:

@@ -13,7 +13,8 @@ from urllib.parse import urlsplit
 from tuf.api.exceptions import DownloadError
 
 from services.lib import trust
-from services.lib.oci import artifact, reference
+from services.lib.oci import artifact, logins, reference
+from services.lib.oci.endpoints import Places
 from services.lib.text.redaction import without_secrets
 from services.update_server.errors import InvalidError, RepositoryMovedError
 
@@ -34,6 +35,7 @@ class Location:
     Attributes:
         directory: the path, unless it is a URL.
         public_url: a URL at which machines can download the files themselves, if there is one.
+        has_login: whether the server reads the files with a login that others may lack.
     """
 
     def __init__(self, place: str, max_age: float | None = None) -> None:
@@ -51,6 +53,7 @@ class Location:
                 without_secrets(place) if self._is_http else reference.split_login(place)[0]
             )
         self.public_url = place.rstrip("/") if self._is_http and place == self._shown else None
+        self.has_login = place != self._shown
         age = datetime.timedelta(seconds=max_age) if max_age else None
         self._expiry = trust.Expiry(age, hint=_EXPIRED_HINT)
         self._idle: list[trust.Source] = []
@@ -81,6 +84,9 @@ class Location:
             anonymous = trust.Source.at(self._shown)
             is_open = has_file(anonymous, "metadata/timestamp.json")
             self.public_url = self._shown.rstrip("/") if is_open else None
+            self.has_login = not is_open
+        elif reference.is_registry(self._place) and not self.has_login:
+            self.has_login = logins.find(reference.parse(self._place), Places()) is not None
 
     def require_current(self) -> None:
         """Raise RepositoryMovedError if the repository has moved elsewhere."""

@@ -22,7 +22,7 @@ ACTIONS = tuple(
         "channel": "created updated deleted",
         "group": "created updated paused unpaused deleted",
         "rollout": "created approved paused resumed advanced reset cancelled"
-        " stage stopped stalled recovered finished",
+        " stage waiting stopped stalled recovered finished alarm alarm-cleared",
         "machine": "updated ordered order-cancelled deleted failed rolled-back silent" " shared-id",
         "lock": "updated released expired deleted",
         "token": "created revoked",
@@ -108,13 +108,11 @@ def message(entry: Mapping[str, Any]) -> str:
     """Return the body of a delivery: the entry, and in `text` a line for chat services."""
     group = f"in {entry['group_id']}" if entry["group_id"] else ""
     line = " ".join(filter(None, (entry["action"], entry["target"], group, "by", entry["actor"])))
-    if entry["action"] == "rollout.stalled":
-        details = entry["details"]
-        machines = (
-            f"{machine['alias'] or machine['id']}: {machine['text']}"
-            for machine in details["machines"]
-        )
-        line = "\n".join((f"{line}: {details['reason']}", *machines))
+    details = entry["details"]
+    if details.get("reason"):
+        line += f": {details['reason']}"
+    for machine in details.get("machines", ()):
+        line += f"\n{machine['alias'] or machine['id']}: {machine['text']}"
     # The line is escaped, because chat services treat <...> as a link or a mention, and a machine
     # could put that into its own ID.
     return json.dumps({**entry, "text": html.escape(line, quote=False)})

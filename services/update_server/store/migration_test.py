@@ -42,7 +42,9 @@ async def fill(conn):
         group = Group("a", name, "c", rollout_id=number)
         await insert_old(conn, schema.groups, rows.dump(group) | of_group)
         rollout = rows.dump(rules.new(group, "2", PLAN, "op", NOW))
-        await insert_old(conn, schema.rollouts, rollout | {"id": number} | of_rollout)
+        await insert_old(
+            conn, schema.rollouts, rollout | {"id": number, "was_paused": False} | of_rollout
+        )
     for name, facts in (
         ("updated", {"target": "2", "changed_at": NOW - 9}),
         ("installed with it", {}),

@@ -9,6 +9,7 @@ version until an operator allows it again.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Collection
 from dataclasses import replace
 
@@ -16,7 +17,7 @@ import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncConnection
 
 from services.update_server.errors import ConflictError, NotFoundError
-from services.update_server.model import Group, Plan, Progress, Rollout, RolloutState
+from services.update_server.model import Group, Plan, Progress, Rollout, RolloutState, State
 from services.update_server.model.files import ServedFiles
 from services.update_server.policy import following, replacement, stalls
 from services.update_server.policy import progress as progress_rules
@@ -28,6 +29,7 @@ from services.update_server.store import (
     catalog,
     evidence,
     groups,
+    machines,
     participants,
     rows,
     schema,
@@ -189,7 +191,14 @@ async def _describe(
     if is_still or (is_running and (rollout.stuck or group_count.members < _SMALL_GROUP)):
         found = await evidence.awaited(conn, state, rollout, now, progress_rules.MAX_NAMED + 1)
     awaited = [stalls.explain(state, rollout, machine, now) for machine in found]
-    return progress_rules.describe(state, rollout, group_count, awaited, now)
+    states: Counter[str] = Counter()
+    for count in await machines.counts(conn, rollout.app_id, rollout.group_id):
+        states[count.state] += count.machines
+    return replace(
+        progress_rules.describe(state, rollout, group_count, awaited, now),
+        failed=states[State.FAILED] + states[State.ROLLED_BACK],
+        silent=states[State.SILENT],
+    )
 
 
 async def announce_stall(
@@ -197,22 +206,19 @@ async def announce_stall(
 ) -> None:
     """Add an audit entry if a group's current rollout has just stalled, or has just recovered.
 
-    `old` is the same rollout before the change. The entry's reason is normally the rollout's status
-    text. But a finished rollout can stall too, if some machines still wait. Its status would say
-    only "finished", so the reason is then made of its warnings.
+    `old` is the same rollout before the change.
     """
     rollout = state.rollout
     if rollout is None or (rollout.stalled_at is None) == (old.stalled_at is None):
         return
     if rollout.stalled_at is not None:
         found = await _describe(conn, state, rollout, now)
-        is_finished = rollout.state is RolloutState.FINISHED
         await _record(
             conn,
             "rollout.stalled",
             rollout,
             since=rollout.moved_at,
-            reason="; ".join(found.warnings) if is_finished else found.status,
+            reason=found.status,
             hint=found.hint,
             machines=[rows.dump(machine) for machine in found.machines],
         )
@@ -221,12 +227,15 @@ async def announce_stall(
 
 
 async def save(conn: AsyncConnection, old: Rollout | None, new: Rollout | None) -> None:
-    """Store what machines or time did to a rollout, and announce a new stage, stop or finish."""
+    """Store what machines or time did to a rollout, and announce what operators must know."""
     if old is None or new is None or old == new:
         return
     await write(conn, new)
     if new.stage != old.stage:
         await _record(conn, "rollout.stage", new)
+    waits = progress_rules.waits_for_operator(new)
+    if waits and waits != progress_rules.waits_for_operator(old):
+        await _record(conn, "rollout.waiting", new, reason=waits.text, hint=waits.hint)
     if new.state is not old.state and new.state in (RolloutState.STOPPED, RolloutState.FINISHED):
         await _record(conn, f"rollout.{new.state}", new)
 

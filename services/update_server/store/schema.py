@@ -58,7 +58,7 @@ applications = sa.Table(
     metadata,
     _key("id"),
     *_default(sa.Text, "", "label", "description", "problem"),
-    *_default(sa.Boolean, False, "signed"),
+    *_default(sa.Boolean, False, "signed", "open_access"),
     # `revision` changes whenever the application's packages or channels do. Replicas keep those in
     # memory, and see from `revision` when to load them again.
     *_default(sa.Text, "", "revision"),
@@ -104,8 +104,8 @@ groups = sa.Table(
     *_optional(sa.Double, "paused_at"),
     *_optional(sa.BigInteger, "rollout_id"),
     *_optional(sa.Text, "followed"),
-    *_default(sa.JSON, {}, "halts", "last_plan"),
-    *_default(sa.JSON, [], "earlier"),
+    *_default(sa.JSON, {}, "halts", "last_plan", "outdated_since"),
+    *_default(sa.JSON, [], "earlier", "alarms"),
     # Unused. Replicas of base 2027-01-05 still select this column.
     *_default(sa.JSON, {}, "proven"),
     _of_application(),
@@ -135,7 +135,7 @@ rollouts = sa.Table(
     *_required(sa.Integer, "stuck", "resets"),
     # `cohort` is the version that is hashed with each machine's ID to put the machines in an order.
     *_required(sa.Text, "stuck_reason", "creator_subject", "cohort"),
-    *_required(sa.Boolean, "had_members", "was_paused"),
+    *_required(sa.Boolean, "had_members"),
     *_required(sa.JSON, "skipped", "failed_barriers"),
     # `variants` has each variant's outcomes, and `evidence` the last count of its stage.
     # `unmatched` lists the canaries that match no machine, `vacancies` the variants that have a
@@ -146,6 +146,7 @@ rollouts = sa.Table(
     # Unused. Replicas of base 2027-01-05 still select these columns.
     *_optional(sa.Double, "soaked_at"),
     *_default(sa.JSON, {}, "pilots"),
+    *_default(sa.Boolean, False, "was_paused"),
     _of_group(),
     sa.Index(None, "app_id", "group_id", "id"),
     sqlite_autoincrement=True,
@@ -188,7 +189,7 @@ machines = sa.Table(
     *_optional(sa.BigInteger, "error_code"),
     *_optional(sa.Integer, "interval"),
     *_default(sa.Text, "", "labels", "granted_by", "granted_for", "boot_id", "boots", "variant"),
-    *_default(sa.Text, "", "left_version"),
+    *_default(sa.Text, "", "left_version", "pin"),
     *_optional(sa.Text, "installed_in"),
     *_optional(sa.Double, "shared_at", "updated_at"),
     *_default(sa.Integer, 0, "logged"),

@@ -1,5 +1,6 @@
 """The web interface in Chromium, against the real server. Each test has a group of its own."""
 
+import itertools
 import json
 import re
 from contextlib import ExitStack
@@ -14,6 +15,12 @@ from release.assurance.advisories.testkit import advise, finding
 from services.lib import omaha
 from services.lib.machine.zincati import node_id
 from services.lib.omaha import OS_APP_ID, Event, EventKind
+from services.lib.release.version import parse_version
+from services.update import settings
+from services.update.agent.engine import Engine, Environment
+from services.update.agent.omaha_client import exchange
+from services.update.agent.server_link import ServerAccess
+from services.update.agent.testkit import FakeMachine
 from services.update.locksmith.fleet_lock import FleetLock
 from services.update_server.testkit import now, running, signed_repository
 from tests.harness.browser import chromium
@@ -184,6 +191,96 @@ def test_failures_are_grouped_and_the_stop_is_reset(page):
     assert "Rolled back" in page.text("#failures")
 
 
+def test_a_stopped_rollout_offers_the_way_back_and_not_the_bad_release(page):
+    page.api("POST", f"{page.url}/rollouts", version="2.0.0")
+    assert [page.machine(name).version for name in "ab"] == ["2.0.0"] * 2
+    page.machine("a", version="2.0.0")
+    page.machine("b", Event.of(EventKind.ROLLED_BACK, "2.0.0"))
+    page.go("", f"Group {page.group}: 2.0.0 is halted, and still runs on 1 machine: a")
+    page.go(page.path, "choose Reset")
+    page.press("Start a rollout")
+    page.wait_for_text("dialog select", "2.0.0 (rolled back)")
+    assert page.evaluate("document.querySelector('dialog [name=version]').value") == ""
+    page.key("Escape")
+    page.click('#rollout button[data-key="Go back"]')
+    page.wait_for_text("#newer", "These go back: 2.0.0 (1 machine)")
+    page.submit("Started the rollout of 1.0.0")
+    assert page.machine("a", version="2.0.0").version == "1.0.0"
+
+
+def test_a_rollback_during_a_pause_offers_the_reset_that_it_asks_for(page):
+    page.api("POST", f"{page.url}/rollouts", version="2.0.0")
+    page.machine("a")
+    page.go(page.path, "Rollout of 2.0.0")
+    page.press("Pause")
+    page.wait_for_text("#rollout h2", "Paused")
+    page.machine("a", Event.of(EventKind.ROLLED_BACK, "2.0.0"))
+    page.go("", f"to {page.group} is paused, and 1 machine rolled back")
+    page.go(page.path, "Choose Reset, and then Resume")
+    assert page.count("#rollout [data-key=Resume]") == 0
+    page.press("Reset")
+    page.submit("It is paused")
+    page.press("Resume")
+    page.wait_for_text("#rollout h2", "Running")
+
+
+def test_a_rollout_whose_only_canary_fails_is_shown_as_waiting(page):
+    page.machine("a")
+    page.machine("b")
+    plan = {"stages": [{"percent": 0}, {"percent": 100}], "canaries": ["a"]}
+    page.api("POST", f"{page.url}/rollouts", version="2.0.0", plan=plan)
+    assert page.machine("a").version == "2.0.0"
+    page.machine("a", Event.of(EventKind.ERROR, "2.0.0", error_code=1001))
+    page.go("", f"to {page.group} is waiting")
+    page.go(page.path, "Waiting, last moved")
+    assert "by itself" not in page.text("#rollout")
+
+
+def test_a_real_agents_pin_order_downgrade_and_lock(page, tmp_path):
+    old, new, machine_id = parse_version("1.0.0"), parse_version("2.0.0"), "cd" * 16
+    url, machine, boots = page.site.server.url, FakeMachine(old, old), itertools.count()
+    keys = {"GROUP": "alpha", "UPDATE_GROUP": page.group, "MACHINE_ALIAS": "real"}
+    config = settings.from_values(keys | {"SERVER": f"{url}/v1/update/", "FLEET_LOCK_URL": url})
+    access = ServerAccess(lambda _: None, lambda: "", lambda: machine_id, exchange, lambda *_: "")
+
+    def boot():
+        machine.reboot()
+        parts = lambda: machine, lambda: config, lambda: None, lambda _: None
+        return Engine(
+            Environment(*parts, f"boot-{next(boots)}", now, tmp_path / "state.json", access)
+        )
+
+    agent, own_page = boot(), f"machines/{OS_APP_ID}/{machine_id}"
+    agent.pin(old)
+    agent.check()
+    page.go(own_page, "Pinned to")
+    page.press("Update now")
+    page.wait_for_text("dialog", "wins over an order")
+    page.submit("strakectl unpin", version="2.0.0")
+    agent.check()
+    assert machine.next_boot_version is None
+    agent.pin(None)
+    agent.check()
+    assert machine.next_boot_version == new
+
+    lock = FleetLock(config.fleet_lock_url, node_id(machine_id), "real")
+    lock.pre_reboot()
+    page.go(own_page, "It took a slot of the reboot lock real")
+    boot().check()
+    lock.steady_state()
+    page.go(own_page, "Updated to 2.0.0")
+
+    page.go(page.path, "Start a rollout")
+    page.press("Start a rollout")
+    page.fill(version="1.0.0")
+    page.wait_for_text("#newer", "These go back: 2.0.0 (1 machine)")
+    page.submit("Started the rollout of 1.0.0", kind="all")
+    boot().check()
+    boot().check()
+    page.go(own_page, "Runs 1.0.0")
+    assert (machine.running, page.api("GET", page.url)["states"]) == (old, {"complete": 1})
+
+
 def test_the_policy_form_sends_only_what_was_edited(page):
     page.go(page.path, "Edit the policy")
     page.press("Edit the policy")
@@ -238,7 +335,7 @@ def test_search_and_order_with_the_keyboard(page):
     page.key("Escape")
     page.wait_for("!document.querySelector('dialog')")
     page.key("Enter")
-    page.submit("Ordered the update to 2.0.0")
+    page.submit("Ordered the update to 2.0.0", version="2.0.0")
     assert page.machine("n07").version == "2.0.0"
     page.refresh()
     page.wait_for_text("#timeline", "Update to 2.0.0 granted")

@@ -26,8 +26,8 @@ from tests.harness.ports import reserve_one
 from tests.harness.postgres import postgres
 from tests.harness.scenario import expect, expect_equal
 
-_NOT_COMPARED = ("last_used_at", "pilots", "soaked_at")
-"""A field that follows the clock, and two that have been removed."""
+_NOT_COMPARED = ("last_used_at", "pilots", "soaked_at", "was_paused")
+"""A field that follows the clock, and three that have been removed."""
 _KEEP_MACHINES = ("--gone-after=3650d", "--forget-after=3650d")
 """A sample's machines have been silent since it was recorded. The server must not expire them."""
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 import io
 import json
 import os
-import re
 import sys
 import tarfile
 from pathlib import Path
@@ -93,7 +92,9 @@ def run(context: Context, wheel: Wheel) -> None:
         host.run(_UNPACK, stdin=files)
         succeed(host, _INSTALL, timeout=900)
         log = output(host, "journalctl --unit update-server --output cat")
-        api = f"{_CURL} -H 'Authorization: Bearer {re.findall(r'upd_[0-9a-f]+', log)[0]}' -L"
+        expect("upd_" not in log, "the admin token is in the journal")
+        token = output(host, "cat /var/lib/update-server/admin-token").strip()
+        api = f"{_CURL} -H 'Authorization: Bearer {token}' -L"
         _check_proxy(host, api)
         context.log("the unit runs, and nginx serves it with TLS below a path")
         succeed(host, _RESTORE, timeout=900)
@@ -103,6 +104,7 @@ def run(context: Context, wheel: Wheel) -> None:
         succeed(host, _CONTAINER, timeout=900)
         succeed(host, _WAIT.format(host.address), timeout=900)
         expect_in(f'version="{FIRST}"', _check(host, f"http://{host.address}:8080"))
+        expect("upd_" not in output(host, "podman logs update-server"), "the token is in the log")
         context.log("the container image builds, and its server offers the release")
 
 

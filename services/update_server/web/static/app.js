@@ -157,7 +157,9 @@ addEventListener("keydown", (event) => {
   if (event.key !== "/" || event.ctrlKey || event.metaKey || event.altKey) return;
   if (!session.identity || event.target.closest("input, select, dialog")) return;
   event.preventDefault();
-  $("[type=search]")?.focus();
+  if ($("[type=search]")) return $("[type=search]").focus();
+  history.pushState(null, "", "#/machines");
+  refresh().then(() => $("[type=search]")?.focus());
 });
 $("#skip").onclick = () => $("main").focus();
 

@@ -15,6 +15,7 @@ import {
   searchBox,
   table,
 } from "./parts.js";
+import { describePlan } from "./plan.js";
 
 const KINDS = [
   "rollout",
@@ -27,8 +28,9 @@ const KINDS = [
   "user",
   "webhook",
 ];
-const ALARMS = /\.(stopped|stalled|expired|failed|rolled-back|silent|shared-id|withdrawn)$/;
-const SHORT = 90;
+const ALARMS = /\.(stopped|stalled|alarm|expired|failed|rolled-back|silent|shared-id|withdrawn)$/;
+const SHORT = 200;
+const NOT_SHOWN = ["rollout", "alias", "policy", "alarms", "machines"];
 
 const filters = ({ app_id, group_id, actor, action }) => ({ app_id, group_id, actor, action });
 
@@ -85,6 +87,8 @@ const group = (entry) =>
   entry.group_id && h("a", { href: groupUrl(entry.app_id, entry.group_id) }, entry.group_id);
 
 function what({ action, target, app_id: appId, details: { rollout, alias, percent: reached } }) {
+  if (action === "rollout.alarm") return [h("span.bad", "Alarm"), " about machines on ", target];
+  if (action === "rollout.alarm-cleared") return ["End of the alarm about machines on ", target];
   const [kind, verb = ""] = action.split(".");
   const name =
     kind === "rollout"
@@ -96,12 +100,17 @@ function what({ action, target, app_id: appId, details: { rollout, alias, percen
   return [`${capital(kind)} `, name, " ", h(ALARMS.test(action) ? "span.bad" : "span", done)];
 }
 
+function inWords(name, value) {
+  if (name === "plan" && value) {
+    return describePlan({ stages: [], ...value }) + (value.downgrade ? ", as a downgrade" : "");
+  }
+  return typeof value === "string" ? value : JSON.stringify(value);
+}
+
 function details(values) {
-  const entries = Object.entries(values).filter(
-    ([name, value]) => value !== "" && !["rollout", "alias"].includes(name),
-  );
-  const line = entries
-    .map(([name, value]) => `${name}: ${typeof value === "string" ? value : JSON.stringify(value)}`)
+  const line = Object.entries({ ...values, ...values.policy })
+    .filter(([name, value]) => value !== "" && !NOT_SHOWN.includes(name))
+    .map(([name, value]) => `${name}: ${inWords(name, value)}`)
     .join(", ");
   if (line.length <= SHORT) return line && h("small", line);
   return h(

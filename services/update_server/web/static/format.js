@@ -9,6 +9,9 @@ const UNITS = [
   ["s", 1],
 ];
 
+const DAY = { day: "numeric", month: "short", year: "numeric" };
+const MINUTE = { hour: "2-digit", minute: "2-digit", timeZoneName: "short" };
+
 let clockOffset = 0;
 
 /** Follow the server's clock, so that ages are right on a computer whose clock is not. */
@@ -24,7 +27,14 @@ export const count = (value, noun) => `${number(value)} ${noun}${value === 1 ? "
 export const percent = (value) => `${+value.toFixed(2)}\u00a0%`;
 export const capital = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 export const words = (code) => capital(code.replaceAll(/[-_]/g, " "));
-export const sentence = (text) => capital(text) + (/[.!?]$/.test(text) ? "" : ".");
+
+/** A text of the server as a sentence, with its times in the browser's time zone. */
+export function sentence(text) {
+  const local = text.replaceAll(/(\d{4}-\d\d-\d\d) (\d\d:\d\d) UTC/g, (_, day, time) =>
+    dateTime(`${day}T${time}Z`, { ...DAY, ...MINUTE }),
+  );
+  return capital(local) + (/[.!?]$/.test(text) ? "" : ".");
+}
 
 /** A part of a whole in percent. It reads 0 or 100 only if that is exact. */
 export function share(part, whole) {
@@ -60,7 +70,7 @@ export function parseDuration(text) {
   );
 }
 
-export function dateTime(time, parts = { dateStyle: "medium", timeStyle: "medium" }) {
+export function dateTime(time, parts = { ...DAY, ...MINUTE, second: "2-digit" }) {
   return new Date(seconds(time) * 1000).toLocaleString("en-GB", parts);
 }
 

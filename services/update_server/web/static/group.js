@@ -1,5 +1,6 @@
 // A group: its rollout, why machines fail or wait, its versions over time and its policy.
 
+import { alarmBanners } from "./alarms.js";
 import { get, list, may, path, send } from "./api.js";
 import { ask } from "./dialog.js";
 import { h } from "./dom.js";
@@ -47,6 +48,7 @@ export function view({ url, group, failures, waiting, rollouts, history }, query
         button("Start a rollout", () => startRollout(url, group), underWay ? "" : "primary"),
       ],
     ),
+    alarmBanners(group),
     group.paused &&
       h(
         "p.note.warn",
@@ -117,7 +119,7 @@ export function view({ url, group, failures, waiting, rollouts, history }, query
           ["State", (row) => rolloutBadge(row)],
           ["Started", (row) => [ago(row.created_at), ` by ${row.created_by}`]],
           ["Updated", (row) => number(row.succeeded), "number"],
-          ["Failed", (row) => number(row.failed), "number"],
+          ["Had failures", (row) => number(row.failed - row.silent), "number"],
         ],
         "None yet.",
       ),

@@ -19,6 +19,10 @@ export const view = (locks) => [
   ),
   locks.map(card),
   !locks.length &&
+    !may("viewer") &&
+    h("p.empty", "No machine of your groups holds a slot or waits for one. Other groups are not shown."),
+  !locks.length &&
+    may("viewer") &&
     h(
       "section.card",
       h("h2", "No machine has asked for a slot"),

@@ -1,7 +1,7 @@
 // One machine: what it does and why, its timeline, and orders for it.
 
-import { get, may, path, send, withQuery } from "./api.js";
-import { ask, field, secondsOf, select, text, timespan } from "./dialog.js";
+import { get, list, may, path, send, withQuery } from "./api.js";
+import { ask, field, secondsOf, text, timespan } from "./dialog.js";
 import { h } from "./dom.js";
 import { ago, duration, moment, sentence, words } from "./format.js";
 import { why } from "./machines.js";
@@ -21,7 +21,7 @@ import {
   stateBadge,
   table,
 } from "./parts.js";
-import { usableVersions } from "./plan.js";
+import { usableVersions, versionList } from "./plan.js";
 import { notes, severityBadge } from "./vulnerabilities.js";
 
 const VULNERABILITIES = 10;
@@ -47,15 +47,17 @@ export async function load(query, appId, id) {
     get(path`/apps/${appId}/machines/${id}`),
     get("/events", { app_id: appId, machine_id: id, offset: query.offset, limit: PAGE_SIZE }),
   ]);
-  const [group, app] = await Promise.all([
+  const [group, app, locks] = await Promise.all([
     get(path`/apps/${appId}/groups/${machine.group_id}`),
     get(path`/apps/${appId}`),
+    list("/locks"),
   ]);
   const own = { machine_id: machine.id, limit: VULNERABILITIES };
-  return { machine, events, group, exposure: app.signed && (await get("/vulnerabilities", own)) };
+  const exposure = app.signed && (await get("/vulnerabilities", own));
+  return { machine, events, group, locks, exposure };
 }
 
-export function view({ machine, events, group, exposure }, query) {
+export function view({ machine, events, group, locks, exposure }, query) {
   const { app_id: appId, id } = machine;
   const url = path`/apps/${appId}/machines/${id}`,
     orderUrl = path`/apps/${appId}/orders/${id}`;
@@ -96,8 +98,24 @@ export function view({ machine, events, group, exposure }, query) {
         { id: "order" },
         `An update to ${machine.ordered_version} was ordered `,
         ago(machine.ordered_at),
-        ". Orders take effect at the machine's next check.",
+        ". ",
+        pinNote(machine, machine.ordered_version) || "Orders take effect at the machine's next check.",
       ),
+    locks.map(({ name, holders }) =>
+      holders
+        .filter((holder) => holder.app_id === appId && holder.machine_id === id)
+        .map(({ since }) =>
+          h(
+            "p.note.busy",
+            { "data-key": `lock ${name}` },
+            "It took a slot of the reboot lock ",
+            h("a", { href: "#/locks" }, name),
+            " ",
+            ago(since),
+            ".",
+          ),
+        ),
+    ),
     h(
       "div.columns",
       { id: "details" },
@@ -108,6 +126,7 @@ export function view({ machine, events, group, exposure }, query) {
         facts([
           ["ID", h("code", id)],
           ["Group", h("a", { href: groupUrl(appId, group.id) }, group.id)],
+          ["Pinned to", machine.pin],
           ["Address", machine.address],
           [
             "Zone",
@@ -193,6 +212,13 @@ function entry(event) {
   );
 }
 
+/** The sentence for a machine whose own pin keeps it from a version, or "". */
+const pinNote = ({ pin }, version) =>
+  pin && pin !== version
+    ? `“strakectl pin” keeps the machine on ${pin}, and that wins over an order.` +
+      " The order waits until you run “sudo strakectl unpin” on the machine."
+    : "";
+
 async function order(url, machine, group) {
   const versions = (await usableVersions(group)).filter(([version]) => version !== machine.version);
   ask({
@@ -201,17 +227,19 @@ async function order(url, machine, group) {
     body: [
       field(
         "Version",
-        select("version", versions, group.rollout?.version, { required: true }),
+        versionList(group, versions, [group.rollout?.version]),
         !versions.length && `The channel ${group.channel} has no other release.`,
       ),
       h(
         "p",
-        "The machine gets it at its next check, whatever the stages, limits and time windows say.",
+        pinNote(machine) ||
+          "The machine gets it at its next check, whatever the stages, limits and time windows say.",
       ),
     ],
     async submit(form) {
-      await send("PUT", url, { version: form.version.value });
-      changed(`Ordered the update to ${form.version.value}.`);
+      const version = form.version.value;
+      const ordered = await send("PUT", url, { version });
+      changed(`Ordered the update to ${version}. ${pinNote(ordered, version)}`);
     },
   });
 }

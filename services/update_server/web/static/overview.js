@@ -1,5 +1,6 @@
 // The start page: what needs attention, and the groups of one application.
 
+import { alarmBanners } from "./alarms.js";
 import { get, list, may, path, send } from "./api.js";
 import { activity } from "./audit.js";
 import { ask, checkbox, field, select, text } from "./dialog.js";
@@ -15,11 +16,12 @@ import {
   filter,
   groupUrl,
   head,
+  machineLinks,
   section,
   sum,
 } from "./parts.js";
 import { planFields, readPlan } from "./plan.js";
-import { awaitedLinks, isStalled, rolloutBadge, timeLeft } from "./rollout.js";
+import { isBlocked, isStalled, rolloutBadge, statusOf, timeLeft } from "./rollout.js";
 import { historySection, loadHistory, seriesOf, versionBar } from "./versions.js";
 
 /** The application that a page shows: the one in its URL, or else the operating system. */
@@ -106,8 +108,20 @@ function attention(apps, groups, locks, strays) {
     apps
       .filter((app) => app.problem)
       .map((app) => note("bad", sentence(`the release repository cannot be used: ${app.problem}`))),
+    apps
+      .filter((app) => app.open_access)
+      .map((app) =>
+        note(
+          "warn",
+          "Anybody can download releases from this server, and take its reboot locks. ",
+          "Close them once all machines send their credential with both. ",
+          may("admin", app.id) && button("Close", () => close(app), "small", "the files and locks"),
+        ),
+      ),
+    groups.map((group) => alarmBanners(group, true)),
     groups
-      .filter((group) => ["stopped", "pending"].includes(group.rollout?.state))
+      .filter(({ rollout }) => rollout?.note || rollout?.state === "pending")
+      .filter(({ rollout }) => !rollout.ended_at)
       .map((group) => {
         const { version, state, note: why } = group.rollout;
         const link = h(
@@ -115,22 +129,22 @@ function attention(apps, groups, locks, strays) {
           { href: groupUrl(group.app_id, group.id) },
           `The rollout of ${version} to ${group.id}`,
         );
-        return state === "stopped"
-          ? note("bad", link, ` has stopped: ${why}.`)
-          : note("warn", link, " waits for approval.");
+        if (state === "pending") return note("warn", link, " waits for approval.");
+        return note("bad", link, state === "paused" ? ` is paused, and ${why}.` : ` has stopped: ${why}.`);
       }),
     groups
-      .filter((group) => isStalled(group.rollout))
-      .map(({ app_id: app, id, rollout }) => {
-        const { status, warnings, machines } = rollout.progress;
-        const why = rollout.state === "running" ? status : (warnings[0] ?? status);
+      .filter(({ rollout }) => isStalled(rollout) || isBlocked(rollout))
+      .map((group) => {
+        const { app_id: app, id, rollout } = group;
+        const { machines } = rollout.progress;
+        const why = statusOf(rollout, group);
         return note(
-          "bad",
+          isStalled(rollout) ? "bad" : "warn",
           h("a", { href: groupUrl(app, id) }, `The rollout of ${rollout.version} to ${id}`),
-          " has stalled, and last moved ",
-          ago(rollout.moved_at),
+          isStalled(rollout) ? " has stalled, and last moved " : " is waiting, and last moved ",
+          ago(rollout.moved_at ?? rollout.progress.blocked_since),
           `. ${sentence(why.replace(/^no progress since .*? UTC: /, ""))}`,
-          machines.length > 0 && [" It waits for ", awaitedLinks(rollout), "."],
+          machines.length > 0 && [" It waits for ", machineLinks(app, machines), "."],
         );
       }),
     strays.total > 0 &&
@@ -149,6 +163,18 @@ function attention(apps, groups, locks, strays) {
         ),
       ),
   ];
+}
+
+function close(app) {
+  ask({
+    title: "Require a credential for files and locks?",
+    action: "Require it",
+    body: h("p", "A machine that sends none with its downloads then gets no more updates."),
+    async submit() {
+      await send("PATCH", path`/apps/${app.id}`, { open_access: false });
+      changed("Files and locks now need a credential.");
+    },
+  });
 }
 
 function firstSteps(group) {
@@ -189,7 +215,7 @@ function card(group, series) {
           "p",
           h("b", rollout.version),
           " · ",
-          sentence(rollout.progress.status),
+          sentence(statusOf(rollout, group)),
           left && ` Time left: ${timeLeft(rollout)}.`,
         )
       : h("p.soft", "No rollout yet."),
@@ -208,7 +234,7 @@ async function newGroup(app) {
       field(
         "Name",
         text("group", "", { required: true }),
-        "Machines name it as GROUP in update.conf.",
+        "Letters, digits, dots, hyphens and underscores. Machines name it as GROUP in update.conf.",
       ),
       field(
         "Channel",

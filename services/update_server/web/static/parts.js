@@ -46,6 +46,11 @@ export function route() {
 export const here = (changes) => withQuery(`#/${route().place}`, { ...route().query, ...changes });
 export const groupUrl = (appId, id) => path`#/groups/${appId}/${id}`;
 export const machinesUrl = (filters) => withQuery("#/machines", filters);
+export const machineLinks = (appId, machines) =>
+  machines.map(({ id, alias }, index) => [
+    index > 0 && ", ",
+    machineLink(appId, id, alias || id.slice(0, 12)),
+  ]);
 export const machineLink = (appId, id, alias) =>
   h("a", { href: path`#/machines/${appId}/${id}`, title: id }, h("bdi", alias || id));
 
@@ -65,7 +70,8 @@ export function changed(message) {
 }
 
 export function button(label, action, style, name) {
-  const onclick = async () => {
+  const onclick = async (event) => {
+    if (event.detail > 1) return; // The second click of a double click.
     try {
       await action();
     } catch (error) {

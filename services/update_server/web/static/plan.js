@@ -3,7 +3,7 @@
 import { list, path, send } from "./api.js";
 import { ask, checkbox, field, numberOf, numeric, secondsOf, select, text, timespan } from "./dialog.js";
 import { h } from "./dom.js";
-import { count, duration, percent } from "./format.js";
+import { count, duration, newestFirst, percent } from "./format.js";
 import { button, changed } from "./parts.js";
 
 const stageOf = (size) => ({ percent: size, success_percent: 90, soak: 3600, confirm: false });
@@ -43,7 +43,16 @@ export const offeredBy = ({ source }, packages) =>
     .filter(({ offers }) => !source || offers[source]?.withdrawn === null)
     .map(({ version }) => version);
 
-/** The versions that a group's machines can get, as options of a list. */
+/** Why a version is halted in a group, in a word or two, or undefined. */
+function haltOf(group, version) {
+  const halt = group.halts[version];
+  if (!halt) return undefined;
+  if (halt.paused) return "paused";
+  if (halt.back_to) return "taken back";
+  return halt.cancelled ? "cancelled" : "rolled back";
+}
+
+/** The versions that a group's machines can get, as options of a list. Halted ones are marked. */
 export async function usableVersions(group) {
   const [packages, channels] = await Promise.all(
     ["packages", "channels"].map((name) => list(`${path`/apps/${group.app_id}`}/${name}`)),
@@ -51,45 +60,82 @@ export async function usableVersions(group) {
   return offeredBy(
     channels.find(({ name }) => name === group.channel),
     packages,
-  ).map((version) => [
-    version,
-    version === group.channel_version ? `${version} (current in ${group.channel})` : version,
-  ]);
+  ).map((version) => {
+    const isCurrent = version === group.channel_version;
+    const mark = haltOf(group, version) ?? (isCurrent && `current in ${group.channel}`);
+    return [version, mark ? `${version} (${mark})` : version];
+  });
 }
 
-export async function startRollout(url, group) {
+/** A list of versions. The chosen one is the first of `wanted` that is not halted, or else none. */
+export function versionList(group, versions, wanted, more = {}) {
+  const chosen = wanted.find(
+    (version) => !group.halts[version] && versions.some(([usable]) => usable === version),
+  );
+  const options = chosen ? versions : [["", "Choose a version"], ...versions];
+  return select("version", options, chosen ?? "", { required: true, ...more });
+}
+
+const isNewer = (version, than) => newestFirst(version, than) < 0;
+
+/** Show the form that starts a rollout. With `from`, it is prepared to go back from that version. */
+export async function startRollout(url, group, from) {
   const versions = await usableVersions(group);
   const previous = group.rollout;
-  const plan = [group.policy.plan, group.last_plan].find(
+  const forward = [group.policy.plan, group.last_plan].find(
     (each) => each?.stages.length || each?.ramp,
   );
-  const suggested = group.halts[group.channel_version] ? previous?.version : group.channel_version;
-  const replaced = previous && !previous.ended_at;
+  const plan = from ? { stages: [] } : (forward ?? { ...group.policy.plan, stages: DEFAULT_STAGES });
+  const wanted = from
+    ? versions.map(([version]) => version).filter((version) => isNewer(from, version))
+    : [group.channel_version, previous?.version];
+  const halted = h("p.note.bad", { id: "halted" });
+  const newer = h("p.note.warn", { id: "newer" });
+  const downgrade = checkbox("downgrade", "Downgrade machines that run a newer version", false);
+  const box = downgrade.querySelector("input");
+  const aheadOf = (version) =>
+    Object.entries(group.versions).filter(([running]) => version && isNewer(running, version));
+  const describe = () => {
+    const version = choice.value;
+    const ahead = aheadOf(version).map(([running, n]) => `${running} (${count(n, "machine")})`);
+    halted.hidden = !group.halts[version];
+    halted.textContent = `${version} was ${haltOf(group, version)} in this group. A new rollout sends it out again.`;
+    newer.hidden = !ahead.length;
+    newer.textContent = `${box.checked ? "These go back" : "These keep their newer version"}: ${ahead.join(", ")}.`;
+  };
+  const choose = () => {
+    box.checked = aheadOf(choice.value).length > 0 || (Boolean(from) && isNewer(from, choice.value));
+    describe();
+  };
+  const choice = versionList(group, versions, wanted, { onchange: choose });
+  box.onchange = describe;
+  choose();
   ask({
-    title: `Start a rollout to ${group.id}`,
+    title: from ? `Take ${group.id} back from ${from}` : `Start a rollout to ${group.id}`,
     action: group.policy.require_approval ? "Request approval" : "Start",
     wide: true,
     body: [
-      replaced &&
+      previous &&
+        !previous.ended_at &&
         h("p.note.warn", `This replaces the ${previous.state} rollout of ${previous.version}.`),
-      field(
-        "Version",
-        select("version", versions, suggested, { required: true }),
-        !versions.length && `The channel ${group.channel} has no release.`,
-      ),
-      planFields(plan ?? { ...group.policy.plan, stages: DEFAULT_STAGES }, group.machines),
-      checkbox("downgrade", "Downgrade machines that run a newer version", false),
+      field("Version", choice, !versions.length && `The channel ${group.channel} has no release.`),
+      halted,
+      downgrade,
+      newer,
+      planFields(plan, group.machines),
     ],
     async submit(form) {
       const rollout = await send("POST", `${url}/rollouts`, {
         version: form.version.value,
         plan: { ...readPlan(form), downgrade: form.downgrade.checked },
       });
-      changed(
-        rollout.state === "pending"
-          ? `The rollout of ${rollout.version} waits for approval.`
-          : `Started the rollout of ${rollout.version}.`,
-      );
+      if (rollout.state === "pending") {
+        changed(`The rollout of ${rollout.version} waits for approval.`);
+      } else if (group.paused) {
+        changed(`The rollout of ${rollout.version} begins when you resume the group.`);
+      } else {
+        changed(`Started the rollout of ${rollout.version}.`);
+      }
     },
   });
 }

@@ -1,5 +1,6 @@
 // A rollout: its progress, its stages, its failures, and what an operator can do to it.
 
+import { alarmBanners, goBackButton } from "./alarms.js";
 import { get, list, may, path, send, session } from "./api.js";
 import { bar } from "./chart.js";
 import { ask, checkbox } from "./dialog.js";
@@ -26,6 +27,7 @@ import {
   groupUrl,
   head,
   machineLink,
+  machineLinks,
   machinesUrl,
   section,
   stateBadge,
@@ -61,25 +63,28 @@ export const view = ({ rollout, failures, group }) => [
     "Group ",
     h("a", { href: groupUrl(group.app_id, group.id) }, group.id),
   ]),
+  alarmBanners(group),
   rolloutCard(rollout, group),
   failuresSection(failures, { app_id: group.app_id, group_id: group.id }, false),
 ];
 
 export const isStalled = (rollout) =>
-  Boolean(rollout?.stalled_at) && ["running", "finished"].includes(rollout.state);
+  Boolean(rollout?.stalled_at) && rollout.state === "running";
+
+/** Whether a running rollout has machines to update, and waits for something other than time. */
+export const isBlocked = (rollout) =>
+  Boolean(rollout?.progress.blocked_since) && rollout.progress.done < rollout.progress.total;
+
+/** A rollout's status without the group's alarms, which have banners of their own. */
+export const statusOf = ({ progress }, { alarms }) =>
+  alarms.reduce((status, { text }) => status.replace(`; ${text}`, ""), progress.status);
 
 export function rolloutBadge(rollout, group) {
   if (group?.paused) return badge("Group paused", "warn");
   if (isStalled(rollout)) return badge("Stalled", "bad");
+  if (isBlocked(rollout)) return badge(["Waiting, last moved ", ago(rollout.progress.blocked_since)], "warn");
   return rollout && badge(...STATES[rollout.state]);
 }
-
-/** Links to the machines that a rollout waits for, separated by commas. */
-export const awaitedLinks = ({ app_id: app, progress }) =>
-  progress.machines.map(({ id, alias }, index) => [
-    index > 0 && ", ",
-    machineLink(app, id, alias || id.slice(0, 12)),
-  ]);
 
 function awaitedTable({ app_id: app, progress }) {
   return h(
@@ -120,15 +125,12 @@ export function rolloutCard(rollout, group) {
   const current = rollout.id === group.rollout?.id;
   const goesOn = !current && state === "superseded" && Boolean(progress.hint);
   const tones = { stopped: "bad", paused: "warn", pending: "warn" };
-  const tone = isStalled(rollout) ? "bad" : tones[state];
+  const tone = isStalled(rollout) ? "bad" : isBlocked(rollout) ? "warn" : tones[state];
+  const status = statusOf(rollout, group);
+  const operator = may("operator", group.app_id, group.id);
   const isWaiting = progress.seconds_left === null || isStalled(rollout);
-  const failed = h(rollout.failed ? "span.bad" : "span", number(rollout.failed));
-  const kinds = [
-    rollout.rolled_back && `${number(rollout.rolled_back)} rolled back`,
-    rollout.silent && `${number(rollout.silent)} silent`,
-  ]
-    .filter(Boolean)
-    .join(", ");
+  const failed = sum(group.states, FAILED);
+  const silent = group.states.silent ?? 0;
   return h(
     "section.card",
     { id: "rollout", "aria-label": "Rollout" },
@@ -146,15 +148,11 @@ export function rolloutCard(rollout, group) {
           plan.downgrade && " · downgrades",
         ),
       ),
-      h(
-        "div.actions",
-        (current || goesOn) && may("operator", group.app_id, group.id) && actions(rollout),
-      ),
+      h("div.actions", (current || goesOn) && operator && actions(rollout, group)),
     ),
-    progress.status !== state &&
-      h(tone ? `p.note.${tone}` : "p", { id: "status" }, sentence(progress.status)),
-    current && progress.hint && h("p.soft", { id: "hint" }, withCommands(progress.hint)),
-    progress.warnings.map((text) => h("p.note.warn", withCommands(text))),
+    status !== state && h(tone ? `p.note.${tone}` : "p", { id: "status" }, sentence(status)),
+    current && operator && progress.hint && h("p.soft", { id: "hint" }, advice(progress.hint, group)),
+    progress.warnings.map((text) => h("p.note.warn", advice(text, group))),
     isWaiting && progress.machines.length > 0 && awaitedTable(rollout),
     progress.earlier.length > 0 && earlierLinks(progress.earlier),
     figures(
@@ -166,13 +164,14 @@ export function rolloutCard(rollout, group) {
               `${number(progress.done)} of ${number(progress.total)}`,
             ],
             ["Updating", number(sum(group.states, UPDATING))],
-            ["Failed", failed, kinds],
+            ["Failed", h(failed ? "span.bad" : "span", number(failed))],
+            silent > 0 && ["Silent", number(silent)],
             timeFigure(rollout),
           ]
         : [
             ["Granted", number(rollout.granted)],
             ["Updated", number(rollout.succeeded)],
-            ["Failed", failed, kinds],
+            ["Had failures", number(rollout.failed - rollout.silent)],
           ],
     ),
     current && progressBar(progress, group.states),
@@ -190,11 +189,40 @@ export function rolloutCard(rollout, group) {
   );
 }
 
-/** A sentence in which backticks mark commands. */
-const withCommands = (text) =>
-  sentence(text)
+/** The commands that the server's advice names, and the buttons that do the same. */
+const BUTTONS = {
+  "rollout approve": "Approve",
+  "rollout resume": "Resume",
+  "rollout reset": "Reset",
+  "rollout advance": "Next stage",
+  "rollout cancel": "Cancel",
+  "rollout start": "Start a rollout",
+  "group unpause": "Resume the group",
+  "group update": "Edit the policy",
+  "group percent": "Edit the policy",
+  "instance delete": "Forget",
+};
+
+/** A sentence of the server in which backticks mark commands, in the words of the pages. */
+function advice(text, group) {
+  const buttonFor = (command) => BUTTONS[command.split(" ", 2).join(" ")];
+  const verb = may("operator", group.app_id, group.id) ? "choose" : "have an operator choose";
+  const reworded = text
+    .replaceAll(" with `instance show`", "")
+    .replaceAll("see `rollout show`", "see the failures below")
+    .replaceAll(/\brun `([^`]+)`/g, (all, command) =>
+      buttonFor(command) ? `${verb} \`${command}\`` : all,
+    );
+  return sentence(reworded)
     .split("`")
-    .map((part, index) => (index % 2 ? h("code", part) : part));
+    .map((part, index) => {
+      if (index % 2 === 0) return part;
+      const [, reason] = part.match(/^instance list --reason (\S+)$/) ?? [];
+      const scope = { app_id: group.app_id, group_id: group.id, reason };
+      if (reason) return h("a", { href: machinesUrl(scope) }, "those machines");
+      return buttonFor(part) ? h("b", buttonFor(part)) : h("code", part);
+    });
+}
 
 function timeFigure(rollout) {
   const left = rollout.progress.seconds_left;
@@ -217,6 +245,10 @@ function progressBar({ total, done }, states) {
 
 function stage(rollout, { percent: size, success_percent: success, soak, confirm }, index) {
   const done = index < rollout.stage || rollout.state === "finished";
+  const behind = Object.keys(rollout.evidence).filter(
+    (variant) => rollout.by_variant[variant]?.stage <= index,
+  );
+  const passed = behind.length ? `Done, except for ${behind.join(", ")}` : "Done";
   const active = !done && index === rollout.stage && rollout.state !== "pending";
   const last = index === rollout.plan.stages.length - 1;
   const rule = last
@@ -236,21 +268,25 @@ function stage(rollout, { percent: size, success_percent: success, soak, confirm
     h(
       "div.head",
       h("b", `Stage ${index + 1} · ${stageSize(size)}`),
-      done && (rollout.skipped.includes(index) ? h("span.soft", "Skipped") : h("span.good", "Done")),
+      done && (rollout.skipped.includes(index) ? h("span.soft", "Skipped") : h("span.good", passed)),
       active && h("span", `${number(rollout.updated)} of ${number(rollout.members)}`),
     ),
     h("small", rule),
   );
 }
 
-function actions(rollout) {
-  const { state, version, plan } = rollout;
+function actions(rollout, group) {
+  const { state, version, plan, progress } = rollout;
   const run = async (verb, past, body) => {
-    await send("POST", `/rollouts/${rollout.id}/${verb}`, body);
-    changed(`${past} the rollout of ${version}.`);
+    const result = await send("POST", `/rollouts/${rollout.id}/${verb}`, body);
+    const isAtRest = verb !== "pause" && ["paused", "stopped"].includes(result.state);
+    if (verb === "resume" && isAtRest) changed(`The rollout of ${version} has stopped: ${result.note}.`);
+    else changed(`${past} the rollout of ${version}.${isAtRest ? ` It is ${result.state}.` : ""}`);
   };
   const next = plan.stages[rollout.stage + 1];
-  const isHeld = rollout.stuck > 0 || Object.values(rollout.by_variant).some((own) => own.hold);
+  const asksFor = (verb) =>
+    [progress.hint, ...progress.warnings].some((text) => text.includes(`\`rollout ${verb}`));
+  const hasMachines = version in group.versions;
   const approve = () =>
     ask({
       title: `Approve ${version} for ${rollout.group_id}?`,
@@ -266,21 +302,21 @@ function actions(rollout) {
     });
   const reset = () =>
     ask({
-      title: "Reset the rollout and continue?",
-      action: "Reset and continue",
+      title: state === "paused" ? "Reset the rollout?" : "Reset the rollout and continue?",
+      action: state === "paused" ? "Reset" : "Reset and continue",
       body: [
         h(
           "p",
           rollout.note && `It stopped because ${rollout.note}. `,
           "Failures and missing machines are counted from zero again.",
         ),
-        checkbox("retry", "Let the failed machines try again", false),
+        checkbox("retry", "Let the failed machines try again", asksFor("reset --retry")),
       ],
       submit: (form) => run("reset", "Reset", { retry: form.retry.checked }),
     });
   const advance = () =>
     ask({
-      title: `Go on to ${percent(next.percent)} of machines?`,
+      title: next ? `Go on to ${percent(next.percent)} of machines?` : "End the remaining waits?",
       action: "Next stage",
       body: h(
         "p",
@@ -306,10 +342,13 @@ function actions(rollout) {
       button("Approve", approve, "primary"),
     ["running", "finished"].includes(state) &&
       button("Pause", () => run("pause", "Paused"), state === "running" ? "primary" : ""),
-    state === "paused" && button("Resume", () => run("resume", "Resumed"), "primary"),
-    state === "stopped" && button("Reset", reset, "primary"),
-    state === "running" && isHeld && button("Reset", reset),
-    next && ["running", "paused", "superseded"].includes(state) && button("Next stage", advance),
+    state === "paused" &&
+      !rollout.note &&
+      button("Resume", () => run("resume", "Resumed"), "primary"),
+    state === "stopped" && hasMachines && goBackButton(group, version, "primary"),
+    (state === "stopped" || asksFor("reset")) && button("Reset", reset),
+    ((next && ["running", "paused", "superseded"].includes(state)) || asksFor("advance")) &&
+      button("Next stage", advance),
     (!rollout.ended_at || state === "superseded") && button("Cancel", cancel),
   ];
 }
@@ -351,13 +390,7 @@ export function failuresSection(failures, scope, current) {
         ],
         [
           "Examples",
-          (row) =>
-            row.examples
-              .slice(0, 3)
-              .map(({ id, alias }, index) => [
-                index > 0 && ", ",
-                machineLink(scope.app_id, id, alias || id.slice(0, 12)),
-              ]),
+          (row) => machineLinks(scope.app_id, row.examples.slice(0, 3)),
           "name",
         ],
         ["Machines", machines, "number"],

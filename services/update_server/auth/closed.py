@@ -1,0 +1,64 @@
+"""Which of the repository's files, and whether the reboot locks, need a machine credential.
+
+- A group that requires a credential closes the files of its channel, and all reboot locks.
+- What the server fetches with a login, it passes on only with a credential.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+
+import sqlalchemy as sa
+from sqlalchemy.ext.asyncio import AsyncConnection
+
+from services.update_server.model import OS_APP_ID
+from services.update_server.store.schema import applications, channels, groups
+
+_CHANNEL = re.compile(r"(?:targets/(?!keys/)|metadata/\d+\.(?!(?:root|snapshot|targets)\.))([^/]+)")
+
+
+@dataclass(frozen=True, slots=True)
+class Closed:
+    """What is closed to clients without a credential.
+
+    Attributes:
+        channels: the repository's channels that a group with a credential follows.
+        everything: whether the files that belong to no such channel are closed too.
+    """
+
+    locks: bool = False
+    channels: frozenset[str] = frozenset()
+    everything: bool = False
+
+    def has_file(self, name: str) -> bool:
+        """Return whether a path of the repository is closed."""
+        if self.everything:
+            return True
+        found = _CHANNEL.match(name)
+        # A channel's roles are named as in stable, stable-archive and stable-401.0.0.
+        role = found[1].removesuffix(".json") if found else ""
+        return any(role == channel or role.startswith(f"{channel}-") for channel in self.channels)
+
+
+async def load(conn: AsyncConnection, *, has_login: bool) -> Closed:
+    """Return what is closed. `has_login` says that the server needs a login for the repository."""
+    is_ours = applications.c.id == OS_APP_ID
+    if await conn.scalar(sa.select(applications.c.open_access).where(is_ours)):
+        return Closed()
+    return await _by_rule(conn, has_login=has_login)
+
+
+async def end_needless_opening(conn: AsyncConnection, *, has_login: bool) -> None:
+    """Clear `open_access` if it keeps nothing open, so that a later credential takes effect."""
+    if await _by_rule(conn, has_login=has_login) == Closed():
+        await conn.execute(applications.update().values(open_access=False))
+
+
+async def _by_rule(conn: AsyncConnection, *, has_login: bool) -> Closed:
+    of_group = (channels.c.app_id == groups.c.app_id) & (channels.c.name == groups.c.channel)
+    query = sa.select(channels.c.source, groups.c.require_credential).join(groups, of_group)
+    found = (await conn.execute(query.where(groups.c.app_id == OS_APP_ID))).all()
+    closed = frozenset(row.source for row in found if row.require_credential)
+    has_no_open_channel = bool(closed) and all(row.source in closed for row in found)
+    return Closed(bool(closed), closed, everything=has_login or has_no_open_channel)
