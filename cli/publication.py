@@ -6,8 +6,9 @@ repository. To *deliver* a change is to update them, and to check the result at 
 
 from __future__ import annotations
 
+import posixpath
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import cached_property, partial
 
@@ -43,11 +44,12 @@ class CommandRepository(Repository):
         self._undelivered.append(publication)
         return publication
 
-    def deliver(self, options: Mapping[str, object]) -> None:
+    def deliver(self, options: Mapping[str, object], needs: str = "") -> None:
         """Print the notes on the changes, update the served copies, and check the public URL.
 
         Args:
             options: the click parameters of the command, for hints.
+            needs: a folder whose files the change needs, besides those that it has written.
 
         Raises:
             StrakeError: the change is published, but machines do not get it.
@@ -60,10 +62,15 @@ class CommandRepository(Repository):
             log(note)
         if pruned := [pruning for done in publications for pruning in done.pruned]:
             log(_describe_pruning(pruned))
+        written = {path for done in publications for path in done.written}
+        own = {path.relative_to(self.store.directory).as_posix() for path in written}
+
+        def is_needed(name: str) -> bool:
+            return name in own or bool(needs and name.startswith(needs))
+
         try:
-            update_served_copies(self)
+            update_served_copies(self, is_needed=is_needed)
             if url := settings.load(self.store).public_url:
-                written = {path for done in publications for path in done.written}
                 count = public.check(self.store, url, written, log)
                 log(f"checked {counted(count, 'file')} through {url}")
             elif self.store.is_bucket:
@@ -99,6 +106,7 @@ def send_copy(
     *,
     backup: bool = False,
     checksum: bool = False,
+    is_needed: Callable[[str], bool] = lambda _: True,
     dry_run: bool = False,
 ) -> CopyReport:
     """Update a copy of the repository to `state`, with a progress bar. Raises RepositoryError.
@@ -117,6 +125,7 @@ def send_copy(
             # For index.html and security.txt, the text that shows that we have generated the file.
             # If the destination's file lacks that text, its owner wrote it, and it is not replaced.
             marks={FRONT: GENERATOR, security_txt.PATH: security_txt.MARK},
+            is_needed=is_needed,
             dry_run=dry_run,
             on_total=bar.set_total,
             progress=bar.advance,
@@ -124,9 +133,15 @@ def send_copy(
 
 
 def update_served_copies(
-    repository: Repository, *, checksum: bool = False
+    repository: Repository,
+    *,
+    checksum: bool = False,
+    is_needed: Callable[[str], bool] = lambda _: True,
 ) -> dict[str, CopyReport]:
     """Update every served copy that can be reached, and return a report for each address.
+
+    All copies first get the change with the files that it needs. Only then are the files sent that
+    earlier transfers have failed to send, and a failure of that is a warning.
 
     Raises:
         RefusedError: nothing was sent, because the repository has moved since its served copies
@@ -144,7 +159,7 @@ def update_served_copies(
     reports, failures = {}, {}
     for address in copies.versions:
         try:
-            send = partial(send_copy, store, checksum=checksum)
+            send = partial(send_copy, store, checksum=checksum, is_needed=is_needed)
             reports[address] = report = served.update(repository, address, send)
         except (StrakeError, OSError) as error:
             failures[address] = error
@@ -152,6 +167,11 @@ def update_served_copies(
         log(f"updated {address}")
         if report.damaged:
             log(f"warning: {store.directory / report.damaged[0]} is damaged, and was not sent")
+    for address in (address for address, report in reports.items() if report.deferred):
+        try:
+            served.update(repository, address, partial(send_copy, store))
+        except (StrakeError, OSError) as error:
+            log(_describe_lack(address, reports[address].deferred, error))
     if failures:
         raise _behind(failures)
     return reports
@@ -196,6 +216,16 @@ def _behind(failures: Mapping[str, StrakeError | OSError]) -> RepositoryError:
             return RepositoryError(message, error.advice, command=error.command)
     hint = "the next change or refresh catches up; to do it sooner, correct the cause and run"
     return RepositoryError(message, hint, command="./strake repository copy")
+
+
+def _describe_lack(address: str, names: Sequence[str], error: StrakeError | OSError) -> str:
+    """Warn of a copy that has the newest metadata, but not all files."""
+    folders = sorted({posixpath.dirname(name).removeprefix("targets/") for name in names})
+    return (
+        f"warning: {address} has this change, but its machines cannot download"
+        f" {', '.join(folders)}: {error.message if isinstance(error, StrakeError) else error}\n"
+        "hint: correct that and run ./strake repository copy, or withdraw the release"
+    )
 
 
 def _describe_pruning(pruned: Sequence[Pruning]) -> str:

@@ -48,7 +48,7 @@ _KEY = StringFormat(_FILE, f"a file such as {DIRECTORY}/acme.asc")
 _MACHINE_FILE = StringFormat(
     r"/(?!.*\.\.)[\w.+@*/-]*[\w*]", "an absolute path, in which * matches any text"
 )
-_COMMAND = StringFormat(r"[^\x00-\x1f]*\S[^\x00-\x1f]*", "one line of shell commands")
+_COMMAND = StringFormat(r"(?=.*\S)[^\x00-\x1f]+", "one line of shell commands")
 _UNIT = StringFormat(r"[\w:.@-]+\.(service|socket|target)", "a unit such as acme.service")
 
 
@@ -112,7 +112,7 @@ def read_archives(top: Table) -> tuple[AptArchive, ...]:
 
 def read_first_boot(top: Table) -> tuple[FirstBoot, ...]:
     """Return the `[[first_boot]]` tables."""
-    found: list[FirstBoot] = []
+    found: dict[str, FirstBoot] = {}
     for row in top.table_array("first_boot", "name"):
         rule = FirstBoot(
             name=row.string("name", _NAME),
@@ -120,14 +120,14 @@ def read_first_boot(top: Table) -> tuple[FirstBoot, ...]:
             command=row.string("command", _COMMAND, ""),
             before=row.strings("before", _UNIT, ()),
         )
-        if any(rule.name == other.name for other in found):
+        if rule.name in found:
             row.fail("another table has the same name")
         if not rule.files:
             row.fail("files is empty", "list the files that each machine makes")
         if rule.before and not rule.command:
             row.fail("before has no effect without command")
-        found.append(rule)
-    return tuple(found)
+        found[rule.name] = rule
+    return tuple(found.values())
 
 
 def read_removed(table: Table) -> Removed:

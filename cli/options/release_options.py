@@ -31,6 +31,8 @@ from release.repository.bucket import BucketError, is_bucket, path_at
 from release.repository.publisher import PublishingCheckout
 from release.rules.requests import ReleaseFacts
 from release.signing.keys import KeyDirectory
+from release.signing.keys.setup import PRIVATE
+from release.source_tree import clean_guard
 from release.workflows.comparison.fallback import facts_in_emergency
 from release.workflows.hotfix.checkout import Checkout
 from release.workflows.qualify.definitions import checkout_gates
@@ -182,7 +184,9 @@ def brand_dir(brand: str) -> Path:
 
 def open_keys(given: Path | None, brand: str) -> KeyDirectory:
     """Open the key directory. Passphrases and PINs are prompted for on the terminal."""
-    return KeyDirectory(keys_dir(given, brand), prompt_secret)
+    directory = keys_dir(given, brand)
+    clean_guard.protect(directory / PRIVATE)
+    return KeyDirectory(directory, prompt_secret)
 
 
 def open_repository(repository: Path | None, keys: Path | None, brand: str) -> CommandRepository:
@@ -216,6 +220,8 @@ def _with_keys(directory: Path, keys: Path | None, brand: str) -> CommandReposit
     def on_publish(state: State) -> None:
         """Note the new state on this host, so that an old copy is recognised, and write pages."""
         last_seen.remember(store, state)
+        if not store.is_bucket:
+            clean_guard.protect(directory)
         write_pages(state)
 
     def facts(channel: str, offer: Offer) -> ReleaseFacts:

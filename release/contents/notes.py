@@ -22,7 +22,7 @@ from release.source_tree.git import Change, WorkTree, reverts
 from release.source_tree.versions import FILE
 from services.lib.release.debian_version import compare
 from services.lib.release.version import Version, VersionError, parse_version_file
-from services.lib.text.controls import replace_unprintable
+from services.lib.text.controls import blank_controls
 from tools.brand import Brand
 from tools.debian import lock
 
@@ -88,7 +88,7 @@ def notes(tree: WorkTree, brand: Brand, version: Version) -> str:
     """Return the release notes for the checked-out version. Raises GitError, LockError."""
     tree.require_full_history()
     start, since = previous_cut(tree, brand, version)
-    changes = source_changes(tree, brand, start, "HEAD")
+    changes = source_changes(tree, brand, start, "HEAD", (since, version))
     parts = [f"# {escape(brand.pretty_name(version))}", changes.text]
     if since:
         parts += [f"Changes from {since} to {version}.", sections_as_markdown(changes.sections())]
@@ -97,14 +97,18 @@ def notes(tree: WorkTree, brand: Brand, version: Version) -> str:
     return "\n\n".join(filter(None, parts)) + "\n"
 
 
-def source_changes(tree: WorkTree, brand: Brand, start: str, end: str) -> SourceChanges:
+def source_changes(
+    tree: WorkTree, brand: Brand, start: str, end: str, versions: tuple[Version | None, Version]
+) -> SourceChanges:
     """Return the changes from the commit `start` to the commit `end`. Raises GitError, LockError.
 
-    For a first release, `start` is "", and the result has only the engineers' text.
+    `versions` are those of the two commits. For a first release, `start` is "", and the result has
+    only the engineers' text.
     """
+    text = written_text(tree, brand, start, end, versions)
     if not start:
-        return SourceChanges(written_notes.new_text("", [_written(tree, brand, end)]))
-    commits = tree.changes(f"{start}..{end}")
+        return SourceChanges(text)
+    commits = _with_merges(tree, brand, tree.changes(f"{start}..{end}", merges=True))
     # If `start` is a hotfix, it has cherry-picks of some of these commits, which are then not new.
     # A cherry-pick has the same author date and subject as its original.
     cherry_picked = {
@@ -121,7 +125,7 @@ def source_changes(tree: WorkTree, brand: Brand, start: str, end: str) -> Source
     )
     packages = list(_package_changes(tree, brand, start, end))
     return SourceChanges(
-        _new_text(tree, brand, start, end, commits),
+        text,
         subjects,
         tuple(change for change, is_fix in packages if not is_fix),
         tuple(change for change, is_fix in packages if is_fix),
@@ -132,8 +136,7 @@ def _concerns_users(commit: Change, brand: Brand) -> bool:
     """Return whether a commit's subject belongs in a brand's release notes.
 
     Left out are the commits that the release tools make, such as cuts and package updates, and the
-    commits that change only other brands or the brand's `release-notes.md`. An empty commit is
-    listed.
+    commits that change only other brands or the brand's notes. An empty commit is listed.
     """
     if _TOOL_SUBJECT.fullmatch(commit.subject):
         return False
@@ -142,42 +145,99 @@ def _concerns_users(commit: Change, brand: Brand) -> bool:
     if commit.subject.startswith("Update ") and all(map(_BUMPED.fullmatch, commit.paths)):
         return False
     own = BRANDS / brand.directory.name
-    paths = (path for path in map(Path, commit.paths) if path != own / written_notes.FILE)
+    paths = map(
+        Path, set(commit.paths) - {(own / path).as_posix() for path in _notes_in(commit, brand)}
+    )
     return any(path.is_relative_to(own) or not path.is_relative_to(BRANDS) for path in paths)
 
 
-def _new_text(tree: WorkTree, brand: Brand, start: str, end: str, commits: Sequence[Change]) -> str:
-    """Return what `release-notes.md` has gained in any of the releases after `start`.
+def _with_merges(tree: WorkTree, brand: Brand, commits: Sequence[Change]) -> list[Change]:
+    """Put each merge that has a title in the place of the commits that it brought in.
 
-    A channel may skip releases, and go from 400.0.0 to 402.0.0. Its notes then also need the text
-    that only 401.0.0 had. So the file is read at every cut among `commits`, and at `end`. The edits
-    in between show which of that text was later reworded or taken back.
+    A merge of the base, which does not have the brand, leaves its commits listed.
     """
-    file = (BRANDS / brand.directory.name / written_notes.FILE).as_posix()
-    edits = [
-        written_notes.NotesEdit(
-            _written(tree, brand, f"{commit.id}^"),
-            _written(tree, brand, commit.id),
-            is_revert="This reverts commit" in commit.message,
-        )
-        for commit in reversed(commits)
-        if file in commit.paths
-    ]
-    if not edits:
-        return ""
-    # `FILE` is the version file, so a commit that changes it is a cut.
-    released = [commit.id for commit in reversed(commits) if FILE.as_posix() in commit.paths]
-    versions = [_written(tree, brand, commit) for commit in (*released, end)]
-    return written_notes.new_text(_written(tree, brand, start), versions, edits)
+    by_id = {commit.id: commit for commit in commits}
+    merged: set[str] = set()
+    listed = []
+    for commit in commits:
+        if commit.id in merged:
+            continue
+        if len(commit.parents) < 2:
+            listed.append(commit)
+            continue
+        title = _title_of_merge(commit)
+        if title and tree.has_path(commit.parents[1], BRANDS / brand.directory.name):
+            own = {
+                change.id
+                for change in tree.changes(f"{commit.parents[0]}..{commit.id}", merges=True)
+            }
+            merged |= own
+            paths = {path for name in own & by_id.keys() for path in by_id[name].paths}
+            body = commit.message.partition("\n")[2]
+            listed.append(replace(commit, message=f"{title}\n{body}", paths=tuple(paths)))
+    return listed
 
 
-def _written(tree: WorkTree, brand: Brand, commit: str) -> str:
-    """Return the text of the brand's `release-notes.md` at a commit, or ""."""
-    path = BRANDS / brand.directory.name / written_notes.FILE
-    if not tree.has_path(commit, path):
-        return ""
-    data = tree.read_object("blob", f"{commit}:{path.as_posix()}")
-    return data[: written_notes.MAX_BYTES].decode("utf-8", "replace")
+def _title_of_merge(merge: Change) -> str:
+    """Return what a merge is about, or "" if it has only the message that git proposes."""
+    if not merge.subject.startswith("Merge "):
+        return merge.subject
+    # GitHub and GitLab put the title of the request into the first line of the body.
+    is_request = (
+        merge.subject.startswith("Merge pull request") or "See merge request" in merge.message
+    )
+    body = merge.message.partition("\n")[2].strip()
+    return body.partition("\n")[0] if is_request else ""
+
+
+def written_text(
+    tree: WorkTree, brand: Brand, start: str, end: str, versions: tuple[Version | None, Version]
+) -> str:
+    """Return the engineers' notes of the releases after `start`, up to `end`. Raises GitError.
+
+    The notes have the corrections that HEAD has made since `end`.
+    """
+    commits = tree.changes(f"{start}..{end}") if start else ()
+    released = [written_files(tree, brand, commit) for commit in (*_cuts_among(commits), end)]
+    afterwards = tree.changes(f"{end}..HEAD")
+    later = []
+    if corrected := {path for commit in afterwards for path in _notes_in(commit, brand)}:
+        # HEAD may be on another branch, where the other files are older than in the release.
+        kept = {path: text for path, text in released[-1].items() if path not in corrected}
+        for commit in (*_cuts_among(afterwards), "HEAD"):
+            files = written_files(tree, brand, commit)
+            later.append(kept | {path: files[path] for path in corrected & files.keys()})
+    reverted = {
+        path
+        for commit in (*commits, *afterwards)
+        if "This reverts commit" in commit.message
+        for path in _notes_in(commit, brand)
+    }
+    known = written_files(tree, brand, start) if start else {}
+    return written_notes.new_text(known, released, later, versions, reverted)
+
+
+def _cuts_among(commits: Sequence[Change]) -> list[str]:
+    """Return the IDs of the commits that change the version file, oldest first."""
+    return [commit.id for commit in reversed(commits) if FILE.as_posix() in commit.paths]
+
+
+def _notes_in(commit: Change, brand: Brand) -> list[str]:
+    """Return the files of notes that a commit changes, by their paths in the brand's directory."""
+    own = f"{(BRANDS / brand.directory.name).as_posix()}/"
+    paths = (path.removeprefix(own) for path in commit.paths if path.startswith(own))
+    return list(filter(written_notes.is_note, paths))
+
+
+def written_files(tree: WorkTree, brand: Brand, commit: str) -> written_notes.Files:
+    """Return the brand's files of notes at a commit. Raises GitError."""
+    own = BRANDS / brand.directory.name
+    found = tree.read_files(commit, own / written_notes.DIRECTORY, own / written_notes.SINGLE_FILE)
+    return {
+        name: written_notes.publishable(data[: written_notes.MAX_BYTES].decode("utf-8", "replace"))
+        for path, data in found.items()
+        if written_notes.is_note(name := path.relative_to(own).as_posix())
+    }
 
 
 def _package_changes(
@@ -225,7 +285,7 @@ def _without_base_brand(subject: str, brand: Brand) -> str:
             return brand.name
         return "…" if any(part in word for part in banned) else match[0]
 
-    text = re.sub(r"\w+", shown, replace_unprintable(subject))
+    text = re.sub(r"\w+", shown, blank_controls(written_notes.publishable(subject)))
     for phrase in banned:  # A banned phrase of several words was not matched above.
         text = re.sub(re.escape(phrase), "…", text, flags=re.IGNORECASE)
     return text

@@ -1,171 +1,163 @@
-"""The text that engineers write for the release notes, in a brand's `release-notes.md`.
+"""The notes that engineers write: one file for each, in a brand's directory `release-notes`.
 
-The file has no markers for versions. A release's text is what the file has gained since the
-previous release, in blocks: paragraphs, list items, and fenced code.
+A channel gets, whole, the notes that its previous release lacked. An edit of a file corrects its
+note, and a new file is a new note. Deleting a file after a cut only tidies up: a channel that
+skipped that release still gets the note, unless a revert deleted it.
 
-A channel may skip releases, so its notes also collect the blocks of the releases that it skipped:
-
-- If a commit removes a block and adds a similar one, that is a correction. The notes have only the
-  last wording.
-- If a revert removes a block, the notes leave the block out.
-- If any other commit removes a block that was released, the notes still have the block.
-
-For example, the file gets "Open port 9200 first." for one alpha, has 9201 instead for the second,
-and is emptied for the third. A channel that gets only the third is told to open port 9201.
+A file whose name starts with a version, such as `401.0.0-known-issue.md`, belongs to that release,
+even if it was written after the cut.
 """
 
 from __future__ import annotations
 
 import re
-from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
-from difflib import get_close_matches
-from itertools import pairwise
 from pathlib import Path
 
 from release.errors import ReleaseError
+from services.lib.release.version import Version, VersionError, parse_version
 from services.lib.text import textfile
-from services.lib.text.controls import drop_unprintable
+from services.lib.text.controls import blank_controls
 
-FILE = "release-notes.md"
-MAX_BYTES = 1 << 18
+DIRECTORY = "release-notes"
+SINGLE_FILE = "release-notes.md"
+"""Where the releases up to base 2027-01-05 have their text. What a cut adds to it is one note."""
+MAX_BYTES = 1 << 20
 
-_ITEM = re.compile(r"([-*+]|\d+[.)]) ")
-_FENCE = re.compile(r" {0,3}(```|~~~)")
-_CORRECTION = 0.8
-"""How similar a block must be to one that it replaces, to count as its correction."""
+_COLOUR = re.compile(r"\x1b\[[0-?]*[ -/]*[@-~]")
+_FENCE = re.compile(r"\s*(`{3,}(?!.*`)|~{3,})(.*)")
+_CODE_SPAN = re.compile(r"`[^`]*`")
+_VERSION = re.compile(rf"{DIRECTORY}/(\d+\.\d+\.\d+)(?!\d)")
 
-
-@dataclass(frozen=True, slots=True)
-class NotesEdit:
-    """The file's text before and after one commit."""
-
-    before: str
-    after: str
-    is_revert: bool = False
+Files = Mapping[str, str]
+"""The text of each file of notes at one commit, by its path in the brand's directory."""
 
 
-def require_readable(brand: Path) -> None:
-    """Raise ReleaseError if the file in a brand's directory is not text, or too large."""
-    path = brand / FILE
-    if path.is_symlink() or (path.exists() and not path.is_file()):
-        raise ReleaseError(f"{path} is not a regular file", "write the text into the file itself")
-    if not path.exists():
-        return
-    if path.stat().st_size > MAX_BYTES:
-        raise ReleaseError(
-            f"{path} is larger than 256 KiB", "remove the text that has been released"
-        )
-    textfile.read(path, ReleaseError)
+@dataclass(slots=True)
+class _Note:
+    path: str
+    text: str
+    is_deleted: bool = False
 
 
-def blocks(text: str) -> list[str]:
-    """Split Markdown into its blocks."""
-    found: list[list[str]] = [[]]
-    is_code = False
-    for raw in textfile.normalize(text).split("\n"):
-        line = drop_unprintable(raw.expandtabs(4).replace("\xa0", " ")).rstrip()
-        if not is_code and (not line or _ITEM.match(line)):
-            found.append([])
-        if line or is_code:
-            found[-1].append(line)
-        if _FENCE.match(line):
-            is_code = not is_code
-    return ["\n".join(lines).rstrip() for lines in found if lines]
+def is_note(path: str) -> bool:
+    """Return whether a path in a brand's directory is a file of notes."""
+    return path == SINGLE_FILE or (path.startswith(f"{DIRECTORY}/") and "/." not in path)
 
 
-def new_text(known: str, versions: Sequence[str], edits: Iterable[NotesEdit] = ()) -> str:
-    """Return the text that a channel's machines have not been told yet.
+def publishable(text: str) -> str:
+    """Return text as it is published: without colour codes and control characters."""
+    lines = _COLOUR.sub("", textfile.normalize(text)).split("\n")
+    return "\n".join("\t".join(map(blank_controls, line.split("\t"))) for line in lines).strip("\n")
 
-    The result has the blocks that only the skipped releases had, and then those of the new release.
+
+def require_publishable(brand: Path) -> None:
+    """Raise ReleaseError if a note in a brand's directory cannot be published as it is."""
+    total = 0
+    for path in (brand / SINGLE_FILE, brand / DIRECTORY, *sorted((brand / DIRECTORY).rglob("*"))):
+        if path.is_symlink():
+            raise ReleaseError(f"{path} is a link", "write the text into the file itself")
+        if path == brand / DIRECTORY and path.is_file():
+            raise ReleaseError(f"{path} is not a directory", "put a file for each note into it")
+        if not (path.is_file() and is_note(path.relative_to(brand).as_posix())):
+            continue
+        total += path.stat().st_size
+        if total > MAX_BYTES:
+            raise ReleaseError(
+                f"the release notes are larger than 1 MiB with {path}",
+                "delete the notes that have been released",
+            )
+        if problem := markdown_problem(textfile.read(path, ReleaseError)):
+            raise ReleaseError(f"{path} has {problem}", "correct that, and commit the file")
+
+
+def markdown_problem(text: str) -> str:
+    """Return what would be published by mistake, or would swallow the text that follows, or ""."""
+    fence = ""
+    for line in text.split("\n"):
+        marker = _FENCE.fullmatch(line)
+        if fence:
+            if marker and marker[1].startswith(fence) and not marker[2].strip():
+                fence = ""
+        elif marker:
+            fence = marker[1]
+        elif "<!--" in _CODE_SPAN.sub("", line):
+            return "a comment, which the download pages would show"
+    return "a code block without an end" if fence else ""
+
+
+def added_part(before: str, after: str) -> str:
+    """Return what was written above or below a text, or all of `after` if it changed otherwise."""
+    if not before or not after:
+        return after
+    above, found, below = f"\n{after}\n".partition(f"\n{before}\n")
+    return f"{above.strip()}\n\n{below.strip()}".strip() if found else after
+
+
+def new_text(
+    known: Files,
+    released: Sequence[Files],
+    later: Sequence[Files],
+    versions: tuple[Version | None, Version],
+    reverted: Collection[str] = (),
+) -> str:
+    """Return the notes that a channel's machines have not had yet, oldest first.
 
     Args:
-        known: the file's text in the release that the channel has.
-        versions: the file's text in each later release, oldest first. The last is the new release.
-        edits: the commits since `known`, oldest first.
+        known: the files of the release that the channel has.
+        released: the files of each release after that one. The last is the new release.
+        later: the files at the commits after the new release, which may have corrections.
+        versions: the version that the channel has, if any, and the new one.
+        reverted: the paths that a revert has changed.
     """
-    old = blocks(known)
-    *gained_earlier, gained_now = (_gained(text, old) for text in versions)
-    skipped = [block for gained in gained_earlier for block in gained]
-    return _joined([*_without(_last_wordings(skipped, edits, old), gained_now), *gained_now])
+    current = {path: _Note(path, text) for path, text in known.items()}
+    notes: list[_Note] = []
+    for files in released:
+        notes += _follow(current, files)
+    for files in later:
+        _follow(current, files)
+    since, version = versions
+    texts = [
+        note.text
+        for note in notes
+        if not (note.is_deleted and note.path in reverted)
+        # A hotfix may have had the note before the main branch was cut.
+        if note.text != known.get(note.path) and not _version_of(note.path)
+    ]
+    named = {path: text for files in (*released, *later) for path, text in files.items()}
+    for path, text in sorted(named.items()):
+        own = _version_of(path)
+        is_reverted = path in reverted and path not in current
+        if own and own <= version and (since is None or own > since) and not is_reverted:
+            texts.append(text)
+    return "\n\n".join(filter(str.strip, dict.fromkeys(texts)))
 
 
-def _last_wordings(
-    skipped: Sequence[str], edits: Iterable[NotesEdit], old: Sequence[str]
-) -> list[str]:
-    """Follow the blocks of the skipped releases through the commits, and return them as they end.
-
-    A block that was corrected has its last wording, and one that was reverted is left out. If a
-    later commit adds the reverted block again as it was released, the block is back.
-    """
-    # The latest wording of each block, by its released wording. "" means that it is dropped.
-    wordings = {block: block for block in skipped}
-    for edit in edits:
-        changed = _changed_wordings(edit, old)
-        wordings = {
-            released: changed.get(released) or changed.get(latest, latest)
-            for released, latest in wordings.items()
-        }
-    return list(dict.fromkeys(filter(None, wordings.values())))
-
-
-def _gained(text: str, old: Sequence[str]) -> list[str]:
-    """Return the blocks of `text` that are not among the `old` blocks."""
-    return [_new_part(block, old) for block in _without(blocks(text), old)]
-
-
-def _changed_wordings(edit: NotesEdit, old: Sequence[str]) -> dict[str, str]:
-    """Map each block that a commit adds, corrects or reverts to its wording after the commit.
-
-    `old` are the blocks that the channel's machines have already been told. A block maps to "" if
-    the notes must drop it: the commit reverts it, or corrects it to one of the `old` blocks. A
-    block that is simply removed is not in the result, and so stays in the notes.
-    """
-    before = [_new_part(block, old) for block in blocks(edit.before)]
-    after = [_new_part(block, old) for block in blocks(edit.after)]
-    removed, added = _without(before, after), _without(after, before)
-    wordings = {block: block for block in added}
-    if edit.is_revert:
-        wordings |= dict.fromkeys(removed, "")
-    for new in added:
-        # A new block corrects the removed blocks that it contains, or else the most similar one.
-        extended = [block for block in removed if block in new]
-        edited = extended or get_close_matches(new, removed, n=1, cutoff=_CORRECTION)
-        wordings |= dict.fromkeys(edited, "" if new in old else new)
-        removed = _without(removed, edited)
-    return wordings
-
-
-def _without(listed: Sequence[str], others: Iterable[str]) -> list[str]:
-    """Return `listed` minus `others`, counting repeats: [a, a, b] without [a] is [a, b]."""
-    left = Counter(others)
-    kept = []
-    for block in listed:
-        if left[block] > 0:
-            left[block] -= 1
+def _follow(current: dict[str, _Note], files: Files) -> list[_Note]:
+    """Bring the notes, by their paths, up to the next commit's files. Return the new notes."""
+    deleted = [current.pop(path) for path in sorted(current.keys() - files.keys())]
+    renamed = {note.text: note for note in deleted}
+    for note in deleted:
+        note.is_deleted = True
+    new = []
+    for path, text in sorted(files.items()):
+        if path == SINGLE_FILE:
+            new.append(_Note(path, added_part(current[path].text if path in current else "", text)))
+            current[path] = _Note(path, text)
+        elif path in current:
+            current[path].text = text
+        elif text in renamed:
+            current[path] = renamed[text]
+            current[path].is_deleted = False
         else:
-            kept.append(block)
-    return kept
+            current[path] = _Note(path, text)
+            new.append(current[path])
+    return new
 
 
-def _new_part(block: str, old: Sequence[str]) -> str:
-    """Return a block without the lines of an `old` block at its start or its end.
-
-    Someone may write "Reboot twice." directly below the old paragraph "Open port 9200.", without an
-    empty line. The two lines are then one block, but only "Reboot twice." is new. Fenced code is
-    never cut.
-    """
-    for known in old:
-        if not _FENCE.match(block):
-            block = block.removeprefix(f"{known}\n").removesuffix(f"\n{known}")
-    return block
-
-
-def _joined(listed: Sequence[str]) -> str:
-    """Join blocks with an empty line between them, but keep consecutive list items together."""
-    text = ""
-    for previous, block in pairwise(["", *listed]):
-        is_same_list = _ITEM.match(previous) and _ITEM.match(block)
-        text += f"\n{block}" if is_same_list else f"\n\n{block}"
-    return text.lstrip("\n")
+def _version_of(path: str) -> Version | None:
+    try:
+        return parse_version(match[1]) if (match := _VERSION.match(path)) else None
+    except VersionError:
+        return None

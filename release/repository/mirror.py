@@ -5,7 +5,11 @@
 3. The timestamp is replaced, which makes the new state visible to machines.
 4. The files that the source no longer has are removed.
 
-A file is *live* if clients can reach it from the current timestamp.
+A file is *live* if clients can reach it from the current timestamp. A copy that machines read gets
+no other target, except for the descriptions of withdrawn releases.
+
+One exception to that order lets a pause pass a large release that an earlier transfer has failed to
+send: the caller can defer the files that its own change does not need.
 
 The copy is refused if the destination has something that the source lacks: another repository, a
 newer state of this one, newer keys, or a statement.
@@ -24,13 +28,13 @@ import shlex
 import tarfile
 import tempfile
 import time
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence, Set
-from contextlib import ExitStack
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence, Set
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass, replace
 from pathlib import Path
 
-from release.errors import RefusedError
-from release.repository import settings
+from release.errors import RefusedError, RepositoryError
+from release.repository import settings, withdrawn
 from release.repository.bucket import BucketPath, contents
 from release.repository.bucket.contents import Progress
 from release.repository.bucket.headers import digest_in
@@ -51,6 +55,7 @@ TIMESTAMP_PATH = f"metadata/{TIMESTAMP}"
 
 _STAGE = ".incoming-"
 _IMMUTABLE = ("targets/", PACKAGE_ARCHIVE)
+_TAKE_BACK_TIMEOUT_S = 45
 _LARGE = 1 << 20
 _DISPOSABLE = re.compile(
     r"targets/.+/[0-9a-f]{64}\.[^/]+"
@@ -67,12 +72,14 @@ class CopyReport:
 
     Attributes:
         damaged: the files that were left alone, because the source's are damaged or missing.
+        deferred: the files that the copy still lacks, because the caller did not need them yet.
     """
 
     sent: int
     size: int
     removed: int
     damaged: tuple[str, ...]
+    deferred: tuple[str, ...] = ()
 
 
 def copy_repository(
@@ -84,6 +91,7 @@ def copy_repository(
     checksum: bool = False,
     merge: bool = False,
     marks: Mapping[str, str] | None = None,
+    is_needed: Callable[[str], bool] = lambda _: True,
     dry_run: bool = False,
     on_total: Progress = lambda _: None,
     progress: Progress = lambda _: None,
@@ -103,6 +111,7 @@ def copy_repository(
         marks: for the path of each generated web page, a text that such a page contains. If the
             destination's index.html lacks that text, the server's owner has written it, and the
             generated index.html does not replace it.
+        is_needed: says which of the missing targets and sources must be sent now.
 
     Raises:
         RefusedError: the destination has another repository, or a later state of this one.
@@ -116,11 +125,21 @@ def copy_repository(
     # A live file that is missing in the source is an error, unless the destination has that file.
     # In a restore, it is never an error, because the caller repairs such files afterwards.
     dispensable = live if merge else present
-    wanted = {
-        name: size
-        for name, size in files_to_copy(source, state, dispensable).items()
-        if whole or not name.startswith(PACKAGE_ARCHIVE)
-    }
+    wanted = files_to_copy(source, state, dispensable)
+    remains = [] if whole or merge else _remains(source, wanted, present)
+    present = {name: size for name, size in present.items() if name not in remains}
+    if not whole:
+        gone = withdrawn.folders(state)
+        # A file that is no longer live stays in a copy that has it, for the grace period.
+        wanted = {
+            name: size
+            for name, size in wanted.items()
+            if not name.startswith(PACKAGE_ARCHIVE)
+            if not name.startswith("targets/")
+            or name in live
+            or name in present
+            or withdrawn.is_kept(name, gone)
+        }
     if whole and (source.directory / settings.FILE).is_file():
         wanted[settings.FILE] = (source.directory / settings.FILE).stat().st_size
     old_timestamp = require_successor(source, state, destination, present)
@@ -139,21 +158,59 @@ def copy_repository(
         if name in live or not name.startswith("targets/"):
             damaged.add(name)
         del to_send[name]
+    deferred = [
+        name
+        for name, size in to_send.items()
+        if _is_immutable(name, size) and name not in present and not is_needed(name)
+    ]
+    for name in deferred:
+        del to_send[name]
     obsolete = sorted(filter(_DISPOSABLE.fullmatch, present.keys() - wanted.keys() - live))
     # Nothing is removed from a destination that has no timestamp yet.
     obsolete = [name for name in obsolete if old_timestamp and name != TIMESTAMP_PATH]
     if not dry_run:
         on_total(sum(to_send.values()))
         stage = f"{_STAGE}{secrets.token_hex(4)}"
-        with destination.receiving() as archive:
-            _add_bytes(archive, COPY, b"A copy. To publish here, run `repository restore`.\n")
-            staged = _send(archive, source, to_send, unchanged, stage, progress)
-            _add_bytes(archive, f"{stage}/{TIMESTAMP_PATH}", encode(state.timestamp))
-            _add_bytes(
-                archive, f"{stage}/.commit", _commit_script(stage, old_timestamp, staged, obsolete)
+        if remains:
+            destination.remove(remains)
+        try:
+            with destination.receiving() as archive:
+                _add_bytes(archive, COPY, b"A copy. To publish here, run `repository restore`.\n")
+                staged = _send(archive, source, to_send, unchanged, stage, progress)
+                _add_bytes(archive, f"{stage}/{TIMESTAMP_PATH}", encode(state.timestamp))
+                script = _commit_script(stage, old_timestamp, staged, obsolete)
+                _add_bytes(archive, f"{stage}/.commit", script)
+        except RepositoryError:
+            # A backup or a restore keeps what has arrived, and its next attempt goes on from there.
+            new = [] if whole or merge else [name for name in to_send if name not in present]
+            _take_back(
+                destination, old_timestamp, stage, [n for n in new if _is_immutable(n, to_send[n])]
             )
+            raise
         destination.run(f"sh -e {stage}/.commit")
-    return CopyReport(len(to_send), sum(to_send.values()), len(obsolete), tuple(sorted(damaged)))
+    size = sum(to_send.values())
+    return CopyReport(len(to_send), size, len(obsolete), tuple(sorted(damaged)), tuple(deferred))
+
+
+def _remains(source: Store, sizes: Mapping[str, int], present: Mapping[str, int]) -> list[str]:
+    """Return the targets that an interrupted transfer has left incomplete in the destination."""
+    return [
+        name
+        for name, size in present.items()
+        if name.startswith("targets/") and size < sizes.get(name, 0)
+        if is_intact(source.directory, name)
+    ]
+
+
+def _take_back(
+    destination: ShellDirectory, old_timestamp: bytes, stage: str, names: Sequence[str]
+) -> None:
+    """Remove what a failed transfer has written, if the destination can still be reached."""
+    destination = replace(destination, timeout_s=_TAKE_BACK_TIMEOUT_S)
+    with suppress(RepositoryError):
+        timestamp = destination.run(f"rm -rf {stage}; cat {TIMESTAMP_PATH} 2>/dev/null || :")
+        if timestamp == old_timestamp:  # Otherwise, another publisher's state may need the files.
+            destination.remove(names)
 
 
 def _damaged_to_skip(

@@ -13,7 +13,7 @@ import datetime
 from collections.abc import Callable, Collection
 
 from release.manifest import Policy
-from release.repository.channel_notes import NOTES, recorded_notes
+from release.repository.channel_notes import NOTES, ChannelNotes, recorded_notes
 from release.repository.edit import Edit
 from release.repository.releases import Examine
 from release.repository.repository import Repository, retried
@@ -37,11 +37,15 @@ from services.lib.trust.layout import (
 
 @retried
 def submit(
-    repository: Repository, request: Callable[[State], ChangeRequest], now: datetime.datetime
+    repository: Repository,
+    request: Callable[[State], ChangeRequest],
+    now: datetime.datetime,
+    also: Callable[[Edit], None] = lambda _: None,
 ) -> ApprovedChange:
     """Publish a change that moves no files. In a dry run, only decide it.
 
-    `request` builds the request from the current metadata. Raises ReleaseError.
+    `request` builds the request from the current metadata, and `also` makes a further edit that the
+    rules do not judge. Raises ReleaseError.
     """
     if repository.dry_run and (state := repository.state()):
         return repository.preview(state, request(state), now)
@@ -51,6 +55,7 @@ def submit(
         approved = repository.change(edit, request(edit.state), now)
         for name in approved.channels:
             _pass_on_notes(edit, before.channel(name), approved.state.channel(name))
+        also(edit)
         repository.publish(edit)
     return approved
 
@@ -71,9 +76,13 @@ def _pass_on_notes(edit: Edit, before: ChannelState, after: ChannelState) -> Non
             # A release's notes are a list, newest first. Each covers the changes `since` a version.
             begins_at_withdrawn = own and own[-1].since == str(version)
             if skipped and begins_at_withdrawn:
-                role = copy.deepcopy(edit.state.roles[name].signed)
-                role.unrecognized_fields[NOTES] = [notes.as_json() for notes in (*own, *skipped)]
-                edit.set(name, role)
+                _set_notes(edit, name, (*own, *skipped))
+
+
+def _set_notes(edit: Edit, name: str, listed: Collection[ChannelNotes]) -> None:
+    role = copy.deepcopy(edit.state.roles[name].signed)
+    role.unrecognized_fields[NOTES] = [notes.as_json() for notes in listed]
+    edit.set(name, role)
 
 
 def roll_out(
@@ -86,11 +95,12 @@ def roll_out(
     *,
     examine: Examine = lambda _: ReleaseFacts(),
     waiver: Waiver = NO_WAIVER,
+    correct: Callable[[State, ChannelNotes], ChannelNotes] = lambda _, notes: notes,
 ) -> ApprovedChange:
     """Change the rollout percentage or the barrier of a release. Its files do not change.
 
     `rollout` and `barrier` are None if the user gave none. `examine` supplies the release's test
-    results, and `waiver` has the user's waivers.
+    results, `waiver` has the user's waivers, and `correct` brings the channel's notes up to date.
 
     Raises:
         RepositoryError: the channel does not contain the version, or its rules refuse.
@@ -106,7 +116,14 @@ def roll_out(
         facts = ReleaseFacts() if rollout == 0 or is_lower else examine(state)
         return SetRollout(channel, version, Policy(barrier, rollout), facts, waiver)
 
-    return submit(repository, request, now)
+    def correct_notes(edit: Edit) -> None:
+        name = release_role(channel, version)
+        recorded = recorded_notes(edit.state.roles[name].signed)
+        corrected = tuple(correct(edit.state, notes) for notes in recorded)
+        if corrected != recorded:
+            _set_notes(edit, name, corrected)
+
+    return submit(repository, request, now, correct_notes)
 
 
 def withdraw(

@@ -90,7 +90,7 @@ def address_of(text: str, base: Path) -> str:
             "the address of a served copy must not contain a password or a control character",
             "write HOST:DIR or USER@HOST:DIR, and log in with an SSH key",
         )
-    directory = ShellDirectory.parse(text, base)
+    directory = ShellDirectory.destination(text, base)
     return text if directory.host else directory.path
 
 
@@ -164,7 +164,8 @@ def update(repository: Repository, address: str, send: Send) -> CopyReport:
             if attempts_left and _was_overtaken(repository, state, address, before):
                 continue
             raise
-        note_arrival(repository.store, _directory(address), state)
+        if not report.deferred:
+            note_arrival(repository.store, _directory(address), state)
         return report
 
 

@@ -62,6 +62,29 @@ class ShellDirectory:
             )
         return cls(str((base / text).resolve()))
 
+    @classmethod
+    def destination(cls, text: str, base: Path) -> ShellDirectory:
+        """Like `parse`, for a directory that will be created. Refuse what looks like a mistake."""
+        directory = cls.parse(os.path.expanduser(text) if text.startswith("~/") else text, base)
+        if directory.host:
+            if directory.path.startswith("./~"):
+                raise RepositoryError(
+                    f"{text} has a ~ that would not be expanded",
+                    "write the directory's full path, or ~/DIR for the login's own home",
+                )
+        elif not os.path.isdir(directory.path):
+            if not text.startswith(("/", "./", "../", "~/")):
+                raise RepositoryError(
+                    f"{text} is neither HOST:DIR nor a directory",
+                    "for a new directory on this host, begin its path with / or ./",
+                )
+            if not os.path.isdir(parent := os.path.dirname(directory.path)):
+                raise RepositoryError(
+                    f"{text} cannot be created, because {parent} is not a directory",
+                    "correct the path, or mount its disk",
+                )
+        return directory
+
     def __str__(self) -> str:
         separator = ":" if self.host and "://" not in self.host else ""
         return f"{self.host}{separator}{self.path}"
@@ -81,6 +104,10 @@ class ShellDirectory:
     def read(self, name: str) -> bytes:
         """Return the content of a file."""
         return self.run(f"cat ./{shlex.quote(name)}")
+
+    def remove(self, names: Collection[str]) -> None:
+        """Remove some files, if they exist."""
+        self.run("xargs -0 rm -f", "\0".join(f"./{name}" for name in names))
 
     def run(self, script: str, stdin: str = "", *, if_exists: bool = False) -> bytes:
         """Run a script in the directory, and return its output.

@@ -26,6 +26,7 @@ from release.rules.exposure import advanced, live_offers, reconciled
 from release.rules.gates import GateRules, loosenings, stricter
 from release.rules.model import ChannelState, OfferHistory, PublishedState
 from release.rules.pruning import kept_releases
+from release.rules.reasons import published_reason
 from release.rules.record import Record
 from release.rules.requests import (
     AddRelease,
@@ -45,7 +46,6 @@ from release.rules.requests import (
 from release.rules.routes import named_versions, stranded_versions
 from release.rules.violations import describe_stranding
 from services.lib.release.version import Version
-from services.lib.text.controls import replace_unprintable
 from services.lib.trust.layout import Withdrawal
 
 
@@ -510,7 +510,7 @@ def _require_rollouts_obeyed(old: ChannelState, new: ChannelState) -> None:
 
 
 def _reason(text: str, what: str) -> str:
-    """Return a reason as one printable line. Raises RepositoryError if it is empty."""
-    if reason := " ".join(replace_unprintable(text).split()):
+    """Return a reason as it is published. Raises RepositoryError if it is empty or too long."""
+    if reason := published_reason(text):
         return reason
     raise RepositoryError(f"{what} needs a reason", "give one with --why")

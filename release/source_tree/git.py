@@ -9,6 +9,7 @@ and may prompt on the terminal.
 from __future__ import annotations
 
 import getpass
+import io
 import os
 import re
 import shlex
@@ -66,6 +67,7 @@ class Change:
     authored: int
     message: str
     paths: tuple[str, ...]
+    parents: tuple[str, ...] = ()
 
     @property
     def subject(self) -> str:
@@ -166,6 +168,11 @@ class WorkTree:
             self._git("ls-files", "-z", "--", f":(literal){path.relative_to(root)}")
         )
 
+    def ignores(self, path: Path) -> bool:
+        """Return whether git ignores a path."""
+        argv = [*self._base_argv(), "check-ignore", "--quiet", "--", path]
+        return self._run(argv, check=False).returncode == 0
+
     def is_shallow(self) -> bool:
         """Return whether this clone lacks older commits. Raises GitError."""
         return self._line("rev-parse", "--is-shallow-repository") == "true"
@@ -226,17 +233,17 @@ class WorkTree:
         rows = (line.split("\0", 2) for line in text.split("\n") if "\0" in line)
         return tuple(Commit(commit, int(time), subject) for commit, time, subject in rows)
 
-    def changes(self, span: str) -> tuple[Change, ...]:
-        """Return the non-merge commits of a range, children first. Raises GitError."""
+    def changes(self, span: str, *, merges: bool = False) -> tuple[Change, ...]:
+        """Return the commits of a range, children first. A merge has no paths. Raises GitError."""
         args = (
-            "--no-merges",
+            *(() if merges else ("--no-merges",)),
             "--topo-order",
             "--encoding=UTF-8",
-            "--format=%x00%H%x00%at%x00%B%x00",
+            "--format=%x00%H%x00%at%x00%P%x00%B%x00",
         )
         fields = self._git("rev-list", *args, span, "--").decode("utf-8", "replace").split("\0")
-        # Each commit has four fields: rev-list's own header, the ID, the date and the message.
-        commits = fields[1::4]
+        # Each commit has five fields: rev-list's own header, and the four of the format.
+        commits = fields[1::5]
         paths: dict[str, list[str]] = {commit: [] for commit in commits}
         # The output has a commit's ID, then the paths that it changes, then the next ID.
         current: list[str] = []
@@ -245,8 +252,24 @@ class WorkTree:
                 current = paths[name]
             elif name:
                 current.append(name)
-        rows = zip(commits, fields[2::4], fields[3::4], strict=True)
-        return tuple(Change(name, int(time), text, tuple(paths[name])) for name, time, text in rows)
+        rows = zip(commits, fields[2::5], fields[3::5], fields[4::5], strict=True)
+        return tuple(
+            Change(name, int(time), text, tuple(paths[name]), tuple(parents.split()))
+            for name, time, parents, text in rows
+        )
+
+    def read_files(self, commit: str, *paths: Path) -> dict[Path, bytes]:
+        """Return the content of the files at or below some paths of a commit. Raises GitError."""
+        listed = self._git("ls-tree", "-r", "-z", commit, "--", *map(str, paths))
+        entries = [entry.split(b"\t", 1) for entry in listed.split(b"\0") if b" blob " in entry]
+        ids = b"".join(about.split()[2] + b"\n" for about, _ in entries)
+        batch = io.BytesIO(self._run([*self._base_argv(), "cat-file", "--batch"], stdin=ids).stdout)
+        files = {}
+        for _, name in entries:
+            # Each object is a line that ends in its size, its content, and a newline.
+            size = int(batch.readline().split()[2])
+            files[Path(os.fsdecode(name))] = batch.read(size + 1)[:-1]
+        return files
 
     def patch_ids(self, commits: Sequence[str]) -> dict[str, str]:
         """Return a digest of the lines that each commit changes, by commit. Raises GitError."""

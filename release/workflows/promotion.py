@@ -3,8 +3,7 @@
 1. Check that the keys are fit to sign for the destination.
 2. Check the release against the destination's rules. These get the release's test results, and the
    fixes that the destination's machines have and the release lacks. A dry run ends here.
-3. Run the release checks that the cut skipped. For example, a cut into alpha does not boot the
-   image. A promotion to beta boots it, unless that check has a signed result or is waived.
+3. Run the destination's checks that have no result, and the release checks that the cut skipped.
 4. Write the destination's release notes, and publish, in one transaction.
 
 A machine that is installed from a release which was cut for a line takes its updates from that
@@ -20,13 +19,22 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from release.assurance.qualification.gate import gather_facts
+from release.errors import NotQualifiedError
 from release.manifest import LINE, Manifest, Policy
-from release.repository import DeltaGenerator, RefusedError, Repository, State, Store, releases
+from release.repository import (
+    DeltaGenerator,
+    RefusedError,
+    Repository,
+    State,
+    Store,
+    releases,
+    withdrawn,
+)
 from release.repository.channel_notes import ChannelNotes
 from release.repository.release_files import published_file
 from release.repository.releases import Examine, check_promotion
 from release.repository.resign import require_trusted_signature
-from release.rules.checks import NO_WAIVER, Waiver
+from release.rules.checks import NO_WAIVER, Waiver, standing_failures
 from release.rules.decide import ApprovedChange
 from release.rules.record import Record
 from release.rules.requests import AddRelease, ReleaseFacts
@@ -43,7 +51,7 @@ from release.workflows.cut.checks import (
 from release.workflows.cut.cut import refuse_committed_key
 from release.workflows.hotfix.contents import manifest_of
 from services.lib.release.version import Version
-from services.lib.trust.layout import TEST_KEY_CHANNEL, Blob, Offer
+from services.lib.trust.layout import CHANNELS, TEST_KEY_CHANNEL, Blob, Offer
 from tools.brand import Brand
 
 
@@ -74,6 +82,7 @@ class PromotionEffects:
     boot_test: BootTest
     log: Callable[[str], None]
     clock: Callable[[], datetime.datetime]
+    qualify: Callable[[], None] = lambda: None
     progress: Callable[[int], None] = lambda _: None
     on_total: Callable[[int], None] = lambda _: None
     delta_generator: DeltaGenerator | None = None
@@ -123,7 +132,10 @@ def promote(repository: Repository, promotion: Promotion, effects: PromotionEffe
     examine = examiner(repository, version, source, destination, guard)
     facts = examine(state)
     request = AddRelease(destination, offer, promotion.policy, source, facts, promotion.waiver)
-    change = repository.preview(state, request, effects.clock())
+    if not repository.dry_run and _lacks_only_checks(repository, state, request, effects.clock()):
+        effects.qualify()
+        facts = examine(state)
+    change = repository.preview(state, replace(request, facts=facts), effects.clock())
     for reason in facts.ignored:
         effects.log(f"not counted: {reason}")
     size = sum(artifact.size for artifact in manifest.artifacts)
@@ -151,6 +163,40 @@ def promote(repository: Repository, promotion: Promotion, effects: PromotionEffe
         waiver=promotion.waiver,
     )
     return Promoted(manifest, size, change)
+
+
+def _lacks_only_checks(
+    repository: Repository, state: State, request: AddRelease, now: datetime.datetime
+) -> bool:
+    """Return whether the destination has a gate that the release meets if its checks pass.
+
+    Raises RefusedError for any other refusal, so that no check runs in vain.
+    """
+    if standing_failures(request.facts.results or {}):
+        return False
+    unchecked = replace(request, facts=replace(request.facts, results=None))
+    try:
+        return repository.preview(state, unchecked, now).record is not None
+    except NotQualifiedError:
+        return False
+
+
+def find_source(repository: Repository, version: Version, destination: str) -> str:
+    """Return the most stable other channel that has a release. Raises RefusedError."""
+    state = repository.state()
+    names = [name for name in state.channel_names() if name != destination] if state else []
+    # The brand's own channels come last, and serve only if no built-in one has the release.
+    for name in sorted(names, key=lambda name: -CHANNELS.index(name) if name in CHANNELS else 1):
+        channel = state.channel(name) if state else None
+        if channel and channel.offer(version):
+            return name
+    if gone := withdrawn.channels_of(state, version):
+        raise RefusedError(f"{version} was withdrawn from {gone[0]}", "cut a new release")
+    raise RefusedError(
+        f"no channel other than {destination} has {version}",
+        "list the releases",
+        command="./strake channels",
+    )
 
 
 def skipped_checks(state: State, promotion: Promotion) -> tuple[Check[ReleaseFiles], ...]:

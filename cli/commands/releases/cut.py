@@ -56,6 +56,7 @@ from cli.progress.byte_bar import DelayedProgressBar
 from cli.progress.download_bar import download_bar
 from release.assurance.rebuilds import Store, Tally
 from release.branding.brand.packages import debian_architectures
+from release.contents import written_notes
 from release.contents.delta.sandboxed import generate_delta
 from release.errors import RefusedError
 from release.manifest import Policy
@@ -161,8 +162,8 @@ def cut(
     also qualifies its staged files, as ./strake qualify would. A cut is refused if the channel
     would lose a fix or get an older package, unless a hold or a waiver gives the reason.
 
-    The release notes start with the text that has been added to release-notes.md in the brand's
-    directory since the previous release. On a branch that is neither the main one nor a hotfix
+    The release notes start with the files that have been added to the brand's directory
+    release-notes since the previous release. On a branch that is neither the main one nor a hotfix
     branch, the command asks before it cuts. In a script, it only warns.
 
     \b
@@ -206,6 +207,12 @@ def cut(
             repo, change, "", as_json=as_json, fields=offer_fields(change, channel, version)
         )
         return
+    if (selected.directory / written_notes.SINGLE_FILE).exists() and not checkout.hotfix_channel():
+        suggest(
+            f"note: text in {written_notes.SINGLE_FILE} cannot be corrected once it is released",
+            command="./strake brand migrate-notes",
+            err=True,
+        )
     if push:
         require_pushable(checkout.own)
     # --push sends every tag that is added from here on, including that of an interrupted cut.

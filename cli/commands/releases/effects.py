@@ -92,11 +92,12 @@ def report_change(
     as_json: bool,
     fields: dict[str, object],
     err: bool = False,
+    needs: str = "",
 ) -> None:
     """Bring a change to the machines, and print its effect. `fields` go into the JSON.
 
     The change is already in the repository. This updates the copies of it that machines read.
-    With `err`, the summary goes to standard error, as the effect does.
+    With `err`, the summary goes to standard error, as the effect does. `needs` is for `deliver`.
 
     Raises:
         StrakeError: the change has not reached the machines, for example because the host of a copy
@@ -104,7 +105,7 @@ def report_change(
     """
     failure = None
     try:
-        repository.deliver(click.get_current_context().params)
+        repository.deliver(click.get_current_context().params, needs)
     except StrakeError as error:
         failure = error
     if not repository.dry_run and may_be_served_elsewhere(repository.store):

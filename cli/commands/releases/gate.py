@@ -1,7 +1,7 @@
 """The command line's side of a channel's gate.
 
 This module has the options that waive a requirement, and prints what admitted a release. It also
-runs the gate's checks for a cut that goes directly into a gated channel, such as stable.
+runs the gate's checks for a promotion, and for a cut directly into a gated channel.
 """
 
 from __future__ import annotations
@@ -25,12 +25,14 @@ from release.repository import Repository
 from release.rules.checks import Waiver
 from release.rules.gates import stricter
 from release.rules.policy import EXEMPT, QualificationPolicy
+from release.rules.reasons import published_reason
 from release.rules.record import Record
 from release.rules.requests import ANY, LINE, LOSS_KINDS, REGRESSIONS, variant_loss
-from release.workflows.qualify import runs
-from release.workflows.qualify.definitions import jobs_for
+from release.workflows.qualify import runs, subjects
+from release.workflows.qualify.definitions import jobs_for, require_committed
+from release.workflows.qualify.plan import Job
 from release.workflows.qualify.signer import qualifier
-from services.lib.text.controls import replace_unprintable
+from services.lib.release.version import Version
 
 _Command = TypeVar("_Command", bound=Callable[..., object])
 
@@ -60,7 +62,7 @@ def parse_waiver(waive: Sequence[str], why: str, losses: Sequence[str] = ()) -> 
     if why and not (waive or losses):
         raise click.UsageError("--why is the reason for --waive")
     names = tuple(name.strip() for listed in waive for name in listed.split(","))
-    waiver = Waiver((*names, *losses), " ".join(replace_unprintable(why).split()))
+    waiver = Waiver((*names, *losses), published_reason(why))
     for name in names:
         kind, colon, what = name.partition(":")
         if not colon:
@@ -97,12 +99,7 @@ def staged_qualifier(
     missing key is thus reported before the long build.
     """
     keys, store = repository.keys, repository.store
-    published = repository.published(repository.state(), request.clock()).channel(request.channel)
-    # The repository has a published gate, and this checkout's keyring proposes one. The release
-    # must meet both, so a local edit cannot loosen the gate.
-    gate = stricter(published=published.gate, proposed=repository.gates().get(request.channel))
-    policy = keys.keyring.qualification or QualificationPolicy()
-    jobs = jobs_for((check.name for check in gate.checks), policy, request.brand, gate)
+    jobs = _jobs(repository, request)
     chosen = [job for job in jobs if not waiver.covers(job.name)]
     signer = qualifier(keys) if chosen else None
 
@@ -121,6 +118,34 @@ def staged_qualifier(
             replace(run, is_brief=not verbose).complete(chosen, retry=True, prepare=prepare)
 
     return qualify
+
+
+def qualify_published(
+    repository: Repository, request: runs.Request, version: Version, waiver: Waiver
+) -> None:
+    """Run the checks that a published release has no result for, except for the waived ones."""
+    keys, store = repository.keys, repository.store
+    request = replace(request, jobs=_jobs(repository, request))
+    location, root = str(store.directory), keys.complete_roots()[-1].to_bytes()
+    with history_session(location, "", root) as session:
+        release = subjects.find(session, version)
+        run, result_log, prepare = runs.of_published(request, release, location)
+        result_log.include(RESULTS.read(store, version))
+        chosen = [job for job in request.jobs if not waiver.covers(job.name)]
+        if pending := run.pending(chosen, retry=False):
+            require_committed(request.root, request.brand, pending)
+            result_log.publish_to(store)
+            result_log.sign_with(qualifier(keys))
+            replace(run, is_brief=True).complete(pending, retry=False, prepare=prepare)
+
+
+def _jobs(repository: Repository, request: runs.Request) -> Sequence[Job]:
+    published = repository.published(repository.state(), request.clock()).channel(request.channel)
+    # The repository has a published gate, and this checkout's keyring proposes one. The release
+    # must meet both, so a local edit cannot loosen the gate.
+    gate = stricter(published=published.gate, proposed=repository.gates().get(request.channel))
+    policy = repository.keys.keyring.qualification or QualificationPolicy()
+    return jobs_for((check.name for check in gate.checks), policy, request.brand, gate)
 
 
 def print_admission(record: Record | None, channel: str) -> None:

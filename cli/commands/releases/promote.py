@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import partial
 from pathlib import Path
 
 import click
@@ -14,7 +15,13 @@ from cli.commands.releases.effects import (
     offer_fields,
     report_change,
 )
-from cli.commands.releases.gate import flagged_losses, parse_waiver, print_admission, waiver_options
+from cli.commands.releases.gate import (
+    flagged_losses,
+    parse_waiver,
+    print_admission,
+    qualify_published,
+    waiver_options,
+)
 from cli.hints import suggest
 from cli.options.architectures import drop_option
 from cli.options.channel_name import refuse_channel_as_version, require_channel
@@ -38,8 +45,10 @@ from release.contents.delta.sandboxed import generate_delta
 from release.manifest import Policy
 from release.repository import DeltaGenerator, Repository
 from release.workflows import promotion as promotions
+from release.workflows.comparison.changes import corrected_notes
 from release.workflows.comparison.guard import Guard
 from release.workflows.cut.boot import boot_problems
+from release.workflows.qualify import runs
 from services.lib.errors import StrakeError
 from services.lib.release.version import parse_version
 from services.lib.text.sizes import megabytes
@@ -49,8 +58,7 @@ from tools.workspace import repo_root
 
 @click.command()
 @click.argument("version", callback=refuse_channel_as_version, shell_complete=complete_versions)
-@click.argument("source", type=CHANNEL, metavar="SOURCE")
-@click.argument("destination", type=CHANNEL, metavar="DESTINATION")
+@click.argument("names", nargs=-1, required=True, type=CHANNEL, metavar="[SOURCE] DESTINATION")
 @barrier_option
 @click.option("--rollout", type=Percentage(), help="Percentage of machines to offer it to.")
 @drop_option
@@ -66,8 +74,7 @@ from tools.workspace import repo_root
 @keys_option
 def promote(
     version: str,
-    source: str,
-    destination: str,
+    names: tuple[str, ...],
     barrier: str | None,
     rollout: int | None,
     dropped: tuple[str, ...],
@@ -82,11 +89,12 @@ def promote(
     keys: Path | None,
     brand: str,
 ) -> None:
-    """Publish VERSION from channel SOURCE in channel DESTINATION, without rebuilding it.
+    """Publish VERSION in channel DESTINATION, without rebuilding it.
 
-    The release must have passed the checks of DESTINATION, which ./strake qualify runs. An urgent
-    fix can go out with a waiver, which is published. Release checks that the cut skipped, and that
-    have no signed result, are run here.
+    SOURCE is by default the most stable other channel that has VERSION.
+
+    The release must pass the checks of DESTINATION. Those that have no result yet are run first, as
+    ./strake qualify would. An urgent fix can go out with a waiver, which is published.
 
     A release is refused if it lacks a fix that DESTINATION has, or has an older version of a
     package. A waiver accepts that, and need not be repeated for later channels. The git history of
@@ -98,10 +106,13 @@ def promote(
     too. The channels are alpha, beta, stable, and those that the brand defines.
 
     \b
-    ./strake promote 400.0.0 alpha beta
-    ./strake promote 400.0.0 beta stable --rollout 10
-    ./strake promote 400.0.1 beta stable --waive days --why "Fixes a remote crash"
+    ./strake promote 400.0.0 beta
+    ./strake promote 400.0.0 stable --rollout 10
+    ./strake promote 400.0.1 stable --waive days --why "Fixes a remote crash"
     """
+    *sources, destination = names
+    if len(sources) > 1:
+        raise click.UsageError("a release is promoted to one channel at a time")
     policy = Policy(parse_version(barrier) if barrier else None, rollout)
     losses = flagged_losses(
         regressions=allow_regressions,
@@ -113,18 +124,21 @@ def promote(
     selected_brand = load_brand(brand_dir(brand))
     require_channel(destination, selected_brand, repo.keys.keyring)
     say = log_without_repeats()
+    wanted = parse_version(version)
     promotion = promotions.Promotion(
-        version=parse_version(version),
-        source=source,
+        version=wanted,
+        source=sources[0] if sources else promotions.find_source(repo, wanted, destination),
         destination=destination,
         brand=selected_brand,
         guard=Guard(repo.store, open_checkout(repo_root(), brand), say),
         waiver=waiver,
         policy=policy,
     )
+    checks = runs.Request(repo_root(), selected_brand, repo.keys, destination, jobs=(), clock=now)
     with DelayedProgressBar("checking the release's files") as bar:
         effects = promotions.PromotionEffects(
             boot_test=boot_problems,
+            qualify=partial(qualify_published, repo, checks, wanted, waiver),
             log=say,
             clock=now,
             progress=bar.advance,
@@ -183,6 +197,9 @@ def rollout(
     A PERCENT of 0 pauses the rollout: machines that already run VERSION keep it, and no others are
     offered it. Unlike a withdrawn release, a paused rollout can be resumed.
 
+    The notes of VERSION are signed again if a commit since the cut has corrected them. To publish
+    only a correction, give the percentage that VERSION already has.
+
     Raising the percentage is refused if one of these things has happened since VERSION entered
     CHANNEL: a check has failed, a passed check has expired, another channel has withdrawn VERSION,
     or CHANNEL has got a hotfix that VERSION lacks.
@@ -192,7 +209,7 @@ def rollout(
     """
     repo = open_repository(repository, keys, brand)
     guard = Guard(repo.store, open_checkout(repo_root(), brand), log)
-    wanted = parse_version(version)
+    wanted, selected_brand = parse_version(version), load_brand(brand_dir(brand))
     change = repositories.roll_out(
         repo,
         wanted,
@@ -202,10 +219,12 @@ def rollout(
         barrier=parse_version(barrier) if barrier else None,
         examine=promotions.examiner(repo, wanted, channel, channel, guard),
         waiver=parse_waiver(waive, why, flagged_losses(regressions=allow_regressions)),
+        correct=lambda state, notes: corrected_notes(guard, selected_brand, state, channel, notes),
     )
     summary = f"{channel} offers {wanted} to {percent} % of its machines"
     fields = offer_fields(change, channel, wanted)
-    report_change(repo, change, summary, as_json=as_json, fields=fields)
+    needs = f"targets/{channel}/{wanted}/" if percent else ""
+    report_change(repo, change, summary, as_json=as_json, fields=fields, needs=needs)
 
 
 @click.command()

@@ -209,9 +209,10 @@ def qualify(
 ) -> None:
     """Run the checks of CHANNEL on the published files of VERSION, and sign the results.
 
-    ./strake promote requires these results. Each is added to the repository as soon as its check
-    ends, so you can interrupt the command and run it again. Without VERSION or --newest, the checks
-    test the work tree, and nothing is signed.
+    ./strake promote runs the missing checks by itself. Use this command to run them ahead of time,
+    on other hosts, or again after a failure. Each result is added to the repository as soon as its
+    check ends, so you can interrupt the command. Without VERSION or --newest, the checks test the
+    work tree, and nothing is signed.
 
     \b
     ./strake qualify 401.0.0 beta
@@ -404,7 +405,7 @@ def _advise_next_step(
             "retry that in a checkout that has the check",
         )
     elif not result_log.unpublished and release.channel != channel:
-        promote = f"./strake promote {version} {release.channel} {channel}"
+        promote = f"./strake promote {version} {channel}"
         suggest(f"{version} has passed the checks of {channel}", command=promote, err=True)
 
 

@@ -82,7 +82,7 @@ def copy(
             raise click.UsageError("--backup and --dry-run need a DESTINATION")
         _catch_up(open_repository(repository, keys, brand), checksum=checksum, as_json=as_json)
         return
-    place = ShellDirectory.parse(destination, resolve_from_caller(Path()))
+    place = ShellDirectory.destination(destination, resolve_from_caller(Path()))
     source = open_repository(repository, keys, brand)
     source.store.refuse_moved()
     require_restored(source.store)

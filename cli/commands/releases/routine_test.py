@@ -1,6 +1,7 @@
 """The release routine of a team with a web server and a timer, with fake builds."""
 
 import datetime
+import os
 import random
 import shutil
 import threading
@@ -16,7 +17,7 @@ from release.testkit import channel_of
 from release.workflows.hotfix.testkit import CVE, Vendor
 from services.lib.trust import ExpiredError
 
-NOTES = "os/brands/strake/release-notes.md"
+NOTES = "os/brands/strake/release-notes/port.md"
 LOCK = "os/packages/packages.lock"
 PORT = "Open port 9100 first."
 SECOND = datetime.timedelta(seconds=1)
@@ -68,7 +69,8 @@ def test_stable_is_told_of_all_the_alphas_that_it_skips(vendor, tmp_path):
     vendor.commit("Tell the customers", NOTES, f"\ufeff{PORT}\r\n")
     cut(vendor)
     vendor.commit("Cut the boot time in half", "boot")
-    vendor.commit("Empty the notes", NOTES, "")
+    vendor.tree.git("rm", "-q", NOTES)
+    vendor.tree.git("commit", "-q", "-m", "Tidy the notes")
     cut(vendor)
     vendor.commit("Correct a typo", "typo")
     version = cut(vendor)
@@ -93,13 +95,90 @@ def test_stable_is_told_of_all_the_alphas_that_it_skips(vendor, tmp_path):
     vendor.run("verify")
 
 
-def test_stable_gets_only_the_corrected_text(vendor):
+def test_a_note_can_be_corrected_after_it_is_published(vendor, web):
     vendor.commit("Tell the customers", NOTES, "Open port 9200 first.\n")
-    cut(vendor)
+    version = cut(vendor)
     vendor.commit("Correct the port", NOTES, "Open port 9201 first.\n")
-    vendor.run(f"promote {cut(vendor)} alpha stable")
-    for channel in ("alpha", "stable"):
-        assert notes(vendor, channel).startswith("Open port 9201 first.\n\nChanges from")
+    vendor.run(f"promote {version} stable --rollout 10")
+    assert notes(vendor).startswith("Open port 9201 first.\n\nChanges from")
+    vendor.commit("Correct the port again", NOTES, "Open port 9202 first.\n")
+    vendor.commit("Add an issue", NOTES.replace("port", f"{version}-issue"), "It may hang.\n")
+    vendor.commit("Prepare the next release", NOTES.replace("port", "next"), "Next.\n")
+    assert "are corrected" in vendor.run(f"rollout {version} stable 10")
+    assert notes(vendor).startswith("Open port 9202 first.\n\nIt may hang.\n\nChanges from")
+    assert "It may hang." in (web / f"releases/stable/{version}.html").read_text()
+    assert "are corrected" not in vendor.run(f"rollout {version} stable 100")
+    vendor.run(f"promote {cut(vendor)} stable")
+    assert notes(vendor).startswith("Next.\n\nChanges from")
+    vendor.run("verify")
+
+
+def test_the_single_file_of_notes_counts_until_it_is_migrated(vendor):
+    single = "os/brands/strake/release-notes.md"
+    vendor.commit("Tell the customers", single, "First.\n")
+    assert "brand migrate-notes" in vendor.run("cut alpha")
+    vendor.next_day()
+    vendor.commit("Tell them more", single, "First.\n\nSecond.\n")
+    vendor.run("brand migrate-notes strake")
+    vendor.commit("Migrate", "file")
+    vendor.run(f"promote {cut(vendor)} stable")
+    assert notes(vendor, "alpha").startswith("Second.\n\nChanges from")
+    assert notes(vendor).startswith("First.\n\nSecond.\n\nChanges from")
+
+
+@pytest.mark.parametrize(
+    ("message", "listed"),
+    [
+        ("Remove the rkt runtime", "Remove the rkt runtime"),
+        ("Merge pull request #7 from acme/rkt\n\nRemove the rkt runtime", "Remove the rkt runtime"),
+        ("Merge branch 'rkt'", "wip"),
+    ],
+)
+def test_a_merge_is_listed_by_its_title(vendor, message, listed):
+    vendor.tree.git("switch", "-q", "-c", "rkt")
+    vendor.commit("wip", "rkt")
+    vendor.tree.git("switch", "-q", "-")
+    vendor.tree.git("merge", "-q", "--no-ff", "-m", message, "rkt")
+    cut(vendor)
+    assert f"## Changes\n\n- {listed}\n\n" in notes(vendor, "alpha")
+
+
+def test_a_pause_passes_a_release_that_does_not_fit(vendor, web, tmp_path, monkeypatch):
+    vendor.run(f"promote {cut(vendor)} stable")
+    before = set(web.rglob("targets/**/*.*.*.*"))
+    # This tar fails after it has unpacked a release, as on a disk that has become full.
+    tar = tmp_path / "bin/tar"
+    tar.parent.mkdir()
+    script = f'{shutil.which("tar")} "$@"; ! ls targets/alpha/326.0.0/*.raw* 2>/dev/null'
+    tar.write_text(f"#!/bin/sh\n{script}\n")
+    tar.chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tar.parent}:{os.environ['PATH']}")
+    vendor.commit("Grow", "large")
+    vendor.next_day()
+    assert "is behind" in vendor.refused("cut alpha")
+    assert {path for path in web.rglob("targets/**/*.*.*.*") if path.is_file()} <= before
+    assert not list(web.glob(".incoming-*"))
+    assert "cannot download alpha/326.0.0" in vendor.run("rollout 325.0.0 stable 0")
+    assert machines_see(vendor, web)["325.0.0"] == 0
+    assert "is behind" in vendor.refused("rollout 326.0.0 alpha 50")
+    assert "cannot download" not in vendor.run("withdraw 326.0.0 --why large")
+    vendor.run(f"verify {web}")
+
+
+@pytest.mark.parametrize(
+    "address", ["None", "deploy@web.example.org", "web.example.org/srv", "/a,/b", "web:~deploy/www"]
+)
+def test_a_mistyped_copy_is_refused(vendor, web, address):
+    vendor.refused(f"repository configure --served={address}")
+    vendor.run("rollout 324.0.0 stable 0")
+    assert machines_see(vendor, web)["324.0.0"] == 0
+
+
+def test_a_reason_keeps_its_characters_and_has_a_limit(vendor):
+    version = cut(vendor)
+    assert "may have 1000" in vendor.refused(f"withdraw {version} --why {'x' * 1001}")
+    assert call("withdraw", version, "--why", "80\u202f443\u200c\n\x1b[32mok").exit_code == 0
+    assert "80\u202f443\u200c ok" in vendor.run("channels")
 
 
 def test_no_machine_misses_a_change(vendor):
@@ -107,10 +186,10 @@ def test_no_machine_misses_a_change(vendor):
     dice, counts = random.Random(3), Counter()
     changes = {"324.0.0": set()}
     for number in range(6):
-        vendor.commit(f"Make change {number}", NOTES, f"Read note {number}.\n")
+        vendor.commit(f"Make change {number}", NOTES + str(number), f"Read note {number}.\n")
         vendor.commit(f"Make change {number}", f"file{number}")
         version = cut(vendor)
-        vendor.commit("Empty the notes", NOTES, "")
+        vendor.tree.git("rm", "-q", NOTES + str(number))
         changes[version] = set(range(number + 1))
         if number != 1:
             vendor.run(f"promote {version} alpha stable --rollout {dice.choice((10, 100, 100))}")

@@ -48,7 +48,7 @@ from services.lib.trust import ExpiredError, Source, session
 from services.lib.trust.layout import parse_time, release_role
 
 _BRAND = "os/brands/strake"
-_NOTES = f"{_BRAND}/release-notes.md"
+_NOTES = f"{_BRAND}/release-notes"
 _HOLDS = f"{_BRAND}/holds.toml"
 _CHANNELS = ("alpha", "beta", "stable")
 _MAX_IDLE = datetime.timedelta(days=59)
@@ -162,14 +162,12 @@ class _Team:
         self.main = replace(self.main, changes=self.main.changes | {subject})
 
     def write_note(self) -> None:
-        """Add a paragraph to the notes file, which is sometimes emptied first after a release."""
+        """Add a note. Those that a release has had are sometimes deleted first."""
         text = f"Open port {self._next()} first."
-        file = self.vendor.tree.root / _NOTES
         is_released = self.main.changes == self.releases[self.newest["alpha"]].changes
-        if file.exists() and is_released and self.dice.random() < 0.5:
-            self.vendor.commit("Empty the notes", _NOTES, "")
-        kept = file.read_text() if file.exists() else ""
-        self.vendor.commit("Write a note", _NOTES, f"{kept}\n{text}\n")
+        if is_released and self.dice.random() < 0.5:
+            self.vendor.tree.git("rm", "-rq", "--ignore-unmatch", _NOTES)
+        self.vendor.commit("Write a note", f"{_NOTES}/{self.serial}.md", f"{text}\n")
         self.main = replace(self.main, changes=self.main.changes | {text})
 
     def update_packages(self) -> None:

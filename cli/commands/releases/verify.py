@@ -112,9 +112,9 @@ def verify(
     Rebuilders' statements count if their key is in the metadata or in --rebuilders. Deltas are
     checked by digest like all other files. --apply also checks that each delta produces its target.
 
-    Each release is shown with the checks that it has passed, and with any waivers. With --version,
-    or with --newest and --channel, every check and file is listed. Exits with status 1 if
-    verification fails.
+    The output has each channel's newest release, the releases with problems, and the number of the
+    others. With --version, or with --newest and --channel, every check and file is listed. Exits
+    with status 1 if verification fails.
     """
     if location in BRANCHES and not resolve_from_caller(Path(location)).exists():
         raise click.UsageError(f"LOCATION is a repository; for a channel, use --channel {location}")
@@ -196,7 +196,9 @@ def _cache(location: str) -> Path:
 
 
 def _print(report: Report, with_files: bool) -> None:
-    for release in report.releases:
+    newest = {release.channel: release for release in reversed(report.releases)}
+    listed = [r for r in report.releases if with_files or r is newest[r.channel] or _is_notable(r)]
+    for release in listed:
         size = sum(file.size for file in release.files)
         count = len(release.files)
         state = "broken" if release.problems else "verified"
@@ -214,6 +216,8 @@ def _print(report: Report, with_files: bool) -> None:
             rows += [(f"delta from {old}", _size(size), "") for old, size in release.deltas]
             for line in table_lines(rows):
                 click.echo(f"  {line}")
+    if others := len(report.releases) - len(listed):
+        click.echo(f"{counted(others, 'older release')} verified")
     for channel, version in report.left_out:
         click.echo(table_row((channel, version, "left out of the export"), (7, 11), gap=1))
     if not report.releases:
@@ -243,6 +247,10 @@ def _print(report: Report, with_files: bool) -> None:
             click.echo(f"warning: {violation.channel} breaks a rule: {violation}", err=True)
     for problem in report.problems:
         click.echo(f"error: {problem.path} {problem.message}", err=True)
+
+
+def _is_notable(release: ReleaseReport) -> bool:
+    return bool(release.problems or release.rebuilds.mismatched)
 
 
 def _qualification(release: ReleaseReport, in_full: bool) -> list[str]:

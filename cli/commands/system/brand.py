@@ -33,11 +33,14 @@ from release.branding.brand import (
 from release.branding.brand.hold_check import HoldCheck
 from release.branding.brand.packages import load_brand_lock
 from release.branding.brand.secureboot_service import KEY_NAME, use_service_key
+from release.contents import notes, written_notes
 from release.contents.artifacts import artifact_set
 from release.contents.drivers import lock as module_lock
 from release.signing.keys.service import ServiceUri
+from release.source_tree.git import WorkTree
 from release.source_tree.versions import load
 from release.workflows.sources.brand_lock import lock_brand_sources
+from services.lib.text import textfile
 from services.lib.text.plural import counted
 from tools.brand import Brand, load_brand
 from tools.debian.catalogue import Catalogue
@@ -255,6 +258,34 @@ def check(selected: Brand) -> None:
     _exit_if_any(len(traces), selected)
     words = ", ".join(selected.clean.words) or "anything, because [clean] lists no words"
     click.echo(f"{selected.name} has no trace of {words}")
+
+
+@brand.command("migrate-notes")
+@_brand_argument
+def migrate_notes(selected: Brand) -> None:
+    """Replace the brand's release-notes.md by the directory release-notes.
+
+    The text that no release has yet becomes the first file there. Released text stays in the git
+    history, from where the channels that have not had it still get it.
+    """
+    single = selected.directory / written_notes.SINGLE_FILE
+    if not single.exists():
+        click.echo(f"nothing to do: {selected.name} has no {single.name}")
+        return
+    tree = WorkTree(repo_root())
+    tree.require_full_history()
+    last_cut, _ = next(notes.cuts(tree, selected), ("", None))
+    released = notes.written_files(tree, selected, last_cut) if last_cut else {}
+    text = written_notes.publishable(textfile.read(single))
+    if unreleased := written_notes.added_part(released.get(single.name, ""), text):
+        note = selected.directory / written_notes.DIRECTORY / "migrated.md"
+        note.parent.mkdir(exist_ok=True)
+        with note.open("a", encoding="utf-8") as file:
+            file.write(f"{unreleased}\n")
+        click.echo(f"moved the unreleased text to {note.relative_to(selected.directory)}")
+    single.unlink()
+    click.echo(f"removed {single.name}")
+    click.echo(_commit_hint(selected, "Keep one file for each release note"), err=True)
 
 
 def _exit_if_any(problems: int, selected: Brand) -> None:

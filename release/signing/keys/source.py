@@ -48,6 +48,7 @@ from release.signing.keys.service import is_service_uri, open_key
 from release.signing.keys.service.key import verifies
 from release.signing.keys.signers import SCHEME, PemSigner, ServiceSigner, TokenSigner
 from release.signing.keys.testkeys import make_test_signer
+from release.source_tree import clean_guard
 
 Prompt = Callable[[str], str]
 """Prompts the user for a secret. The argument describes the secret."""
@@ -197,6 +198,8 @@ def write_private(path: Path, pem: bytes) -> None:
         WrongKeyError: the file already exists. Keys are never overwritten.
     """
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    if path.parent.name == "private":
+        clean_guard.protect(path.parent)
     try:
         descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     except FileExistsError as error:

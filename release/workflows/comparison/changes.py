@@ -11,8 +11,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import suppress
+from dataclasses import replace
 
-from release.contents import notes
+from release.contents import notes, written_notes
 from release.contents.notes import SourceChanges
 from release.repository import DamagedError, State
 from release.repository.channel_notes import ChannelNotes
@@ -23,7 +24,7 @@ from release.workflows.hotfix import contents
 from release.workflows.hotfix.contents import Contents
 from services.lib.errors import StrakeError
 from services.lib.release.debian_changelog import fixed_cves
-from services.lib.release.version import Version
+from services.lib.release.version import Version, parse_version
 from tools.brand import Brand
 from tools.debian import lock
 
@@ -57,6 +58,46 @@ def channel_notes(
     return ChannelNotes(str(new.version), str(old.version), source.text, listed)
 
 
+def corrected_notes(
+    guard: Guard, brand: Brand, state: State, name: str, recorded: ChannelNotes
+) -> ChannelNotes:
+    """Return a channel's published notes with the text that the checkout has for them now.
+
+    They stay as they are if the checkout lacks the history, or may be out of date.
+    """
+    checkout, version = guard.checkout, parse_version(recorded.version)
+    since = parse_version(recorded.since) if recorded.since else None
+    try:
+        start = _commit_of(guard, state, name, since) if since else ""
+        end = _commit_of(guard, state, name, version)
+        if not all(commit and checkout.find(commit) for commit in {end, start if since else end}):
+            return recorded
+        afterwards = checkout.built.changes(f"{end}..HEAD")
+        if not any(f"/{written_notes.DIRECTORY}/" in path for c in afterwards for path in c.paths):
+            return recorded
+        written_notes.require_publishable(brand.directory)
+        text = notes.written_text(checkout.built, brand, start, end, (since, version))
+        if text == recorded.text:
+            return recorded
+        if why := "" if checkout.hotfix_channel() else checkout.why_not_current():
+            guard.log(f"the notes of {version} stay as they are, because this checkout {why}")
+            return recorded
+        guard.log(f"the notes of {version} in {name} are corrected")
+    except StrakeError as error:
+        # A rollout, which may be an urgent pause, does not fail because of its notes.
+        guard.log(f"the notes of {version} stay as they are: {error.message}")
+        return recorded
+    return replace(recorded, text=text)
+
+
+def _commit_of(guard: Guard, state: State, name: str, version: Version) -> str:
+    channel = state.channel(name)
+    if channel and (offer := channel.offer(version)):
+        return guard.published(state, name, offer).commit
+    found = contents.of_withdrawn(guard.store, state, name, version)
+    return found.commit if found else guard.tagged_commit(version)
+
+
 def _previous(guard: Guard, state: State, name: str, version: Version) -> Contents | None:
     """Return the release at which the notes start, or None if `version` has no predecessor.
 
@@ -87,17 +128,20 @@ def _source_changes(
 ) -> tuple[SourceChanges, tuple[str, ...]]:
     """Return the changes in git, and a remark for the notes if the history is not available."""
     checkout = guard.checkout
+    versions = old.version if old else None, new.version
     commits = [release.commit for release in (old, new) if release]
     with suppress(StrakeError):
         if all(commit and checkout.find(commit, fetch=guard.fetch) for commit in commits):
             start = old.commit if old else ""
-            return notes.source_changes(checkout.built, brand, start, new.commit), ()
+            return notes.source_changes(checkout.built, brand, start, new.commit, versions), ()
     # A commit is missing or cannot be read. Try to get at least the notes that the vendor has
     # written, which need only the new commit.
     text = ""
     with suppress(StrakeError):
         text = (
-            notes.source_changes(checkout.built, brand, "", new.commit).text if new.commit else ""
+            notes.written_text(checkout.built, brand, "", new.commit, versions)
+            if new.commit
+            else ""
         )
     return SourceChanges(text, is_known=False), ("The history of the sources was not available.",)
 

@@ -41,7 +41,7 @@ from release.workflows.sources import archive
 from services.lib.errors import StrakeError
 from services.lib.release.version import Version
 from services.lib.text import textfile
-from services.lib.text.controls import replace_unprintable
+from services.lib.text.controls import blank_controls
 from services.lib.trust.layout import CHANNELS, Channel, Offer
 from tools.debian.lock import LockedPackage
 
@@ -233,7 +233,7 @@ class Guard:
                 is_named = wanted in (name, source)
                 is_at_version = hold.version in (package["version"], package.get("source_version"))
                 if is_named and is_at_version and not hold.expired:
-                    found[source] = replace_unprintable(hold.reason) or "it is held"
+                    found[source] = blank_controls(hold.reason) or "it is held"
         return found
 
     def _compare_withdrawn(

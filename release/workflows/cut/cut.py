@@ -198,7 +198,7 @@ def plan_cut(request: Request) -> tuple[Version, ApprovedChange]:
         raise CutError(f"{request.channel} takes only qualified releases", "supply its rules")
     state = repository.state()
     require_current_keys(repository.keys)
-    written_notes.require_readable(request.brand.directory)
+    written_notes.require_publishable(request.brand.directory)
     holds = hold_check(request)
     holds.require_current()
     holds.require_met()

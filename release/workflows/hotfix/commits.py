@@ -29,7 +29,7 @@ _PICKED = re.compile(r"cherry picked from commit ([0-9a-f]{7,64})")
 _BOOKKEEPING = re.compile(
     r"release/version\.toml|os/rootfs/maintainer-scripts\.toml|os/inventory/[^/]+\.json"
     r"|os/(packages|brands/[^/]+)/([a-z0-9]+/)?(packages\.lock|sources\.lock|notices\.json)"
-    r"|os/brands/[^/]+/((audit|holds)\.toml|release-notes\.md|inventory\.json)"
+    r"|os/brands/[^/]+/((audit|holds)\.toml|release-notes(\.md|/.+)|inventory\.json)"
     r"|os/brands/[^/]+/(keys/secure-boot\.json|trust/.+)"
     r"|\.github/.+|\.gitlab-ci\.yml"
 )
