@@ -13,6 +13,7 @@ The layers, from top to bottom:
     privileged             the socket of the checks that need root
     docker                 the check of Docker Engine
     user_units, containers, essential_units, firewall, network, sshd   the checks that need root
+    public_keys            the test keys that a physical machine trusts
     network_files          the lines, addresses and MTUs that systemd-networkd has left out
     arrays, bonds, sysctls   the checks of RAID, of bonded links and of kernel settings
     system_units           applies the checks of units to the system's manager

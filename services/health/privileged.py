@@ -25,6 +25,7 @@ from services.health import (
     essential_units,
     firewall,
     network,
+    public_keys,
     sshd,
     sysctls,
     system,
@@ -47,6 +48,7 @@ _CHECKS = {
     "the settings of sshd": sshd,
     "the sysctl settings": sysctls,
     "the mapped devices": arrays,
+    "the trusted keys": public_keys,
 }
 
 

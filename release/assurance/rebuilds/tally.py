@@ -14,6 +14,8 @@ from release.assurance.rebuilds.statement import Report, parse_report
 from release.manifest import Manifest
 from release.signing.sigstore import UnknownSignerError, Verifier, parse_bundle
 from services.lib.errors import StrakeError
+from services.lib.trust.session import CLOCK_TOLERANCE
+from services.lib.trust.statements import decisive
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,11 +60,6 @@ def tally(manifest: Manifest, bundles: Iterable[tuple[str, bytes]], rebuilders: 
 
     `bundles` yields the file name and content of each statement. A rebuilder may sign several, and
     only its newest counts. So a rebuilder ends its dispute by signing a later, successful rebuild.
-    Of two statements with the same time, the one that disputes more artifacts counts.
-
-    A statement that is dated in the future cannot end a dispute, because it would outrank every
-    honest later one. For example, a key signs a dispute today, and has also signed a success that
-    is dated next year. The dispute counts, and the success is reported as rejected.
     """
     signers: dict[str, set[str]] = {}
     different: dict[str, set[str]] = {}
@@ -85,14 +82,12 @@ def tally(manifest: Manifest, bundles: Iterable[tuple[str, bytes]], rebuilders: 
         reports.setdefault(signer, []).append(report)
     now = datetime.datetime.now(datetime.UTC)
     for signer, own_reports in reports.items():
-        report = max(own_reports, key=_precedence)
+        report = decisive(own_reports, now + CLOCK_TOLERANCE)
         has_disputed = any(stated.different for stated in own_reports)
-        if has_disputed and report.is_ahead_of(now):
+        if has_disputed and any(stated.is_ahead_of(now) for stated in own_reports):
             rejected.append(
                 f"a statement of key {signer[:12]}… is dated in the future, so it ends no dispute"
             )
-            countable = (stated for stated in own_reports if not _is_future_success(stated, now))
-            report = max(countable, key=_precedence)
         for artifact in report.reproduced:
             signers.setdefault(artifact, set()).add(signer)
         for artifact in report.different:
@@ -111,14 +106,6 @@ def read(data: bytes, where: str, rebuilders: Verifier) -> tuple[str, Report]:
     verified = rebuilders.check_statement(bundle, where)
     # A keyless signature has a certificate and no hint. All such signers count as one.
     return bundle.hint or "identity", parse_report(verified, where)
-
-
-def _is_future_success(report: Report, now: datetime.datetime) -> bool:
-    return not report.different and report.is_ahead_of(now)
-
-
-def _precedence(report: Report) -> tuple[float, int]:
-    return report.finished.timestamp(), len(report.different)
 
 
 def _frozen(sets: Mapping[str, set[str]]) -> dict[str, frozenset[str]]:

@@ -21,6 +21,7 @@ from services.config.desired import DesiredState, Directory, EnvFile, File, Inst
 from services.config.hostnames import HOSTNAME
 from services.config.machine import MachineView, Node
 from services.config.writable_paths import LINKS, SELINUX, resolve, within
+from services.lib.machine.secret_settings import has_secret
 
 DEFAULTS = (
     HOSTNAME,
@@ -58,6 +59,12 @@ _OTHER_DEFAULTS = re.compile(
 _CHANGES_TO_ETC = "/state/etc/upper"
 _LINKED_AT_BOOT = ("/etc/default/locale", "/etc/vconsole.conf")
 """systemd-tmpfiles makes these links, so they are among the changes of every machine."""
+_SETTINGS_FOR_ROOT = (
+    "/etc/coreos/update.conf",
+    "/etc/flatcar/update.conf",
+    "/etc/flannel/options.env",
+)
+"""Only root's programs need these files. With a secret and without a mode, they get 0600."""
 
 
 def steps(desired: DesiredState, machine: MachineView, refusals: list[str]) -> Iterator[Step]:
@@ -191,6 +198,9 @@ def _file(
     content = (present or b"" if item.keep_existing else _bytes(item.content)) + b"".join(fragments)
     for env_file in variables:
         content = _with_variables(content, env_file)
+    is_for_root = item.path in _SETTINGS_FOR_ROOT and item.mode is None and not item.group
+    if is_for_root and has_secret(content.decode(errors="replace")):
+        item = replace(item, mode=0o600)
     entry = once.Entry(instance.id, item.fingerprint)
     marker = once.marker(_marker(item), [entry]) if item.once else None
     if node and present == content and _has_mode_and_owner(item, node, machine):

@@ -17,6 +17,7 @@ from services.config.cloudconfig.units import real_name
 from services.config.cloudconfig.values import Record, Report, Value
 from services.config.desired import DropIn, EnvFile, File, Unit
 from services.config.yamltext import Scalar
+from services.lib.machine.secret_settings import has_secret
 
 UPDATE_CONF = "/etc/coreos/update.conf"
 LOCKSMITH = "locksmithd.service"
@@ -93,13 +94,11 @@ def env_files(coreos: Record, report: Report) -> Iterator[EnvFile]:
         values["REBOOT_STRATEGY"] = "off"
     if values:
         quoted = ((name, f'"{value}"' if " " in value else value) for name, value in values.items())
-        yield EnvFile(UPDATE_CONF, tuple(quoted), secret=any(map(_is_secret, values.items())))
-
-
-def _is_secret(variable: tuple[str, str]) -> bool:
-    """Return whether a variable is a password or a token, or a URL with a login."""
-    name, value = variable
-    return bool(re.search("PASSWORD|TOKEN", name) or re.search(r"://[^/@\s]+@", value))
+        yield EnvFile(
+            UPDATE_CONF,
+            tuple(quoted),
+            secret=any(has_secret(f"{name}={value}") for name, value in values.items()),
+        )
 
 
 def _misspelled(record: Record, prefix: str, known: Mapping[str, str]) -> dict[str, str]:

@@ -20,7 +20,7 @@ from services.config.errors import ConfigError
 from services.lib.cli.exits import report_errors
 from services.lib.cli.table import table_row
 from services.lib.disk import luks
-from services.lib.secureboot import pcr7
+from services.lib.secureboot import esp, pcr7
 
 _BIND = "sudo strakectl encryption bind"
 _METHODS = {
@@ -125,8 +125,10 @@ def status_of(state: State) -> dict[str, object]:
     ]
     if (device := state.partition) is None:
         return {"encrypted": False, "volumes": others}
+    files = esp.running_boot_files(state.root)
     return {
         "encrypted": True,
+        "test_key": bool(files and files.test_key),
         "device": str(device),
         "unlocked_by": "recovery key" if state.key_was_typed else "tpm",
         "needs_binding": state.was_recovered,
@@ -160,6 +162,8 @@ def _render_state(facts: dict[str, Any]) -> str:
         ),
         ("Recovery key", "enrolled" if facts["recovery_key"] else "none"),
     ]
+    if facts["test_key"]:
+        rows.append(("Warning", "this release has a test key, so anybody can make the TPM unlock"))
     lines = (table_row((f"{name}:", value), (13,), gap=1) for name, value in rows)
     return "\n".join((f"STATE ({facts['device']}) is encrypted with LUKS2.", *lines))
 

@@ -17,6 +17,7 @@ from uuid import UUID
 from services.config.errors import ConfigError
 from services.config.secureboot import updates
 from services.config.secureboot.host import Host
+from services.lib.machine import virtualization
 from services.lib.secureboot import boot_files, signature_lists, signed
 from services.lib.secureboot.firmware import LOADER, SHIM, Firmware
 
@@ -151,6 +152,11 @@ def _require_possible(host: Host, *, is_own: bool, with_microsoft: bool) -> None
         )
     if not host.is_signed:
         raise ConfigError("this build is not signed for Secure Boot", "use a release that was cut")
+    if is_own and host.files.test_key and virtualization.is_physical():
+        raise ConfigError(
+            "this release is signed with a test key, so enrolling it would let anybody sign",
+            "use a release with a key of its own, from `./strake brand secure-boot`",
+        )
     if state != "setup" and not with_microsoft:
         raise ConfigError(
             "only firmware in setup mode takes new key lists",

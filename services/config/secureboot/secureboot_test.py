@@ -11,10 +11,11 @@ import pytest
 
 from services.config.encryption import change, cryptsetup
 from services.config.encryption.testkit import Cryptenroll, PowerCutError
-from services.config.secureboot import after_boot, host, install, status
+from services.config.errors import ConfigError
+from services.config.secureboot import after_boot, enrollment, host, install, status
 from services.config.secureboot.__main__ import main
 from services.config.secureboot.host import Host
-from services.lib.machine import problems
+from services.lib.machine import problems, virtualization
 from services.lib.release import architectures, debian_version
 from services.lib.secureboot import pcr7, sbat, signature_lists, testkit
 from services.lib.secureboot.boot_files import Places
@@ -293,3 +294,14 @@ def test_the_installer_does_not_lock_the_machine_that_it_runs_on(root, capsys):
     assert "would not unlock STATE" in capsys.readouterr().err
     change.allow(root)
     assert install.main(arguments, root) == 0
+
+
+def test_a_test_key_is_enrolled_only_in_a_virtual_machine(root, monkeypatch):
+    testkit.boot(root, "setup")
+    installed(root, files=replace(FIRST, test_key=True))
+    machine = Host.running(root)
+    monkeypatch.setattr(virtualization, "is_physical", lambda: False)
+    assert enrollment.plan(machine).method
+    monkeypatch.setattr(virtualization, "is_physical", lambda: True)
+    with pytest.raises(ConfigError, match="test key"):
+        enrollment.plan(machine)

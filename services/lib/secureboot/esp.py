@@ -71,6 +71,15 @@ def running_uki(esp: Path, cmdline: bytes) -> Path | None:
     return None
 
 
+def running_boot_files(root: Path) -> boot_files.BootFiles | None:
+    """Return the boot files of the release that the machine under `root` has booted from a disk."""
+    with contextlib.suppress(FileNotFoundError, ValueError):
+        if uki := running_uki(root / "boot", (root / "proc/cmdline").read_bytes()):
+            with uki.open("rb") as image:
+                return boot_files.of(image)
+    return None
+
+
 def is_on_trial(uki: Path) -> bool:
     """Return whether the boot loader still counts the attempts of a UKI."""
     return bool(_ON_TRIAL.search(uki.name))

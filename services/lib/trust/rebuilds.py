@@ -5,13 +5,15 @@ the release's commit builds. The owner chooses the rebuilders (`services.lib.rel
 and nothing in the repository can add one.
 
 What always holds: `require` returns only if, for each file, enough distinct rebuilders have signed
-its name and digest with keys that the vendor does not sign with.
+its name and digest with keys that the vendor does not sign with. Only a key's newest statement
+counts.
 """
 
 from __future__ import annotations
 
+import datetime
 import shutil
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -36,7 +38,7 @@ from services.lib.text.plural import counted
 from services.lib.trust import statements
 from services.lib.trust.errors import EndlessDataError
 from services.lib.trust.layout import KEYS, Blob, custom_fields, labelled_keys
-from services.lib.trust.session import Session, Target
+from services.lib.trust.session import CLOCK_TOLERANCE, Session, Target
 
 _KEPT_RELEASES = 24
 """The number of releases whose statements stay on the machine."""
@@ -79,18 +81,23 @@ def require(
         return
     wanted = {_name(each): each.sha256 for each in needed}
     rebuilders = _independent(policy, _vendor_keys(session, channel, version, wanted))
-    found: dict[Rebuilder, list[_Digests]] = {each: [] for each in rebuilders}
+    keys = {key: rebuilder for rebuilder in rebuilders for key in rebuilder.keys}
     kept = _Kept(session.source.kept_statements, version)
-    for rebuilder, key, bundle in _candidates(session, version, rebuilders, kept):
-        digests = statements.rebuilt_digests(bundle, key, version)
-        if digests is None:
-            continue
-        found[rebuilder].append(digests)
-        if wanted.items() <= digests.items():
-            kept.put(key, bundle)
-        if shortfall(version, wanted, policy.required, found) is None:
+    seen: dict[bytes, list[statements.Rebuild]] = {}
+    latest = datetime.datetime.now(datetime.UTC) + CLOCK_TOLERANCE
+    error = None
+    for batch in _candidates(session, version, keys, kept):
+        for key, bundle in batch:
+            if rebuild := statements.verified(bundle, key, version):
+                seen.setdefault(key, []).append(rebuild)
+        found: dict[Rebuilder, list[_Digests]] = {rebuilder: [] for rebuilder in rebuilders}
+        for key, own in seen.items():
+            rebuild = statements.decisive(own, latest)
+            found[keys[key]].append(rebuild.digests)
+            kept.put(key, rebuild.bundle)
+        if not (error := shortfall(version, wanted, policy.required, found)):
             return
-    if error := shortfall(version, wanted, policy.required, found):
+    if error:
         raise error
 
 
@@ -187,19 +194,29 @@ def _vendor_keys(session: Session, channel: str, version: Version, names: _Diges
 
 
 def _candidates(
-    session: Session, version: Version, rebuilders: Sequence[Rebuilder], kept: _Kept
-) -> Iterator[tuple[Rebuilder, bytes, bytes]]:
-    """Yield unverified statements, each after its rebuilder and key. The cheapest come first."""
-    keys = {statements.key_id(key): (each, key) for each in rebuilders for key in each.keys}
-    for rebuilder, key in keys.values():
-        yield rebuilder, key, kept.get(key)
-    for name, (rebuilder, key) in keys.items():
-        yield rebuilder, key, _download(session, statements.path_by_key(version, name))
-    index = _download(session, statements.index_path(version))
-    for path in statements.listed_paths(version, index):
+    session: Session, version: Version, keys: Collection[bytes], kept: _Kept
+) -> Iterator[list[tuple[bytes, bytes]]]:
+    """Yield unverified statements with their keys, in batches that can each be judged.
+
+    The repository has a copy of each key's newest statement. Only older publishers wrote none, and
+    their index must then be read.
+    """
+    by_id = {statements.key_id(key): key for key in keys}
+    copies = [
+        (key, _download(session, statements.path_by_key(version, name)))
+        for name, key in by_id.items()
+    ]
+    batch = [*((key, kept.get(key)) for key in keys), *copies]
+    if any(bundle for _, bundle in copies):
+        yield batch
+        batch = []
+    for path in statements.listed_paths(
+        version, _download(session, statements.index_path(version))
+    ):
         bundle = _download(session, path)
-        if signer := keys.get(statements.claimed_key_id(bundle) or ""):
-            yield *signer, bundle
+        if key := by_id.get(statements.claimed_key_id(bundle) or ""):
+            batch.append((key, bundle))
+    yield batch
 
 
 def _download(session: Session, path: str) -> bytes:
@@ -211,7 +228,7 @@ def _download(session: Session, path: str) -> bytes:
 
 
 class _Kept:
-    """The statements that have counted before. They are verified again at each use.
+    """Each key's newest statement so far. They are verified again at each use.
 
     With them, a release that came from a medium stays staged while the mirror lacks the statements.
     """

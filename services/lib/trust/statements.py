@@ -14,10 +14,13 @@ A statement is an in-toto statement in a DSSE envelope, in a Sigstore bundle.
 from __future__ import annotations
 
 import base64
+import datetime
 import hashlib
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Protocol, TypeVar
 
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -75,12 +78,52 @@ def listed_paths(version: Version, index: bytes) -> list[str]:
     return [f"{FOLDER}/{version}/{name}" for name in names[:MAX_LISTED]]
 
 
-def rebuilt_digests(bundle: bytes, der: bytes, version: Version) -> Mapping[str, str] | None:
-    """Return the SHA-256 of each file that the holder of a key has built, by file name.
+@dataclass(frozen=True, slots=True)
+class Rebuild:
+    """A verified statement.
 
-    These are in the predicate. The subjects are the published digests, even after a failed rebuild.
-    The result is None unless the bundle is a statement about `version` that the key has signed.
+    Attributes:
+        digests: the SHA-256 of each file that the rebuilder has built, by file name.
+        different: the names of the files whose published digest is another.
     """
+
+    bundle: bytes
+    finished: datetime.datetime
+    digests: Mapping[str, str]
+    different: tuple[str, ...]
+
+
+class Dated(Protocol):
+    @property
+    def finished(self) -> datetime.datetime: ...
+
+    @property
+    def different(self) -> tuple[str, ...]: ...
+
+
+_Dated = TypeVar("_Dated", bound=Dated)
+
+
+def decisive(of_one_key: Sequence[_Dated], latest: datetime.datetime) -> _Dated:
+    """Return the one that counts among a key's statements: the newest.
+
+    Of two with the same time, the one that disputes more files counts. A success that is dated
+    after `latest` ends no dispute, because it would outrank every honest later statement.
+    """
+    countable = [
+        statement
+        for statement in of_one_key
+        if statement.different or statement.finished.timestamp() <= latest.timestamp()
+    ]
+    has_dispute = any(statement.different for statement in of_one_key)
+    return max(
+        countable if has_dispute else of_one_key,
+        key=lambda statement: (statement.finished.timestamp(), len(statement.different)),
+    )
+
+
+def verified(bundle: bytes, der: bytes, version: Version) -> Rebuild | None:
+    """Return the statement in a bundle, if it is about `version`, and the key has signed it."""
     key = load_der_public_key(der)
     assert isinstance(key, ec.EllipticCurvePublicKey)
     try:
@@ -94,6 +137,14 @@ def rebuilt_digests(bundle: bytes, der: bytes, version: Version) -> Mapping[str,
         kind = statement["_type"], statement["predicateType"], predicate["version"]
         if kind != (_STATEMENT_TYPE, PREDICATE, str(version)):
             return None
-        return {name: str(digest) for name, digest in predicate["rebuilt"].items()}
+        digests = {name: str(digest) for name, digest in predicate["rebuilt"].items()}
+        # The subjects have the published digests, even after a failed rebuild.
+        different = tuple(
+            subject["name"]
+            for subject in statement["subject"]
+            if digests.get(subject["name"]) != subject["digest"]["sha256"]
+        )
+        finished = datetime.datetime.fromisoformat(predicate["finishedOn"])
+        return Rebuild(bundle, finished, digests, different)
     except (InvalidSignature, *_MALFORMED):
         return None

@@ -31,6 +31,8 @@ from services.update.machine import status
 from services.update.machine.boot import boot_id, utc_now
 from services.update.machine.status import Status
 from services.update.repository.origin import Origin
+from services.update.settings import secrets
+from services.update.settings.host import SettingsHost
 
 _TIMER = "update-engine.timer"
 _CHECK = "update-engine-check"
@@ -279,6 +281,7 @@ def _installer() -> Installer:
 
 def main() -> int:
     """Run the service on the system bus."""
+    secrets.protect(SettingsHost())
     try:
         with open_dbus_connection("SYSTEM") as connection:
             run(connection, _installer)

@@ -12,6 +12,8 @@ from services.lib import proc
 _TABLE = "table ip flannel"
 _CHAIN = "FLANNEL-FWD"
 _JUMP = f"-A FORWARD -j {_CHAIN}"
+_ADMITTED = "0x01000000"
+"""The bit of a packet's mark with which the image's container-firewall.nft lets it through."""
 
 
 def nat_rules(state: State, host_networks: Sequence[IPv4Network]) -> str:
@@ -39,6 +41,10 @@ def nat_rules(state: State, host_networks: Sequence[IPv4Network]) -> str:
             # Also masquerade what enters the tunnel from outside the container network, so that the
             # replies come back through the tunnel.
             rules.insert(0, f'ip saddr != {network} oifname "{device}" {action}')
+    # Without a tunnel, the cluster's packets arrive like any others.
+    backend = state.config.backend
+    is_tunnelled = backend.device and not backend.direct_routing
+    from_cluster = f'iifname "{backend.device}" ' if is_tunnelled else ""
     hook = "type nat hook postrouting priority srcnat - 10"
     lines = (
         _TABLE,
@@ -47,6 +53,10 @@ def nat_rules(state: State, host_networks: Sequence[IPv4Network]) -> str:
         "chain postrouting {",
         hook,
         *rules,
+        "}",
+        "chain forward {",
+        "type filter hook forward priority filter - 10",
+        f"{from_cluster}ip daddr {subnet} meta mark set meta mark | {_ADMITTED}",
         "}\n}\n",
     )
     return "\n".join(lines)
