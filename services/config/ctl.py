@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import os
 import re
 import sys
 from collections.abc import Sequence
@@ -12,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from services.config import addresses, fetching, foreign_networks, limits, userdata
-from services.config.apply import record
+from services.config.apply import record, wipes
 from services.config.apply.plan import plan
 from services.config.apply.record import Outcome, Report
 from services.config.apply.steps import WriteMarker
@@ -104,11 +105,17 @@ def read_file(path: Path) -> bytes:
 
 
 def check(
-    data: bytes, machine: LowerLayer, context: Context, files: Path | None = None
+    data: bytes,
+    machine: LowerLayer,
+    context: Context,
+    files: Path | None = None,
+    *,
+    root: Path | None = None,
 ) -> CheckResult:
     """Parse a config, and predict its result on a machine or on the inventory of an image.
 
-    `files` is the directory for the local files of a Butane config.
+    `files` is the directory for the local files of a Butane config. `root` is that of a machine
+    whose record of wiped disks can be read.
     """
     parsed = read(data, context, _fetch, files)
     decoded = userdata.decode(data)
@@ -116,7 +123,8 @@ def check(
     source = "\n".join(text[:_MAX_SEARCHED] for text in texts if text)[:_MAX_SEARCHED]
     if parsed.desired is None:
         return CheckResult(None, _of_rejected(parsed, machine, source))
-    prediction = predict(parsed.desired, machine)
+    used = wipes.load_for(parsed.desired, root) if root else None
+    prediction = predict(parsed.desired, machine, used)
     predicted = [notice.locate(source, parsed.lines) for notice in prediction.notices]
     repeated = {finding.text for finding in predicted}
     findings = [*(f for f in parsed.findings if f.text not in repeated), *predicted]
@@ -146,10 +154,12 @@ def _of_rejected(parsed: ParseResult, machine: LowerLayer, source: str) -> tuple
     return tuple(sorted(findings, key=lambda finding: finding.line))
 
 
-def changes(desired: DesiredState) -> tuple[str, ...]:
+def changes(desired: DesiredState, root: Path | None = None) -> tuple[str, ...]:
     """Return the dry-run output: one line per refusal, step and note."""
     machine = LocalMachine()
     try:
+        if root:
+            desired = wipes.without_used(desired, machine, wipes.load_for(desired, root))
         change_plan = plan(fetch_remote_content(desired, _fetch, machine), machine)
     except PermissionError as error:
         raise ConfigError(f"only root may read {error.filename}", "run it with sudo") from None
@@ -178,8 +188,9 @@ def _check(args: argparse.Namespace) -> int:
     machine: LowerLayer = LocalMachine()
     if args.for_install:
         machine = NewInstallation(machine)
-    result = check(read_file(args.file), machine, context)
-    planned = changes(result.desired) if args.dry_run and result.desired else ()
+    root = Path("/") if os.geteuid() == 0 and not args.for_install else None
+    result = check(read_file(args.file), machine, context, root=root)
+    planned = changes(result.desired, root) if args.dry_run and result.desired else ()
     if result.desired and not result.summary and planned:
         refusals = (line for line in planned if line.startswith("refused: "))
         planned = (*refusals, "nothing would be changed")

@@ -559,9 +559,12 @@ class Provisioner:
     def _remaining(self, desired: DesiredState) -> DesiredState | None:
         """Return what is left to do of a first-boot config, and say which disks that erases."""
         try:
-            used = wipes.load(self._root) if wipes.wiping(desired) else wipes.UsedWipes()
+            used = wipes.load_for(desired, self._root)
             remaining = first_boot.remaining(desired, self._machine, used)
-            notes = list(wipes.describe(desired, remaining, self._machine))
+            notes = [
+                *wipes.losses(remaining, self._machine),
+                *wipes.kept(desired, remaining, self._machine),
+            ]
         except (ConfigError, OSError, ValueError) as error:
             self.fail([f"the disks cannot be examined: {error}"])
             return None

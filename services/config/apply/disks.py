@@ -168,6 +168,17 @@ def partition_steps(
         yield from (*steps, _SETTLE)
 
 
+def replaced(disk: Disk, volume: Volume) -> Iterator[tuple[int, str]]:
+    """Yield the number and the label of each partition that `wipe_partition_entry` deletes."""
+    present = {_partition_number(entry): entry for entry in volume.partitions}
+    for part in disk.partitions:
+        refusals: list[str] = []
+        alone = Disk(disk.device, False, (replace(part, replace=False),))
+        list(partition_steps(alone, volume, refusals))
+        if part.replace and refusals and (number := _find_existing(part, present)):
+            yield number, str(present[number].get("name", ""))
+
+
 def _partition_number(partition: dict[str, object]) -> int:
     """Return the partition number from a device name such as sda3 or nvme0n1p3."""
     digits = ""

@@ -64,23 +64,46 @@ def without_used(desired: DesiredState, machine: MachineView, used: UsedWipes) -
     }
     return replace(
         desired,
-        disks=tuple(_kept(disk) if disk in spent else disk for disk in desired.disks),
+        disks=tuple(_without_wipes(disk) if disk in spent else disk for disk in desired.disks),
         volumes=tuple(replace(v, wipe=False) if v in spent else v for v in desired.volumes),
         filesystems=tuple(replace(f, wipe=False) if f in spent else f for f in desired.filesystems),
     )
 
 
-def describe(given: DesiredState, remaining: DesiredState, machine: MachineView) -> Iterator[str]:
-    """Yield a sentence for each device with data that a config erases, or no longer erases."""
-    erasing = {entry.device for entry in wiping(remaining) if entry.wipe}
-    for device in dict.fromkeys(entry.device for entry in wiping(given) if entry.wipe):
-        found = _probe(device, given, machine)
-        if not found or found.system or not (found.kind or found.partitions):
-            continue
-        content = f"{found.kind} {found.label!r}" if found.kind else "partitions"
-        if device in erasing:
-            yield f"the config erases {device}, which contains {content}"
-        else:
+def erased(desired: DesiredState, machine: MachineView) -> dict[str, str]:
+    """Return what a config erases, each with its content, or with "" if none was found."""
+    contents: dict[str, str] = {}
+    for entry in wiping(desired):
+        found = _probe(entry.device, desired, machine) or Volume()
+        if isinstance(entry, Disk) and not entry.wipe:
+            if not found.partitions:  # They are unknown on a workstation.
+                names = (part.number or part.label for part in entry.partitions if part.replace)
+                contents |= {f"partition {name} of {entry.device}": "" for name in names}
+            for number, label in disks.replaced(entry, found):
+                contents[f"partition {number} of {entry.device}"] = f"data labelled {label!r}"
+        elif found.kind and not found.system:
+            contents[entry.device] = f"{found.kind} {found.label!r}"
+        elif not found.system:
+            contents[entry.device] = "partitions" if found.partitions else ""
+    return contents
+
+
+def loss(device: str, content: str) -> str:
+    """Describe an item of `erased`."""
+    return f"the config erases {device}, which contains {content}"
+
+
+def losses(desired: DesiredState, machine: MachineView) -> list[str]:
+    """Return a sentence for each device with data that a config erases."""
+    return [loss(name, content) for name, content in erased(desired, machine).items() if content]
+
+
+def kept(given: DesiredState, remaining: DesiredState, machine: MachineView) -> Iterator[str]:
+    """Yield a sentence for each device with data that a config no longer erases."""
+    erasing = {entry.device for entry in wiping(remaining)}
+    contents = erased(given, machine)
+    for device in dict.fromkeys(entry.device for entry in wiping(given)):
+        if contents.get(device) and device not in erasing:
             yield (
                 f"{device} is kept, because the config has wiped it before;"
                 f" to erase it again, first run: sudo wipefs --all {device}"
@@ -91,6 +114,11 @@ def load(root: Path) -> UsedWipes:
     """Read the record. Raises ConfigError or OSError."""
     with _directory(root) as directory:
         return _read(directory)
+
+
+def load_for(desired: DesiredState, root: Path) -> UsedWipes:
+    """Like `load`, but leave the ESP alone for a config that wipes nothing."""
+    return load(root) if wiping(desired) else UsedWipes()
 
 
 def add(entries: tuple[Entry, ...], machine: MachineView, root: Path) -> None:
@@ -148,7 +176,7 @@ def _digest(entry: Entry) -> str:
     return record.digest(json.dumps([type(entry).__name__, entry.device, layout]).encode())
 
 
-def _kept(disk: Disk) -> Disk:
+def _without_wipes(disk: Disk) -> Disk:
     partitions = tuple(replace(partition, replace=False) for partition in disk.partitions)
     return replace(disk, wipe=False, partitions=partitions)
 
@@ -163,7 +191,7 @@ def _matches(entry: Entry, found: Volume | None) -> bool:
     if isinstance(entry, Filesystem):
         list(disks.format_steps(replace(entry, wipe=False), found, refusals))
     elif entry.partitions:
-        list(disks.partition_steps(_kept(entry), found, refusals))
+        list(disks.partition_steps(_without_wipes(entry), found, refusals))
     else:
         return not found.partitions
     return not refusals

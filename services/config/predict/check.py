@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 from urllib.parse import unquote, urlsplit
 
-from services.config.apply import core_ids, system_disk
+from services.config.apply import core_ids, system_disk, wipes
 from services.config.apply.plan import plan
 from services.config.apply.steps import Run
 from services.config.desired import DEFAULT_USER, DesiredState, File, Level, Remote
@@ -44,9 +44,18 @@ class Prediction:
     """Whether the machine would apply none of the config."""
 
 
-def predict(desired: DesiredState, base: LowerLayer) -> Prediction:
-    """Predict the result of a config on a machine or an image. Nothing is downloaded or changed."""
+def predict(
+    desired: DesiredState, base: LowerLayer, used: wipes.UsedWipes | None = None
+) -> Prediction:
+    """Predict the result of a config on a machine or an image. Nothing is downloaded or changed.
+
+    `used` has the wipes that have happened on the machine, if they are known.
+    """
     machine = Simulation(base)
+    given = desired
+    if used:
+        desired = wipes.without_used(given, machine, used)
+    erasures = list(_erasures(given, desired, machine))
     base_uid = machine.uid(DEFAULT_USER)
     for kind, name in _created_accounts(_scripts(desired, early_only=True)):
         shadow.add_system_account(name, machine, user=kind == "user")
@@ -56,7 +65,7 @@ def predict(desired: DesiredState, base: LowerLayer) -> Prediction:
     setup = ProvisionedMachine(machine, Intent.of(desired), _scripts(desired), arguments)
     notices = [failure.notice for failure in failures[:MAX_PER_CHECK]]
     notices += (*lost, *review(setup), *_disks(desired, setup, isinstance(base, Inventory)))
-    notices += open_cluster.check(setup)
+    notices += (*erasures, *open_cluster.check(setup))
     if reason := commands.interpreter_problem(desired.script or "", setup):
         notices.append(Notice(f"the script cannot run: {reason}"))
     if setup.assumed:
@@ -87,6 +96,25 @@ def _apply(desired: DesiredState, machine: Simulation) -> Iterator[Failure]:
         yield Failure(Notice(refusal, (subject[0] if subject else "",), Level.ERROR))
     yield from execute(changes.steps, machine)
     yield from execute((step for step in changes.commands if isinstance(step, Run)), machine)
+
+
+def _erasures(
+    given: DesiredState, remaining: DesiredState, machine: Simulation
+) -> Iterator[Notice]:
+    """List the disks and the home directories that a config erases."""
+    for device, content in wipes.erased(remaining, machine).items():
+        clues = (device.rpartition(" ")[2],)
+        if content:
+            yield Notice(wipes.loss(device, content), clues)
+        else:
+            text = f"the config erases whatever {device} contains, unless it has wiped it before"
+            yield Notice(text, clues, Level.INFO)
+    for text in wipes.kept(given, remaining, machine):
+        yield Notice(text, (text.partition(" ")[0],), Level.INFO)
+    for user in remaining.users:
+        if not user.exists and (account := machine.accounts.users.get(user.name)):
+            text = f"the config deletes the user {user.name}, and erases {account.home}"
+            yield Notice(text, (user.name,), Level.INFO)
 
 
 def _local_sources(desired: DesiredState, machine: Simulation) -> Iterator[Failure]:

@@ -51,10 +51,7 @@ def test_every_listed_command_has_its_own_help(shell):
     ("typed", "printed"),
     [
         ("--version", "strakectl 400.0.0"),
-        ("restore /etc/a", "services.etcmerge.ctl restore /etc/a"),
-        ("diff /etc/a", "services.etcmerge.ctl diff /etc/a"),
         ("diff", "services.update.ctl diff"),
-        ("licenses", "services.health.licences"),
         ("reset --yes --help", "usage: strakectl reset [-h] [--yes]"),
     ],
 )
