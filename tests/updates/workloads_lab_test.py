@@ -16,6 +16,8 @@ NEW = "/etc/new-release"
 INSTALL = "[Install]\nWantedBy=multi-user.target\n"
 SLEEP = "[Service]\nExecStart=sleep 9000\n"
 BREAKS = f"[Service]\nExecStart=sh -c 'echo it is me; ! test -e {NEW} && exec sleep 9000'\n"
+CRASHES = "test ! -e /host/new-release && sleep 9000"
+AS_CORE = "systemd-run --quiet --user --machine=core@ --wait --pipe -p KillMode=process"
 UNITS = {
     "good": SLEEP,
     "late": f"[Unit]\nAfter=multi-user.target\n{SLEEP}",
@@ -25,6 +27,11 @@ UNITS = {
     "exits": f"[Service]\nExecStart=sh -c 'test -e {NEW} || exec sleep 9000'\n",
     "needs-helper": f"[Unit]\nRequires=t-helper.service\nAfter=t-helper.service\n{SLEEP}",
     "converts": f"{SLEEP}ExecStartPre=sh -c '! test -e {NEW} || sleep 150'\nTimeoutStartSec=1h\n",
+    "boot-job": f"[Service]\nType=oneshot\nExecStart=test ! -e {NEW}\n",
+    "good-boot-job": "[Service]\nType=oneshot\nExecStart=true\n",
+    "finishes": f"[Service]\nExecStart=sh -c 'test -e {NEW} && exec sleep 40; sleep 9000'\n",
+    "script": "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=podman run -d --replace"
+    f" --name c-script --network=none --stop-timeout=1 -v /etc:/host:ro shell sh -c '{CRASHES}'\n",
     "was-failed": "[Service]\nExecStart=false\n",
     "was-looping": "[Service]\nExecStart=sh -c 'sleep 2; false'\nRestart=always\n",
     "was-stopped": BREAKS,
@@ -64,12 +71,20 @@ systemctl start $(ls t-*.service | grep -v ^t-helper) t-quadlet
 systemctl stop t-was-stopped
 run() {{ podman run --detach --network=none --stop-timeout=1 -v /etc:/host:ro "$@"; }}
 run --name c-good --restart=unless-stopped shell sleep 9000
-run --name c-crashes --restart=always shell sh -c 'test ! -e /host/new-release && sleep 9000'
+run --name c-crashes --restart=always shell sh -c '{CRASHES}'
 run --name c-sick --restart=always --health-interval=2s \\
     --health-cmd='test ! -e /host/new-release' shell sleep 9000
 run --name c-stopped --restart=unless-stopped shell sleep 9000
 run --name c-once shell sleep 9000
 podman stop c-stopped
+loginctl enable-linger core
+systemctl start user@1000
+systemctl --user --machine=core@ enable --now podman-restart
+podman save --quiet shell >/var/tmp/shell.tar
+{AS_CORE} podman load --quiet --input /var/tmp/shell.tar
+run() {{ {AS_CORE} podman run --detach --network=none --stop-timeout=1 -v /etc:/host:ro "$@"; }}
+run --name u-good --restart=unless-stopped shell sleep 9000
+run --name u-crashes --restart=always shell sh -c '{CRASHES}'
 """
 
 
@@ -98,14 +113,18 @@ def test_only_what_ran_and_was_broken_by_the_release_counts(system):
     system.reboot()
     retry(system, "systemctl is-active t-stopped-in-trial && systemctl stop t-stopped-in-trial")
     causes = {entry["name"]: entry["cause"] for entry in failure(system)["causes"]}
-    assert causes.pop("c-crashes") in ("keeps restarting", "has exited with status 1")
+    for name in ("c-crashes", "u-crashes"):
+        assert causes.pop(name) in ("keeps restarting", "has exited with status 1")
     assert causes == {
         "t-fails.service": "has failed",
         "t-loops.service": "keeps restarting",
         "t-exits.service": "has exited",
         "t-needs-helper.service": "was not started, because a unit that it needs has failed",
+        "t-boot-job.service": "has failed",
         "c-sick": "is not healthy",
+        "c-script": "has exited with status 1",
     }
+    assert "u-good" in output(system, f"{AS_CORE} podman ps")
     assert output(system, "systemctl is-active t-converts") == "active"
     assert "it is me" in output(system, f"cat {DIRECTORY}/*.log")
 

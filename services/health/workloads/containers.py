@@ -14,6 +14,8 @@ from services.lib.machine.workloads import Kind, Workload
 Inspection = Mapping[str, Any]
 
 _RESTART_POLICIES = ("always", "unless-stopped")
+_ORDERLY_EXITS = (0, 130, 137, 143)
+"""Success, and the statuses after SIGINT, SIGKILL and SIGTERM."""
 _UNIT_LABEL = "PODMAN_SYSTEMD_UNIT"
 _HEALTH_DEFAULTS = {"StartPeriod": 0, "Interval": 30e9, "Timeout": 30e9, "Retries": 3}
 _NOT_EXPECTED = Observation(Phase.NOT_EXPECTED)
@@ -35,16 +37,12 @@ class EngineView:
     is_starting: bool = False
 
     def listed(self, *, starts_at_boot: bool) -> Iterator[Workload]:
-        """Yield the containers with a restart policy or a health check.
-
-        A unit's container is left to its unit, except for its health.
-        """
+        """Yield the containers. A unit's container is left to its unit, except for its health."""
         for name, found in self.containers.items():
-            has_policy = found["HostConfig"]["RestartPolicy"]["Name"] in _RESTART_POLICIES
-            if starts_at_boot and has_policy and not _unit(found):
+            if starts_at_boot and _has_policy(found) and not _unit(found):
                 directory = found.get("StaticDir") or os.path.dirname(found["HostnamePath"])
                 yield Workload(self.kind, name, self.user, directory, must_start=True)
-            elif _health(found):
+            elif _health(found) or not _unit(found):
                 yield Workload(self.kind, name, self.user)
 
     def observe(self, workload: Workload, now: float) -> Observation:
@@ -57,9 +55,11 @@ class EngineView:
         state, started = found["State"], self._time(found, "StartedAt")
         if state["Status"] == "running":
             return _running(found, started, now)
-        if not workload.must_start or state["Status"] == "paused" or self._was_stopped(found):
+        if state["Status"] == "paused" or self._was_stopped(found):
             return _NOT_EXPECTED
-        if found["HostConfig"]["RestartPolicy"]["Name"] not in _RESTART_POLICIES:
+        # Without a policy, it counts only if something, such as a script, has started it.
+        has_crashed = started and state["ExitCode"] not in _ORDERLY_EXITS and not _unit(found)
+        if not (has_crashed or (workload.must_start and _has_policy(found))):
             return _NOT_EXPECTED
         if started:
             return Observation(Phase.DOWN, f"has exited with status {state['ExitCode']}", started)
@@ -110,6 +110,10 @@ def _longest_start_s(found: Inspection) -> float:
     check = _HEALTH_DEFAULTS | given
     attempts = check["Retries"] + 1
     return float(check["StartPeriod"] + attempts * (check["Interval"] + check["Timeout"])) / 1e9
+
+
+def _has_policy(found: Inspection) -> bool:
+    return found["HostConfig"]["RestartPolicy"]["Name"] in _RESTART_POLICIES
 
 
 def _health(found: Inspection) -> str:

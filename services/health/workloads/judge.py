@@ -1,6 +1,8 @@
 """Decide whether workloads run steadily, and whom their failure is held against.
 
-- A workload has come back once it has run for `STEADY_S` without a break.
+- A workload has come back once it has run for `STEADY_S` without a break. The release is blamed for
+  its failure only if it runs for `PROOF_S` on the previous one: a service whose remote dependency
+  is down may run for a minute before it gives up.
 - The wait goes on while any workload is starting, however long that takes, because systemd and the
   container engines enforce each workload's own timeout. This holds for its first `_ATTEMPTS`
   attempts, so that a crash loop does not count as starting.
@@ -19,7 +21,7 @@ from enum import Enum, auto
 from services.lib.machine.workloads import Blame, Failure, Findings, Workload
 
 STEADY_S = 30
-STEADY_AFTER_RESTART_S = 120
+PROOF_S = 120
 GRACE_S = 120
 LONGEST_WAIT_S = 24 * 3600
 """The limit for workloads that have no start timeout."""
@@ -79,17 +81,19 @@ class Wait:
 
 def is_steady(seen: Observation, now: float) -> bool:
     """Return whether a workload has run well enough to be expected after an update."""
-    return seen.has_run_for(STEADY_AFTER_RESTART_S if seen.restarts else STEADY_S, now)
+    return seen.has_run_for(PROOF_S if seen.restarts else STEADY_S, now)
 
 
-def judge(wait: Wait, observations: Mapping[Workload, Observation], now: float) -> Wait:
-    """Return the wait after one more look at all workloads."""
+def judge(
+    wait: Wait, observations: Mapping[Workload, Observation], now: float, steady_s: float
+) -> Wait:
+    """Return the wait after one more look at all workloads, which must run for `steady_s`."""
     attempts = dict(wait.attempts)
     missing: dict[Workload, Observation] = {}
     for workload, seen in observations.items():
         if seen.started:
             attempts[workload] = attempts.get(workload, frozenset()) | {seen.started}
-        if seen.phase is not Phase.NOT_EXPECTED and not seen.has_run_for(STEADY_S, now):
+        if seen.phase is not Phase.NOT_EXPECTED and not seen.has_run_for(steady_s, now):
             missing[workload] = seen
     deadline = wait.deadline
     may_come_back = False

@@ -59,7 +59,7 @@ def check(host: WorkloadHost, files: WorkloadFiles) -> Failure | None:
     recorded = (*(before.workloads if before else ()), PROBE)
     findings = files.findings()
     counted = judge.counted(recorded, findings)
-    failed, running = _wait_for(host, counted)
+    failed, running = _wait_for(host, counted, judge.STEADY_S)
     uncounted = host.observe([workload for workload in recorded if workload not in counted])
     running |= {key for key, seen in uncounted.items() if judge.is_steady(seen, host.now())}
     updated = judge.after_trial(findings, host.version, failed, running)
@@ -80,20 +80,20 @@ def _is_update(host: WorkloadHost, before: Record) -> bool:
 def _decide_blame(host: WorkloadHost, files: WorkloadFiles) -> None:
     findings = files.findings()
     if findings.failure and findings.failure.blame is Blame.UNDECIDED:
-        _, running = _wait_for(host, findings.failure.causes)
+        _, running = _wait_for(host, findings.failure.causes, judge.PROOF_S)
         with suppress(OSError):
             files.save_findings(judge.after_rollback(findings, running))
 
 
 def _wait_for(
-    host: WorkloadHost, workloads: Collection[Workload]
+    host: WorkloadHost, workloads: Collection[Workload], steady_s: float
 ) -> tuple[Mapping[Workload, str], set[Workload]]:
     """Return the workloads that did not come back, with the causes, and those that did."""
     wait = Wait(deadline=host.now() + judge.GRACE_S)
     while True:
         began = host.now()
         observations = host.observe(workloads)
-        wait = judge.judge(wait, observations, host.now())
+        wait = judge.judge(wait, observations, host.now(), steady_s)
         if wait.failed is not None:
             running = {key for key, seen in observations.items() if seen.phase is Phase.RUNNING}
             return wait.failed, running - wait.failed.keys()

@@ -2,8 +2,9 @@ import os
 from collections import Counter
 
 from services.health.workloads import steps
+from services.health.workloads.judge import Observation, Phase
 from services.health.workloads.testkit import Service, World, search
-from services.lib.machine.workloads import Kind, Workload
+from services.lib.machine.workloads import Blame, Failure, Findings, Kind, Workload
 from services.lib.release.version import Version
 
 
@@ -23,6 +24,17 @@ def test_a_service_that_survives_no_reboot_delays_one_release_twice(tmp_path):
         world.is_outage = False  # The owner starts it by hand.
         world.hour()
     assert (counts["retried"], counts["kept"], world.version) == (2, 2, "5.0.0")
+
+
+def test_a_service_that_gives_up_after_a_minute_on_the_old_release_blames_no_release(tmp_path):
+    world, service = World(0, tmp_path, Counter()), Workload(Kind.UNIT, "a.service")
+    steps.record(world, world.files)
+    world.files.save_findings(Findings(Failure("2.0.0", {service: "has failed"})))
+    running = Observation(Phase.RUNNING, started=5, running_since=5)
+    failed = Observation(Phase.DOWN, "has failed", 5)
+    world.observe = lambda _: {service: running if world.uptime < 65 else failed}
+    world.boot()
+    assert world.files.findings().failure.blame is Blame.ELSEWHERE
 
 
 def test_going_back_expects_nothing(tmp_path):

@@ -62,7 +62,7 @@ class ThisMachine:
                 if kind is Kind.UNIT:
                     found += units.listed(_manager(user))
                 else:
-                    starts_at_boot = not user and _is_enabled(_STARTERS[kind])
+                    starts_at_boot = _of_starter(kind, user, "UnitFileState") == "enabled"
                     found += self._engine(kind, user).listed(starts_at_boot=starts_at_boot)
             except _UNREADABLE as error:
                 print(f"<4>not recorded: {_describe(kind, user)}: {error}", flush=True)
@@ -108,7 +108,7 @@ class ThisMachine:
     ) -> Mapping[Workload, Observation]:
         if kind is Kind.PROBE:
             return dict.fromkeys(workloads, self._observe_probe())
-        if user and systemctl.value(f"user@{pwd.getpwnam(user).pw_uid}.service", "Job"):
+        if user and _is_manager_starting(user):
             return dict.fromkeys(workloads, Observation(Phase.STARTING))
         if kind is not Kind.UNIT:
             engine = self._engine(kind, user)
@@ -139,7 +139,7 @@ class ThisMachine:
 
         ids = run("ps", "--all", "--quiet").split()
         inspections = json.loads(run("container", "inspect", *ids)) if ids else []
-        is_starting = not user and bool(systemctl.value(_STARTERS[kind], "Job"))
+        is_starting = bool(_of_starter(kind, user, "Job"))
         return EngineView(kind, user, containers.by_name(inspections), self._boot_time, is_starting)
 
 
@@ -163,13 +163,13 @@ def _describe(kind: Kind, user: str) -> str:
     return f"{what} of {user}" if user else what
 
 
-def _manager(user: str) -> ServiceManager:
+def _manager(user: str, *properties: str) -> ServiceManager:
     prefix = (*_as_user(user), "systemctl", "--user") if user else ("systemctl",)
 
     def ask(*words: str) -> str:
         return proc.run((*prefix, *words), timeout=_TIMEOUT_S).text
 
-    return ServiceManager(ask, user, units.PROPERTIES)
+    return ServiceManager(ask, user, (*units.PROPERTIES, *properties))
 
 
 def _as_user(user: str) -> tuple[str, ...]:
@@ -183,8 +183,15 @@ def _engine_command(kind: Kind, user: str) -> list[str]:
     return [*_as_user(user), "systemd-run", "--user", "--quiet", "--pipe", "--collect", str(kind)]
 
 
-def _is_enabled(unit: str) -> bool:
-    return systemctl.value(unit, "UnitFileState") == "enabled"
+def _is_manager_starting(user: str) -> bool:
+    """At a shutdown, a user's systemd has a job too, but is still active."""
+    unit = f"user@{pwd.getpwnam(user).pw_uid}.service"
+    return bool(systemctl.value(unit, "Job")) and not systemctl.is_active(unit)
+
+
+def _of_starter(kind: Kind, user: str, name: str) -> str:
+    """Return a property of the unit that starts containers by their restart policy."""
+    return _manager(user, name)[_STARTERS[kind]].get(name, "")
 
 
 def _ignored() -> list[str]:

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator
 
 from services.health import enabled_units, unit_history
 from services.health.service_manager import ServiceManager
-from services.health.workloads.judge import Observation, Phase
+from services.health.workloads.judge import STEADY_S, Observation, Phase
 from services.lib.machine.workloads import CHECK_UNIT, RECORD_UNIT, Kind, Workload
 
 PROPERTIES = """
@@ -29,15 +29,20 @@ _NO_WORKLOADS = (
     ),
 )
 """Units of logins and of the update itself, and one whose containers are observed one by one."""
+_BOOT_TARGETS = ("default.target", "multi-user.target")
 _QUADLET_DIRECTORY = "/containers/systemd/"
 _NOT_EXPECTED = Observation(Phase.NOT_EXPECTED)
 
 
 def listed(manager: ServiceManager) -> Iterator[Workload]:
-    """Yield the units that are not inactive, have a unit file, and are no scheduled job."""
+    """Yield the units that are not inactive, except scheduled jobs, and the finished boot jobs."""
+    manager.load(_BOOT_TARGETS)
+    enabled = [name for target in _BOOT_TARGETS for name in manager.related(target, "Wants")]
+    manager.load(enabled)
+    finished = [name for name in enabled if _is_finished_boot_job(name, manager)]
     names = [
         name
-        for name in manager.listed
+        for name in dict.fromkeys((*manager.listed, *finished))
         if name.endswith(_TYPES) and not name.startswith(_NO_WORKLOADS)
     ]
     manager.load(names)
@@ -74,8 +79,18 @@ def _observe(workload: Workload, manager: ServiceManager, uid: int | None) -> Ob
         return Observation(Phase.STARTING, started=started)
     if values["Job"]:
         return _NOT_EXPECTED if _waits_for_check(name, manager) else Observation(Phase.STARTING)
+    if _is_finished_boot_job(name, manager):
+        return Observation(Phase.RUNNING, started=started)
     cause = _why_not_loaded(workload, manager) or _why_down(name, manager, uid)
     return Observation(Phase.DOWN, cause, started) if cause else _NOT_EXPECTED
+
+
+def _is_finished_boot_job(name: str, manager: ServiceManager) -> bool:
+    """Return whether an enabled oneshot service has run in this boot, and has succeeded."""
+    values = manager[name]
+    is_job = values.get("Type") == "oneshot" and values["RemainAfterExit"] == "no"
+    has_succeeded = manager.time(name, "ExecMainExit") > 0 and values["Result"] == "success"
+    return is_job and has_succeeded and _is_wanted(name, manager)
 
 
 def _why_not_loaded(workload: Workload, manager: ServiceManager) -> str:
@@ -108,7 +123,9 @@ def _why_down(name: str, manager: ServiceManager, uid: int | None) -> str:
     if values["Result"] == "exec-condition" or _starts_on_demand(name, manager):
         return ""
     if manager.time(name, "InactiveExit"):
-        return "has exited" if is_daemon else ""
+        # One that has ended without an error after running steadily has done its work.
+        ran_s = manager.time(name, "ActiveExit") - manager.time(name, "ActiveEnter")
+        return "has exited" if is_daemon and ran_s < STEADY_S else ""
     return "was not started" if _is_wanted(name, manager) else ""
 
 
