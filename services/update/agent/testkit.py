@@ -46,11 +46,12 @@ class FakeMachine:
         return FirstChannel(request.channel)
 
     def attempt(self, request: UpdateRequest) -> Outcome:
-        """Stage the requested, pinned or offered version."""
+        """Stage the requested, pinned, granted or offered version."""
         requested, state, report = request.version, request.state, request.report
         self.requests.append((requested, request.channel))
         self._begin(report)
-        version = requested or state.pin or max(self.offered, self.running)
+        newest = request.grant.version if request.grant else max(self.offered, self.running)
+        version = requested or state.pin or newest or self.running
         if requested == self.running:  # Asking for the running version cancels a staged update.
             self.next_boot_version = None
         if version == self.running:

@@ -221,7 +221,7 @@ def test_a_rollback_during_a_pause_offers_the_reset_that_it_asks_for(page):
     page.press("Reset")
     page.submit("It is paused")
     page.press("Resume")
-    page.wait_for_text("#rollout h2", "Running")
+    page.wait_for_text("#rollout h2", "Waiting")
 
 
 def test_a_rollout_whose_only_canary_fails_is_shown_as_waiting(page):
@@ -232,7 +232,8 @@ def test_a_rollout_whose_only_canary_fails_is_shown_as_waiting(page):
     assert page.machine("a").version == "2.0.0"
     page.machine("a", Event.of(EventKind.ERROR, "2.0.0", error_code=1001))
     page.go("", f"to {page.group} is waiting")
-    page.go(page.path, "Waiting, last moved")
+    page.go(page.path, "Rollout of 2.0.0")
+    page.wait_for_text("#rollout h2", "Waiting, last moved")
     assert "by itself" not in page.text("#rollout")
 
 
@@ -358,7 +359,7 @@ def test_a_stalled_rollout_is_on_the_overview_with_links_to_its_machines(page):
     assert (page.count("#awaited a"), page.count("#awaited img")) == (1, 0)
     page.press("Reset")
     page.submit("Reset the rollout")
-    page.wait_for_text("#rollout h2", "Running")
+    page.wait_for_text("#rollout h2", "Waiting")
 
 
 def test_a_machine_that_falls_silent_during_its_download_has_not_failed(page):

@@ -9,6 +9,7 @@ python_sources(
             ],
         },
         "brand.py": {"dependencies": [":brand"]},
+        "closed_server.py": {"dependencies": [":old-agent"]},
         "old_agent.py": {"dependencies": [":old-agent"]},
     },
 )
@@ -17,6 +18,6 @@ resource(name="architectures", source="architectures.py.in")
 
 resources(name="brand", sources=["brand*.py.in"])
 
-resource(name="old-agent", source="old_agent.py.in")
+resources(name="old-agent", sources=["closed_server.py.in", "old_agent.py.in"])
 
 python_tests(name="tests", batch_compatibility_tag="unit")

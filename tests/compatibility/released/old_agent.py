@@ -24,22 +24,28 @@ _RELEASES, _FILES = 50, 56
 _MACHINE = Path(__file__).with_name("old_agent.py.in")
 
 
-def check(archive: Path, work: Path) -> str:
-    """Run the agent of the commit whose sample export is `archive`."""
+def released_program(
+    commit: str, program: Path, work: Path, *arguments: str
+) -> subprocess.Popen[str]:
+    """Start a program on a commit's modules. Its first argument is the new `work`/machine."""
     old, machine = work / "old", work / "machine"
     for directory in (old, machine):
         directory.mkdir()
     code = ("release", "services", "tools")
-    proc.run(
-        ["git", "-C", repo_root(), "archive", "-o", work / "old.tar", archive.parent.name, *code]
-    )
+    proc.run(["git", "-C", repo_root(), "archive", "-o", work / "old.tar", commit, *code])
     proc.run(["tar", "-C", old, "-xf", work / "old.tar"])
-    argv = [sys.executable, "-c", _MACHINE.read_text(), str(machine), str(_RELEASES), str(_FILES)]
+    argv = [sys.executable, "-c", program.read_text(), str(machine), *arguments]
     env = {**os.environ, "PYTHONPATH": str(old)}
+    return subprocess.Popen(
+        argv, cwd=old, env=env, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+    )
+
+
+def check(archive: Path, work: Path) -> str:
+    """Run the agent of the commit whose sample export is `archive`."""
+    machine = work / "machine"
     with (
-        subprocess.Popen(
-            argv, cwd=old, env=env, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
-        ) as agent,
+        released_program(archive.parent.name, _MACHINE, work, str(_RELEASES), str(_FILES)) as agent,
         docker_registry(work / "origin") as origin,
         docker_registry(work / "mirror") as mirror,
     ):

@@ -18,6 +18,7 @@ from pathlib import Path
 from services.lib.errors import StrakeError
 from tests.compatibility.released import (
     architectures,
+    closed_server,
     brand,
     cluster_data,
     etcd_v2_data,
@@ -90,6 +91,7 @@ def agent_checks(samples: Path) -> list[Check]:
     """Return the checks that run a released update agent on a simulated disk. They take minutes."""
     found = _find(samples, f"{_OLD_CODE_COMMIT}/oci-export.tar.xz")
     exports: list[Check] = [(sample, partial(old_agent.check, sample)) for sample in found]
+    exports.append((samples / closed_server.COMMIT, closed_server.check))
     commits = architectures.COMMITS
     return exports + [(samples / old, partial(architectures.check, old)) for old in commits]
 
