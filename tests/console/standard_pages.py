@@ -146,6 +146,13 @@ def see_podman(console: Console) -> None:
     console.visit("/podman#/?container=all")
     console.wait_for_text("#containers-containers", "trial-container")
     console.wait_for_text("#containers-containers", _IMAGE)
+    # podman's own rule for unused images would remove those of stopped units.
+    console.run(f"tar -cC /usr/bin false | podman import --quiet - {_IMAGE}-unused")
+    console.click("#image-actions-dropdown")
+    console.wait_for("!document.querySelector('#prune-unused-images-button:is(:disabled)')")
+    console.click("#prune-unused-images-button")
+    console.browser.wait_for("location.pathname === '/storage'")
+    console.run(f"podman rmi {_IMAGE}-unused")
 
 
 def photograph(console: Console, directory: Path) -> Iterator[str]:
