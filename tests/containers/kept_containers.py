@@ -105,8 +105,8 @@ _BEFORE_REBOOT = {
         systemctl is-enabled ctr-kept-web-1
         pid=$(pid_of web); kill -9 $pid
         eventually '[ "$(pid_of web)" != $pid ] && is web active'
-        docker stop kept-web-1; eventually 'is web inactive'
         docker exec kept-db-1 /usr/bin/sh -c ': >/data/stops; : >/uploaded'
+        user docker stop kept-web-1; fails systemctl is-enabled ctr-kept-web-1
     """,
 }
 _AFTER_REBOOT = {
@@ -115,6 +115,14 @@ _AFTER_REBOOT = {
         [ "$(docker exec kept-db-1 /usr/bin/cat /data/stops)" = saved ]
         is web inactive
         gear start web; has_file web
+    """,
+    "an undone deployment brings the containers back, with their files": """
+        cp compose.yaml /var/tmp/good.yaml
+        sed -i 's/http.server/missing/; s/interval: 7s/interval: 8s/' compose.yaml
+        fails gear up; grep 'undo: restore kept-db-1' /tmp/output; grep 'named missing' /tmp/output
+        has_file web; has_file db
+        [ -z "$(podman ps --all --quiet --filter name=gear-replaced)" ]
+        cp /var/tmp/good.yaml compose.yaml; echo 1 >log/migrations
     """,
     "an update of a service is a deployment": """
         db=$(id_of db)
@@ -131,6 +139,15 @@ _AFTER_REBOOT = {
     "a pruned container comes back": """
         gear stop kept; podman container prune --force; gear start kept
         is db active; docker exec kept-db-1 /usr/bin/test -e /data/stops
+    """,
+    "docker rm removes a container, and a prune spares its volume": """
+        db=$(id_of db); user docker rm --force kept-db-1; eventually 'is db inactive'
+        podman volume prune --force; gear start kept
+        [ $(id_of db) != $db ]; docker exec kept-db-1 /usr/bin/test -e /data/stops
+    """,
+    "a container can be replaced on request": """
+        gear up; docker exec kept-web-1 /usr/bin/touch /uploaded
+        gear up --force-recreate web; fails has_file web; is web active
     """,
     "a missing path is not guessed, and an undo removes new ones": """
         cp compose.yaml /var/tmp/good.yaml

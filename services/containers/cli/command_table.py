@@ -84,7 +84,7 @@ COMMANDS: Sequence[Command] = (
     Command("init-repo", _GIT, "create_repo", json=True),
     Command("delete-repo", _GIT, "delete_repo", "Delete a Git repository."),
     Command("list-repos", _GIT, "list_repos", "List the Git repositories.", json=True),
-    Command("receive-push", "services.containers.repositories.push", "receive_push"),
+    Command("receive-push", "services.containers.cli.commands.receive_push", "receive_push"),
     Command(
         "add-keys", _KEYS, "add_keys", "Allow ssh into a container or a repository.", json=True
     ),

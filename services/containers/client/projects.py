@@ -8,15 +8,16 @@ deployments. In a record, `OneHost` marks a Compose project.
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from graphlib import TopologicalSorter
-from typing import Any
+from typing import Any, NamedTuple
 
 from services.containers.api.errors import Invalid
 from services.containers.client.client import Client
 from services.containers.client.locator import LOCAL, Host, Locator
 from services.containers.model.container import NAME_LABEL
+from services.lib.errors import StrakeError
 
 
 def records(client: Client, host: Host) -> dict[str, Any]:
@@ -131,6 +132,45 @@ def find(client: Client, target: Locator) -> tuple[Any, set[str]]:
         if services := {service_of(name, record) for name in names} - {""}:
             return record, set() if record["Name"] == target.name else services
     return None, set()
+
+
+class Selection(NamedTuple):
+    """Some containers of one project."""
+
+    document: Any
+    """The project's record."""
+    services: dict[str, str]
+    """The service of each of the containers."""
+
+
+def running(client: Client, targets: Iterable[Locator]) -> dict[Locator, Selection]:
+    """Return those of some containers that belong to a project and are not stopped, by project.
+
+    A host that does not respond is skipped, because the caller's own request reports it.
+    """
+    found: dict[Locator, Selection] = {}
+    for target in targets:
+        with suppress(StrakeError):
+            for name, record in _survey(client, target.host)["Deployments"].items():
+                if (service := service_of(target.name, record)) and is_active(client, target):
+                    selection = found.setdefault(target._replace(name=name), Selection(record, {}))
+                    selection.services[target.name] = service
+    return found
+
+
+def is_active(client: Client, target: Locator) -> bool:
+    """Return whether a container, or the first one of a project or a service, is not stopped."""
+    first = members(client, target, services=True)[:1] or [target]
+    status = client.request(target.host, "GET", f"/container/{first[0].name}/status").data
+    return bool(status["ActiveState"] != "inactive")
+
+
+def containers_in(selections: Mapping[Locator, Selection]) -> set[Locator]:
+    return {
+        project._replace(name=name)
+        for project, selection in selections.items()
+        for name in selection.services
+    }
 
 
 def _is_here(record: Any) -> bool:

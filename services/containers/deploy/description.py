@@ -115,6 +115,8 @@ class Component:
 
     restarts_with: tuple[str, ...] = ()
     """The components whose replacement restarts this one."""
+    added_names: tuple[str, ...] = ()
+    """The names in `file_variables` that are from `gear set-env`."""
     # These fields concern only one run, and are not stored.
     build: Build | None = None
     create_paths: tuple[str, ...] = ()
@@ -131,6 +133,21 @@ class Component:
     @property
     def name(self) -> str:
         return self.template.name
+
+    def with_added(self, added: Variables) -> Component:
+        """Return the component with variables from `gear set-env`, which override its own."""
+        return replace(
+            self,
+            variables={key: text for key, text in self.variables.items() if key not in added},
+            file_variables={**self.file_variables, **added},
+            added_names=tuple(sorted({*self.added_names, *added})),
+        )
+
+    def with_additions_of(self, old: Component) -> Component:
+        """Return a new version with the variables from `gear set-env` that it does not set."""
+        names = set(old.added_names).difference(self.variables, self.file_variables)
+        added = {key: text for key, text in old.file_variables.items() if key in names}
+        return self.with_added(added) if added else self
 
     @property
     def needs(self) -> list[str]:

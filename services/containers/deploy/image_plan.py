@@ -58,6 +58,8 @@ class ImagePlan:
         """Return whether a component's tag is looked up in its registry again."""
         if not (named := self.request.services):
             return self.request.pull or component.pull
+        if self.request.amends:
+            return False
         needed = {name for service in named for name in self.wanted.dependencies_of(service)}
         return component.name in named or (component.is_job and component.name in needed)
 
@@ -121,6 +123,8 @@ class ImagePlan:
         This does not apply if the user asks for the image: with `--pull`, with the component's own
         `pull`, by building it, or by changing its name in the file. `ids` has the ID that each
         instance's tag names now.
+
+        A request that only amends a project, as `gear set-env` does, follows no tag at all.
         """
         current = self.record.current
         asks_for_newest = self.request.pull and not self.request.is_scheduled
@@ -129,15 +133,16 @@ class ImagePlan:
         placed = {(instance.id, instance.on) for instance in current.description.instances}
         kept = {}
         for instance in self.wanted.instances:
-            if (
-                ids[instance.id] in self.record.rejected_images
-                and (instance.id, instance.on) in placed
-            ):
+            if (self.request.amends or ids[instance.id] in self.record.rejected_images) and (
+                instance.id,
+                instance.on,
+            ) in placed:
                 component = self.wanted.components[instance.component]
                 old = current.description.components.get(instance.component)
                 image = self.machines[instance.on].images.get(component.template.image)
                 is_asked_for = component.pull or component.build or (image and image.built)
-                if old and old.template.image == component.template.image and not is_asked_for:
+                is_kept = self.request.amends or not is_asked_for
+                if old and old.template.image == component.template.image and is_kept:
                     kept[instance.id] = current.image_ids[instance.id]
         return kept
 

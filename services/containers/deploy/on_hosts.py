@@ -15,7 +15,7 @@ if the new db-1 can write data and is only late, it keeps running, and the error
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -49,6 +49,7 @@ from services.containers.deploy.request import DeployRequest, Report, explain_ro
 from services.containers.deploy.rollout import Rollout
 from services.containers.deploy.scope import Scope, find_scope
 from services.containers.deploy.survey import SurveyedHost, contents_of, each
+from services.containers.model.link import Link
 from services.lib.errors import StrakeError
 from services.lib.systemd import machine_id as own_machine_id
 
@@ -128,7 +129,7 @@ class _Deployment:
             self._say(f"warning: {warning}")
         warnings[:0] = self._said + self._warn_once(notices.about_project(steps))
         for step in steps:
-            if step.keeps_image:
+            if step.keeps_image and not self._request.amends:
                 self._say(f"{step.name} keeps its image; to try the newer one again, pass --pull")
         volumes_to_remove = []
         if self._request.remove_volumes:
@@ -196,9 +197,18 @@ class _Deployment:
             ids | kept,
             self._transfers,
             runs_jobs=not self._request.rollback,
+            links=self._links(),
+            recreated=self._request.recreated,
         )
         overrides = self._request.overrides
         return [replace(step, overrides=overrides, keeps_image=step.name in kept) for step in steps]
+
+    def _links(self) -> Mapping[str, tuple[Link, ...]]:
+        """Return the links that replace those which instances of a project have now."""
+        if not self._request.rollback:
+            return self._request.links
+        current, previous = self._record.current, self._record.rollback_target()
+        return {name: () for name in (current.links if current else ())} | dict(previous.links)
 
     def _warnings(self, steps: Sequence[Step]) -> Iterator[str]:
         """Yield the warnings about a plan. Raises Conflict if it would lose data."""

@@ -28,6 +28,7 @@ from services.containers.model import documents, settings
 from services.containers.model.container import Container, Port
 from services.containers.model.data_rules import Override
 from services.containers.model.environment import Variables
+from services.containers.model.link import Link
 
 _SETTINGS = {
     "ports": "ports",
@@ -39,6 +40,7 @@ _SETTINGS = {
     "environment_id": "environment",
     "after": "start order",
 }
+_RECREATED = "--force-recreate"
 
 
 class Action(Enum):
@@ -131,6 +133,8 @@ class Step:
         body = request(self.new_container, self.variables, exact or self.keeps_image)
         if self.create_paths:
             body["CreatePaths"] = list(self.create_paths)
+        if _RECREATED in self.reasons:
+            body["Recreate"] = True
         return body | documents.overrides_to_json(self.overrides)
 
     def summary(self) -> dict[str, Any]:
@@ -212,6 +216,8 @@ def steps(
     transfers: Mapping[str, Sequence[Transfer]],
     *,
     runs_jobs: bool = True,
+    links: Mapping[str, tuple[Link, ...]] | None = None,
+    recreated: Collection[str] = (),
 ) -> list[Step]:
     """Return one step for each instance, in start order, and then the deletions.
 
@@ -219,6 +225,8 @@ def steps(
         image_ids: by instance. The ID is empty for an image that has yet to be pulled.
         transfers: by instance.
         runs_jobs: whether release steps run if there is a new version.
+        links: by instance, in place of the links that it has got from `gear link`.
+        recreated: the components that are replaced even if nothing differs.
 
     Raises:
         Conflict: a container that is not the deployment's has the name of an instance.
@@ -258,17 +266,24 @@ def steps(
             candidates = [
                 machines[on] for on, name in owned if name == instance.id and not component.is_job
             ]
-            step = _compared(step, _current_host(step, candidates, record), network)
+            current_host = _current_host(step, candidates, record)
+            step = _compared(step, current_host, network, (links or {}).get(instance.id))
+            if component_name in recreated and step.installed:
+                step = replace(step, action=Action.UPDATE, reasons=[*step.reasons, _RECREATED])
             # A Compose service whose profile is not active is left as it is, unless it moves.
             if component_name in wanted.inactive and step.installed and not step.source:
                 step = replace(
                     step, action=Action.KEEP, container=step.installed.container, reasons=()
                 )
+            elif component_name in wanted.inactive and step.is_job and record.current:
+                image_id = record.current.image_ids.get(instance.id, container.image_id)
+                step = replace(step, container=replace(container, image_id=image_id))
             found.append(_with_renamed_peers(step, found))
     # Whether a job runs, or a container restarts, depends on the other steps.
     has_new_version = any(step.is_new_version for step in found)
     for index, step in enumerate(found):
-        if step.is_job and runs_jobs and (has_new_version or not _has_run(step, record)):
+        may_run = step.is_job and runs_jobs and step.component not in wanted.inactive
+        if may_run and (has_new_version or not _has_run(step, record)):
             found[index] = replace(step, action=Action.RUN)
         elif step.component not in wanted.inactive and _must_restart(
             step, wanted.components[step.component].restarts_with, found[:index]
@@ -447,13 +462,17 @@ def _current_host(
     return max(candidates, key=rank) if candidates else None
 
 
-def _compared(step: Step, current_host: SurveyedHost | None, network: Network) -> Step:
+def _compared(
+    step: Step, current_host: SurveyedHost | None, network: Network, links: tuple[Link, ...] | None
+) -> Step:
     """Return the step with the action that follows from the installed container."""
     if not current_host:
         return step
     installed = current_host.containers[step.name]
     old, running = installed.container, installed.running
     step = _with_additions(step, current_host, network)
+    if links is not None:
+        step = replace(step, container=replace(step.container, links=links))
     new = step.container
     # The host chooses the backend ports of socket activation, so they are no difference.
     old = replace(old, ports=tuple(port._replace(backend=0) for port in old.ports))

@@ -20,6 +20,7 @@ from typing import Any, NamedTuple
 from services.containers.api.errors import ApiError, Conflict, NotFound
 from services.containers.deploy import file_format
 from services.containers.deploy.description import Description
+from services.containers.model.link import Link, links_from_json
 from services.containers.model.names import repository_of
 from services.lib.errors import StrakeError
 
@@ -57,6 +58,8 @@ class Revision:
     machines: tuple[str, ...] = ()
     image_ids: Mapping[str, str] = field(default_factory=dict)
     """By instance."""
+    links: Mapping[str, tuple[Link, ...]] = field(default_factory=dict)
+    """The links that instances of a Compose project have got from `gear link`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,6 +156,7 @@ class Record:
         """Return a record whose previous version differs from the current only in `services`."""
         current, previous = self.current or Revision(), self.rollback_target()
         components, image_ids = dict(current.description.components), dict(current.image_ids)
+        links = dict(current.links)
         for name in services:
             instances = [instance.id for instance in current.description.instances_of(name)]
             if old := previous.description.components.get(name):
@@ -160,8 +164,9 @@ class Record:
                 components[name] = replace(old, depends_on=needs, count=components[name].count)
                 first = previous.description.instances_of(name)[:1]
                 image_ids |= {id_: previous.image_ids[was.id] for id_ in instances for was in first}
+                links |= {id_: previous.links.get(id_, ()) for id_ in instances}
         target = Revision(
-            replace(current.description, components=components), current.machines, image_ids
+            replace(current.description, components=components), current.machines, image_ids, links
         )
         if _revision_json(target) == _revision_json(current):
             message = f"{min(services)} has no other version in the previous deployment"
@@ -361,9 +366,17 @@ def _revision_json(revision: Revision) -> dict[str, Any]:
         for component in components
         if component.restarts_with
     }
+    added = {
+        component.name: list(component.added_names)
+        for component in components
+        if component.added_names
+    }
+    links = {name: [link.to_json() for link in own] for name, own in revision.links.items() if own}
     return {
-        # This field is kept outside of `Deployment`, where an older gear would refuse it as
-        # unknown. Here, an older gear ignores it.
+        # These fields are kept outside of `Deployment`, where an older gear would refuse them as
+        # unknown. Here, an older gear ignores them.
+        **({"AddedVariables": added} if added else {}),
+        **({"Links": links} if links else {}),
         **({"RestartsWith": restarts} if restarts else {}),
         "Deployment": file_format.to_json(revision.description, stored=True),
         "Machines": sorted(revision.machines),
@@ -376,5 +389,8 @@ def _revision(document: Mapping[str, Any]) -> Revision:
     components = dict(description.components)
     for name, others in document.get("RestartsWith", {}).items():
         components[name] = replace(components[name], restarts_with=tuple(others))
+    for name, added in document.get("AddedVariables", {}).items():
+        components[name] = replace(components[name], added_names=tuple(added))
     description = replace(description, components=components)
-    return Revision(description, tuple(document["Machines"]), document["ImageIds"])
+    links = {name: links_from_json(own) for name, own in document.get("Links", {}).items()}
+    return Revision(description, tuple(document["Machines"]), document["ImageIds"], links)

@@ -152,7 +152,8 @@ class RecordUpdates:
             return replace(record, current=None, previous=None, former=former)
         ids = {step.name: step.container.image_id for step in staying}
         record = replace(record, former=frozenset(), origin=self._origin(record))
-        return record.advanced(Revision(self.wanted, tuple(self.scope.sites), ids))
+        links = {step.name: step.container.links for step in staying if self.wanted.is_project}
+        return record.advanced(Revision(self.wanted, tuple(self.scope.sites), ids, links))
 
     def _origin(self, record: Record) -> str:
         """Return the path or URL that the record stores as the deployment's file.

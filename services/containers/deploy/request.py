@@ -12,6 +12,7 @@ from services.containers.deploy import record as records
 from services.containers.deploy.description import Description
 from services.containers.deploy.record import Record
 from services.containers.model.data_rules import Override
+from services.containers.model.link import Link
 from services.lib.errors import StrakeError
 
 DEFAULT_TIMEOUT_S = 300
@@ -47,6 +48,10 @@ class DeployRequest:
     pull: bool = False
     services: frozenset[str] = frozenset()
     """The only services of a project that may change, besides its jobs. If empty, all may."""
+    links: Mapping[str, tuple[Link, ...]] = field(default_factory=dict)
+    """The links that `gear link` gives to instances of a project."""
+    recreated: frozenset[str] = frozenset()
+    """The services that are replaced even if nothing differs."""
     is_scheduled: bool = False
     """Whether a timer asks for `pull`, so that no image comes back that was undone."""
     overrides: frozenset[Override] = frozenset()
@@ -54,6 +59,11 @@ class DeployRequest:
     """The warnings that reading the file has given."""
     rollback_command: str = ""
     """The command line that rolls this deployment back, for hints."""
+
+    @property
+    def amends(self) -> bool:
+        """Whether the request only changes something of named services, such as a variable."""
+        return bool(self.services) and not (self.pull or self.rollback)
 
     def target(self, record: Record, installed: Collection[str] = ()) -> Description:
         """Return the description to deploy. Raises ApiError if there is nothing to go back to.
@@ -85,14 +95,15 @@ class DeployRequest:
         kept = wanted.inactive & {
             instance.component for instance in record.deployed.instances if instance.id in installed
         }
-        components = dict(wanted.components)
-        for name in sorted(kept):
-            needs = tuple(
-                other_name
-                for other_name in old[name].depends_on
-                if other_name in components or other_name in kept
-            )
-            components[name] = replace(old[name], depends_on=needs)
+        # So do their release steps, which have no containers.
+        needed = {name for service in kept for name in record.deployed.dependencies_of(service)}
+        kept |= {name for name in needed & wanted.inactive if old[name].is_job}
+        components = dict(wanted.components) | {name: old[name] for name in sorted(kept)}
+        for name, component in components.items() if wanted.is_project else ():
+            needs = tuple(other for other in component.depends_on if other in components)
+            components[name] = replace(component, depends_on=needs)
+            if name in old and not self.amends:
+                components[name] = components[name].with_additions_of(old[name])
         return self._limited(replace(wanted, components=components, name=record.name))
 
     def _limited(self, wanted: Description) -> Description:

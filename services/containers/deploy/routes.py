@@ -29,7 +29,15 @@ from services.containers.api.errors import Conflict, Invalid
 from services.containers.api.messages import Request, Response, known_fields
 from services.containers.deploy import record as records
 from services.containers.deploy.lease import LEASE_S
-from services.containers.host import local_images, mount_sources, network, paths, storage, systemd
+from services.containers.host import (
+    local_images,
+    mount_sources,
+    network,
+    paths,
+    storage,
+    supervisor,
+    systemd,
+)
 from services.containers.lifecycle import (
     addressing,
     allocation,
@@ -280,6 +288,8 @@ def remove_volume(request: Request) -> Response:
         )
         if users:
             raise Conflict(f"the volume {name} stays, because {min(users)} uses it")
+        if deployment := request.query.get("deployment"):
+            supervisor.settle(supervisor.kept_during(_lease_of(deployment)))
         done = (
             podman.run("volume", "rm", name, check=False)
             if name in inventory.all_volumes()
@@ -300,7 +310,7 @@ def take_lease(request: Request) -> Response:
     Raises Conflict if it is refused.
     """
     fields = known_fields(request.json(), "the request", Token=str, Serial=int)
-    name, path = request.params["name"], _lease_path(request)
+    name, path = request.params["name"], _lease_of(request.params["name"])
     paths.make_directory(_LEASES)
     with _leases_locked():
         holder, renewed = _lease(path)
@@ -311,14 +321,18 @@ def take_lease(request: Request) -> Response:
                 raise Conflict(f"another command is changing the deployment {name}", hint)
             if stored.get("Serial", 0) != fields.get("Serial", 0):
                 raise Conflict(f"another command has just changed {name}", "run this one again")
+            supervisor.keep_during(path, deployments.members(stored))
         path.write_text(json.dumps([fields.get("Token", ""), time.monotonic()]))
     return Response()
 
 
 def release_lease(request: Request) -> Response:
-    """Release a deployment's lease, if `token` holds it."""
-    path = _lease_path(request)
+    """Release a deployment's lease, if `token` holds it, and remove the replaced containers."""
+    path = _lease_of(request.params["name"])
     paths.make_directory(_LEASES)
+    # This is slow, and must not hold up the renewal of other leases.
+    if _lease(path)[0] == request.query.get("token"):
+        supervisor.settle(supervisor.kept_during(path))
     with _leases_locked():
         if _lease(path)[0] == request.query.get("token"):
             path.unlink(missing_ok=True)
@@ -327,21 +341,19 @@ def release_lease(request: Request) -> Response:
 
 @contextmanager
 def _maintaining_holds(request: Request, path: Path, document: object) -> Iterator[None]:
-    """After the block changes a record, keep `podman image prune` away from the record's images.
+    """After the block changes a record, keep `prune` away from its images and new volumes.
 
     `path` has the old record, and `document` is the new one, or None if the block deletes it.
-    Protecting images needs the lock for containers, which another change may hold for minutes. So
-    that lock is taken only if the two records have different images.
+    That needs the lock for containers, which another change may hold for minutes. So that lock is
+    taken only if the two records have different images, or if new containers have been deployed.
     """
-    if deployments.deployed_images(_document(path)) == deployments.deployed_images(document):
+    old = _document(path)
+    has_new_containers = deployments.claims(old) - deployments.claims(document)
+    old_images, images = deployments.deployed_images(old), deployments.deployed_images(document)
+    if old_images == images and not has_new_containers:
         yield
     else:
-        with (
-            store.locked(request.progress),
-            holds.maintained(
-                request.progress, keeps_images=not deployments.deployed_images(document)
-            ),
-        ):
+        with store.locked(request.progress), holds.maintained(request.progress):
             yield
 
 
@@ -374,8 +386,8 @@ def _lease(path: Path) -> tuple[str, float]:
     return token, renewed
 
 
-def _lease_path(request: Request) -> Path:
-    return paths.real(_LEASES / _record_path(request).name)
+def _lease_of(name: str) -> Path:
+    return paths.real(_LEASES / f"{check_name(name, 'deployment name')}.json")
 
 
 def _record_path(request: Request) -> PurePosixPath:

@@ -6,7 +6,7 @@ import json
 import os
 import re
 import threading
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
@@ -139,8 +139,9 @@ def _obtain(name: str, progress: Progress, flags: tuple[str, ...], *, pull: bool
     # moved, so the cached responses are dropped.
     if admission.admit(check_image(name), pull_flags=flags):
         queries.forget("image")
-    if not pull and (image := find_image(name)):
-        return image
+    before = find_image(name)
+    if before and not pull:
+        return before
     if re.fullmatch(r"(sha256:)?[0-9a-f]{64}", name):
         raise NotFound(f"this host has no image with the ID {name}")
     done = podman.run("pull", "--quiet", *flags, f"docker://{name}", check=False, timeout=None)
@@ -155,7 +156,22 @@ def _obtain(name: str, progress: Progress, flags: tuple[str, ...], *, pull: bool
     if done.returncode or not (image := find_image(done.text.split()[-1])):
         raise _pull_error(name, done, is_missing=not pull)
     progress(f"Pulled {name}")
+    if before and before.id != image.id and not before.is_pinned:
+        remove_untagged([before.id], progress)  # It has failed, or was never deployed.
     return image
+
+
+def remove_untagged(image_ids: Collection[str], progress: Progress) -> None:
+    """Remove those of some images that have no tag left, and that nothing uses."""
+    if not image_ids:
+        return
+    from services.lib.machine import unused_images
+
+    try:
+        unused_images.remove(image_ids, only_untagged=True)
+    except StrakeError as error:
+        progress(f"warning: cannot remove an old image: {error.message}")
+    queries.forget("image")
 
 
 def pin(image_id: str) -> None:

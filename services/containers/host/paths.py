@@ -19,6 +19,8 @@ VARIABLE_FILES = STATE / "variables"
 """Each container's copy of its variables, in the form that podman reads."""
 CREATED = STATE / "created"
 """For each container, the ID that podman has given it, and the checksum of its settings."""
+REPLACED = STATE / "replaced"
+"""The same for the container that an unfinished change has replaced."""
 LOGINS = STATE / "logins"
 """The registry login with which each container's scheduled update pulls."""
 DEFINITIONS = PurePosixPath("/etc/containers/gear")
@@ -38,6 +40,11 @@ def pid_file(name: str) -> PurePosixPath:
 def checked_file(name: str) -> PurePosixPath:
     """Return the file that tells a container's unit that gear has just checked its data."""
     return PurePosixPath(f"/run/ctr-{name}.checked")
+
+
+def undoable_file(name: str) -> PurePosixPath:
+    """Return the file that exists while a change of a container may still be undone."""
+    return PurePosixPath(f"/run/ctr-{name}.undoable")
 
 
 def handover_lock(name: str) -> PurePosixPath:

@@ -2,11 +2,17 @@
 
 They are in /etc, like the units, so they outlast a rollback of the OS. The script reads each
 container's settings from the file that `units.definition` writes.
+
+While a change may still be undone, the container that it replaces is only renamed. If its settings
+come back, so does that container, with its files. `settle` removes it when the change has ended.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import time
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
 
 from services.containers.host import paths
 from services.containers.host.files import write_all
@@ -15,41 +21,68 @@ from services.lib.machine import podman
 
 SCRIPT = paths.DEFINITIONS.parent / "gear-container.sh"
 TARGET = "gear-containers.target"
-_PARALLEL_CREATIONS = 8
+_PARALLEL_RUNS = 8
+_ABANDONED_S = 60
 
 _SCRIPT = r"""
-# Usage: gear-container.sh start|stop|ended|create|remove|await NAME, or "hook" as an OCI hook.
+# Usage: gear-container.sh start|stop|ended|create|remove|settle|await NAME, or "hook" in OCI hooks.
 set -f
 PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 export HOME=/root
 verb=$1 name=$2
 [ "$verb" != hook ] || name=$(sed -n 's/.*"gear\.container": *"\([^"]*\)".*/\1/p')
-unit=ctr-$name.service run=/run/ctr-$name created=@CREATED@/$name
+unit=ctr-$name.service run=/run/ctr-$name created=@CREATED@/$name replaced=@REPLACED@/$name
 # $created has the checksum of the settings that the container was made from, its ID and secrets.
 [ ! -e $created ] || read -r checksum id secrets <$created
 
 is_alive() { [ -e $1 ] && kill -0 "$(cat $1)" 2>/dev/null; }
 has_state() { [ "$(systemctl is-system-running)" = $1 ]; }
 
+set_aside() {
+    [ -e $run.undoable ] && [ ! -e $replaced ] && ! is_alive $run.pid &&
+        mkdir -p ${replaced%/*} && ln $created $replaced || return
+    podman rename $id gear-replaced-$name 2>/dev/null || { rm -f $replaced; return 1; }
+}
+
 remove() {
-    [ -z "$id" ] || podman rm --force --depend --volumes --ignore $id >/dev/null || return
+    [ -z "$id" ] || set_aside ||
+        podman rm --force --depend --volumes --ignore $id >/dev/null || return
     [ -z "$secrets" ] || podman secret rm $secrets >/dev/null 2>&1
     rm -f $created
     checksum= id=
 }
 
+settle() {
+    # After a power cut in `set_aside`, the container may still be the current one.
+    if [ $replaced -ef $created ]; then
+        podman rename $id $(sed -n 's/^container=//p' @DEFINITIONS@/ctr-$name.sh) 2>/dev/null
+    fi
+    podman rm --force --depend --volumes --ignore gear-replaced-$name >/dev/null && rm -f $replaced
+}
+
+bring_back() {
+    [ -e $replaced ] && read -r old_checksum old_id _ <$replaced && [ $old_checksum = $wanted ] &&
+        create_secrets && podman rename $old_id $container 2>/dev/null || return
+    id=$old_id
+    mv $replaced $created
+}
+
 # Replaces the container, unless it was made from the present settings and variables.
 create() {
     ports=$(dns_ports)
-    wanted=$({ echo $settings $ports; cat $variable_files; } | sha256sum)
-    [ "${wanted%% *}" != "$checksum" ] || return 0
+    # podman refers to the owner of a container's network by its ID.
+    owner_id=${owner:+$(podman container inspect --format '{{.Id}}' $owner 2>/dev/null)}
+    wanted=$({ echo $settings $ports $owner_id; cat $variable_files; } | sha256sum)
+    wanted=${wanted%% *}
+    [ $wanted != "$checksum" ] || return 0
     remove || return
+    ! bring_back || return 0
     # podman shows the name by which the image was asked for, but a tag may have moved.
     [ "$is_tag_current" = yes ] ||
         [ "$(podman image inspect --format '{{.Id}}' $image 2>/dev/null)" = $image_id ] ||
         image=sha256:$image_id
     create_secrets && id=$(podman_create) || return
-    mkdir -p ${created%/*} && echo ${wanted%% *} $id $secret_names >$created &&
+    mkdir -p ${created%/*} && echo $wanted $id $secret_names >$created &&
         sync $created ${created%/*}
 }
 
@@ -150,7 +183,7 @@ await() {
     while is_alive $run.pid && ! probe >/dev/null 2>&1; do sleep 1; done
 }
 
-[ $verb = remove ] || [ $verb = hook ] || . @DEFINITIONS@/ctr-$name.sh
+case $verb in remove | settle | hook) ;; *) . @DEFINITIONS@/ctr-$name.sh ;; esac
 is_tag_current=$3
 $verb && { [ $verb != start ] || : >$run.started; }
 """
@@ -167,7 +200,12 @@ Before={TARGET}
 
 def provide() -> bool:
     """Write the files that are missing or outdated, and return whether there were any."""
-    places = {"CREATED": paths.CREATED, "UNITS": paths.UNITS, "DEFINITIONS": paths.DEFINITIONS}
+    places = {
+        "CREATED": paths.CREATED,
+        "REPLACED": paths.REPLACED,
+        "UNITS": paths.UNITS,
+        "DEFINITIONS": paths.DEFINITIONS,
+    }
     script = _SCRIPT
     for name, path in places.items():
         script = script.replace(f"@{name}@", str(path))
@@ -181,19 +219,94 @@ def create(names: Sequence[str], *, with_current_tag: Sequence[str] = ()) -> Non
     A failure is left to the container's unit, which tries again at its start, and reports it.
     """
 
-    from concurrent.futures import ThreadPoolExecutor  # It is slow to load.
-
     def create_one(name: str) -> None:
         _run("create", name, "yes" if name in with_current_tag else "no", check=False)
 
-    with ThreadPoolExecutor(_PARALLEL_CREATIONS) as pool:
-        list(pool.map(create_one, names))
+    _together(create_one, names)
 
 
 def remove(name: str) -> None:
     """Remove a container from podman, with its secrets and the files outside its volumes."""
+    if not _is_in_deployment(name):
+        settle([name])
     if paths.real(paths.CREATED / name).exists():
         _run("remove", name, check=True)
+
+
+def expire(name: str) -> None:
+    """Have a container replaced at its next start, even if its settings stay the same."""
+    with suppress(FileNotFoundError):
+        file = paths.real(paths.CREATED / name)
+        file.write_text("expired " + file.read_text().partition(" ")[2])
+
+
+def id_of(name: str) -> str:
+    """Return podman's ID of a container, or "" if it has not been created."""
+    with suppress(OSError, IndexError):
+        return paths.real(paths.CREATED / name).read_text().split()[1]
+    return ""
+
+
+@contextmanager
+def undoable(name: str) -> Iterator[None]:
+    """Keep a replaced container until the block ends, or until its deployment does."""
+    if _is_in_deployment(name):
+        yield
+        return
+    settle([name])
+    paths.real(paths.undoable_file(name)).touch()
+    try:
+        yield
+    finally:
+        settle([name])
+
+
+def keep_during(lease: Path, names: Collection[str]) -> None:
+    """Keep the containers that a deployment replaces or deletes, as long as it has its lease."""
+    settle(names)
+    for name in names:
+        paths.real(paths.undoable_file(name)).symlink_to(lease)
+
+
+def kept_during(lease: Path) -> list[str]:
+    """Return the names that `keep_during` has got with a lease."""
+    return [
+        name for name, file in _undoable().items() if file.is_symlink() and file.readlink() == lease
+    ]
+
+
+def abandoned() -> list[str]:
+    """Return the containers that a killed command has not settled. The caller has gear's lock."""
+    names = {*_undoable(), *(path.name for path in paths.real(paths.REPLACED).glob("*"))}
+    return [name for name in sorted(names) if not _is_in_deployment(name)]
+
+
+def _undoable() -> dict[str, Path]:
+    pattern = paths.real(paths.undoable_file("*"))
+    return {file.stem.removeprefix("ctr-"): file for file in pattern.parent.glob(pattern.name)}
+
+
+def settle(names: Collection[str]) -> None:
+    """Remove the containers that have been replaced, because no undo will need them."""
+    for name in names:
+        paths.real(paths.undoable_file(name)).unlink(missing_ok=True)
+    if kept := [name for name in names if paths.real(paths.REPLACED / name).exists()]:
+        _together(lambda name: _run("settle", name, check=False), kept)
+
+
+def _is_in_deployment(name: str) -> bool:
+    """Return whether a deployment that still renews its lease keeps a container."""
+    link = paths.real(paths.undoable_file(name))
+    with suppress(FileNotFoundError):
+        return link.is_symlink() and time.time() - link.stat().st_mtime < _ABANDONED_S
+    return False
+
+
+def _together(function: Callable[[str], None], names: Sequence[str]) -> None:
+    from concurrent.futures import ThreadPoolExecutor  # It is slow to load.
+
+    with ThreadPoolExecutor(_PARALLEL_RUNS) as pool:
+        list(pool.map(function, names))
 
 
 def mark_checked(name: str, *, is_tag_current: bool = False) -> None:

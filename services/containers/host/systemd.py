@@ -140,8 +140,11 @@ def memory_limit(unit: str) -> int:
     return int(text) if text.isdecimal() else 0
 
 
-def last_error(unit: str, container: str, since: float) -> str:
-    """Return podman's error, or else the container's last line of output, since a Unix time."""
+def last_error(unit: str, container: str, since: float, container_id: str = "") -> str:
+    """Return podman's error, or else the container's last line of output, since a Unix time.
+
+    The ID tells a container from the one that it has replaced.
+    """
     proc.run(["journalctl", "--sync"], check=False, timeout=_TIMEOUT_S)
     argv = ["journalctl", "--quiet", "--output=cat", "--lines=20", f"--since=@{since:.6f}"]
 
@@ -151,5 +154,6 @@ def last_error(unit: str, container: str, since: float) -> str:
 
     from_podman = lines(f"_SYSTEMD_UNIT={unit}", "_TRANSPORT=stdout")
     errors = [line.removeprefix("Error: ") for line in from_podman if line.startswith("Error: ")]
-    found = errors[:1] or lines(f"CONTAINER_NAME={container}")[-1:]
+    own = f"CONTAINER_ID_FULL={container_id}" if container_id else f"CONTAINER_NAME={container}"
+    found = errors[:1] or lines(own)[-1:]
     return drop_unprintable("".join(found))[:300]

@@ -79,6 +79,9 @@ def _findings(progress: Progress) -> Iterator[Finding]:
             yield from _check(store.get(name), derived.get(name, []), pinned, progress)
         except StrakeError as error:
             yield Finding(f"{error.message}; {error.hint}")
+    for name in supervisor.abandoned():
+        problem = f"an unfinished change has kept the former container of {name}"
+        yield Finding(problem, partial(supervisor.settle, [name]), needs_repair=True)
     records = store.records()
     if len(records) == len(names):
         for image_id in sorted(pinned - holds.needed_images()):

@@ -85,17 +85,26 @@ def peers_of(name: str) -> set[str]:
 
     The result includes `name`. It is empty for a container that belongs to no deployment.
     """
-    found: set[str] = set()
-    for document in _documents():
-        with suppress(*_UNREADABLE):
-            members = {claimed for _, claimed in document["Claims"]}
-            if document["Current"]:
-                members.update(
-                    instance["Id"] for instance in document["Current"]["Deployment"]["Instances"]
-                )
-            if name in members:
-                found |= members
+    return set[str]().union(*(names for names in map(members, _documents()) if name in names))
+
+
+def members(document: Any) -> set[str]:
+    """Return the containers of a record, on all of its hosts."""
+    found = claims(document)
+    with suppress(*_UNREADABLE):
+        found.update(instance["Id"] for instance in document["Current"]["Deployment"]["Instances"])
     return found
+
+
+def claims(document: Any) -> set[str]:
+    """Return the containers that a record's run is creating or deleting."""
+    with suppress(*_UNREADABLE):
+        return {name for _, name in document["Claims"]}
+    return set()
+
+
+def all_claims() -> set[str]:
+    return set[str]().union(*map(claims, _documents()))
 
 
 def restarting_with_others() -> set[str]:

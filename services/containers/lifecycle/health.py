@@ -17,7 +17,7 @@ from collections.abc import Collection, Iterable
 
 from services.containers.api.errors import ApiError, Slow
 from services.containers.api.messages import Progress
-from services.containers.host import local_images, network, systemd
+from services.containers.host import local_images, network, supervisor, systemd
 from services.containers.lifecycle import store
 from services.containers.model.container import DEFAULT_HEALTH_TIMEOUT_S, Container
 from services.containers.units import options
@@ -50,10 +50,7 @@ def launch(container: Container, *, may_exit: bool = False) -> None:
     except proc.ProgramFailed as error:
         if may_exit:
             return  # systemd also reports a failure if the process exits at once.
-        reason = (
-            systemd.last_error(container.service, container.podman_name, since)
-            or error.tail.partition("\n")[0]
-        )
+        reason = _last_error(container, since) or error.tail.partition("\n")[0]
         raise _unhealthy(container, f"it did not start: {reason}") from error
     if not (may_exit or network.process_of(container.name)):
         raise exited(container, since)
@@ -235,8 +232,13 @@ def probe(address: str, port: int, path: str) -> str:
 
 def exited(container: Container, since: float) -> Unhealthy:
     """Return the error for a container that has exited, with its last output since a Unix time."""
-    words = systemd.last_error(container.service, container.podman_name, since)
+    words = _last_error(container, since)
     return _unhealthy(container, f"it exited after printing {words!r}" if words else "it exited")
+
+
+def _last_error(container: Container, since: float) -> str:
+    container_id = supervisor.id_of(container.name)
+    return systemd.last_error(container.service, container.podman_name, since, container_id)
 
 
 def _unhealthy(container: Container, reason: str, kind: type[Unhealthy] = Unhealthy) -> Unhealthy:

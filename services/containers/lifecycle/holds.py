@@ -1,8 +1,8 @@
 """Keep podman's `prune` commands away from the images and volumes that containers need.
 
 podman prunes what no container uses, and `podman system prune` removes stopped containers first.
-But it spares a pod that has never run. So for a previous version, and for a container that gear has
-stopped, gear puts a container that is never started into such a pod.
+But it spares a pod that has never run. So for a previous version, for a container that gear has
+stopped, and for all volumes, gear puts a container that is never started into such a pod.
 
 Such a container is called a *hold*. For example, when the user stops db, a hold refers to its image
 and its volume, so `podman volume prune` leaves its data alone. A *pin* is a tag in
@@ -25,10 +25,11 @@ POD = "gear-holds"
 
 
 @contextmanager
-def maintained(progress: Progress, *, keeps_images: bool = False) -> Iterator[None]:
+def maintained(progress: Progress, *, keeps: Collection[str] = ()) -> Iterator[None]:
     """Bring the pins and holds up to date after a block that changes records.
 
     An image that gear no longer needs is removed if it has no tag left, and nothing else uses it.
+    Those in `keeps` stay.
     """
     images_before, holds_before = needed_images(), _wanted()
     try:
@@ -39,17 +40,7 @@ def maintained(progress: Progress, *, keeps_images: bool = False) -> Iterator[No
                 update(progress)
             released = images_before - needed_images()
             local_images.unpin(released)
-            if released and not keeps_images:
-                _remove_untagged(released, progress)
-
-
-def _remove_untagged(image_ids: Collection[str], progress: Progress) -> None:
-    from services.lib.machine import unused_images
-
-    try:
-        unused_images.remove(image_ids, only_untagged=True)
-    except StrakeError as error:
-        progress(f"warning: cannot remove an old image: {error.message}")
+            local_images.remove_untagged(released.difference(keeps), progress)
 
 
 def needed_images() -> set[str]:
@@ -103,16 +94,18 @@ def _update(without: Collection[str]) -> None:
 def _wanted() -> dict[str, set[str]]:
     """Return the images to hold, each with the volumes that are held with it.
 
-    What a started container uses needs no hold. A socket-activated one may stop while it is idle.
+    A started container's image needs no hold, but its volumes do: `docker stop` bypasses gear. A
+    deployment's new containers get theirs together at its end.
     """
-    records = store.records()
+    records, claimed = store.records(), deployments.all_claims()
     running = [
         container
         for container, *_ in records
         if container.started and not container.socket_activated
     ]
     images = {container.image_id for container in running}
-    volumes = {volume for container in running for volume in container.named_volumes}
+    new = (container for container in running if container.name in claimed)
+    volumes = {volume for container in new for volume in container.named_volumes}
     wanted = {image: set[str]() for image in deployments.images() - images}
     for record in records:
         for version in filter(None, (record.container, record.previous)):

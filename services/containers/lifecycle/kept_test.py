@@ -1,11 +1,13 @@
 """The changeover from Quadlet files, limited deployments, and the directories that gear makes."""
 
+import json
 import os
 
 import pytest
 
 from services.containers.deploy import routes
 from services.containers.host import network
+from services.containers.repositories import push
 from services.containers.units import syntax
 from services.lib.systemd import machine_id
 
@@ -121,3 +123,66 @@ def test_a_quadlet_file_is_no_fault_and_gives_way_to_a_service(host, command):
     assert not host.stderr
     host.gear(command)
     assert host.snapshot()[0] == files
+
+
+def test_new_variables_are_a_deployment_that_keeps_the_images(host, deploy):
+    deploy()
+    publish(host, "web:2")
+    host.events.clear()
+    host.gear("set-env shop-web-1 TOKEN=a")
+    assert host.events == ["run migrate", "start shop-web-1"]
+    assert host.running["shop-web-1"] == ("web:1", "TOKEN=a\n")
+    host.gear("set-env shop-web-1 TOKEN=b")
+    host.gear("rollback web")
+    assert host.running["shop-web-1"] == ("web:1", "TOKEN=a\n")
+    assert "TOKEN" not in host.gear("deploy --json --name shop")
+    assert host.running["shop-web-1"] == ("web:2", "TOKEN=a\n")
+    host.gear("update")
+    assert "differs" not in host.stderr
+    host.gear("set-env shop-web-1 --reset")
+    assert host.variables_of("shop-web-1") == ""
+
+
+def test_new_variables_do_not_start_a_stopped_service(host, deploy):
+    deploy()
+    host.docker_stop("shop-web-1")
+    host.gear("set-env shop-web-1 TOKEN=a")
+    assert "shop-web-1" not in host.running
+    host.gear("start web")
+    assert host.variables_of("shop-web-1") == "TOKEN=a\n"
+
+
+def test_a_pushed_image_is_a_deployment_with_its_release_step(host, deploy, monkeypatch):
+    deploy()
+    host.events.clear()
+    monkeypatch.setattr(push, "run_hook", lambda deploy: deploy("shop-web-1", "web:2"))
+    host.gear("receive-push")
+    assert host.events == ["run migrate", "start shop-web-1"]
+    assert (host.image_of("shop-web-1"), host.image_of("shop-worker-1")) == ("web:2", "web:1")
+    record = json.loads((host.root / "var/lib/gear/deployments/shop.json").read_text())
+    assert record["Current"]["ImageIds"]["shop-migrate-1"] == host.images["web:2"]
+    host.gear("rollback")
+    assert host.image_of("shop-web-1") == "web:1"
+
+
+def test_up_of_another_service_neither_runs_nor_drops_a_release_step(host, deploy):
+    deploy()
+    publish(host, "web:2")
+    host.events.clear()
+    host.gear("up -d -p shop worker")
+    assert host.events == ["start shop-worker-1"]
+    host.gear("update web")
+    assert host.events[1:] == ["run migrate", "start shop-web-1"]
+
+
+def test_up_replaces_an_unchanged_service_on_request(host, deploy):
+    deploy()
+    host.events.clear()
+    assert "(--force-recreate)" in host.gear("up -d -p shop --force-recreate --no-deps web")
+    assert host.events == ["run migrate", "start shop-web-1"]
+
+
+def test_the_volume_of_a_running_container_is_held(host):
+    host.gear("install web:1 db --start -v rows:/data")
+    host.docker_stop("db")
+    assert "rows" in host.held()

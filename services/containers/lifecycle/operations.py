@@ -406,7 +406,7 @@ def delete(name: str, progress: Progress, *, volumes: bool = False) -> bool:
         others = [other.container for other in records.values()]
         files = inventory.files_of(name)
         inventory.remove_leftovers([canary_name(name)])
-        with holds.maintained(progress, keeps_images=True):
+        with holds.maintained(progress, keeps=[record.container.image_id] if record else ()):
             if existed := path.exists() or bool(files):
                 with guards.stopping(record.container, progress) if record else nullcontext():
                     inventory.remove(name, files)
@@ -486,14 +486,20 @@ def _install(
     if request.history is not None:
         record = store.with_history(record, request.history)
     record = _with_volumes(record, before.used_volumes if before else ())
-    with _cleaning_up(before, new, existing), local_images.pinning(image, progress):
+    with (
+        _cleaning_up(before, new, existing),
+        local_images.pinning(image, progress),
+        supervisor.undoable(name) if old else nullcontext(),
+    ):
         storage.create_volumes(new)
+        if request.recreate:
+            supervisor.expire(name)
         started = Change(
             old,
             record,
             variables,
             progress,
-            restart=data.prepare(new),
+            restart=data.prepare(new) or request.recreate,
             watch=watch,
             release=is_new_version and bool(new.settings.release) and not request.skip_release,
             no_wait=request.no_wait,

@@ -6,6 +6,7 @@ import pytest
 
 from services.containers.host import systemd
 from services.containers.lifecycle.testkit_histories import HostHistory
+from services.containers.links import runtime as links
 
 SHOP = """
 services:
@@ -197,3 +198,25 @@ def test_independent_services_start_beside_each_other(host, monkeypatch):
     file.write_text(f"name: shop\nservices: {{a: {service}, b: {service}}}")
     host.gear(f"deploy {file}")
     assert calls == [{"shop-a-1", "shop-b-1"}] * 2
+
+
+def test_a_link_is_a_deployment_that_can_be_rolled_back(host, deploy, monkeypatch):
+    monkeypatch.setattr(links, "probe", lambda *_: [])
+    monkeypatch.setattr(links, "check_host", lambda: None)
+    deploy()
+    host.events.clear()
+    host.gear("link shop-web-1 -n 25:10.0.0.9:25")
+    assert "Nothing to change" in deploy()
+    host.gear("rollback web")
+    host.gear("rollback shop")
+    assert host.events == ["link 1", "link 0", "link 1"]
+
+
+def test_up_without_dependencies_leaves_them_alone(host, deploy, monkeypatch):
+    deploy()
+    monkeypatch.chdir(host.root / "shop")
+    monkeypatch.setenv("VERSION", "2")
+    (host.root / "shop/compose.yaml").write_text(SHOP.format("web:2"))
+    host.gear("up -d --no-deps web")
+    assert (host.image_of("shop-db-1"), host.variables_of("shop-web-1")) == ("web:1", "VERSION=2\n")
+    assert {"shop_rows", "shop_both"} <= host.held()

@@ -126,7 +126,7 @@ def purge(request: Request) -> Response:
         if (directory := paths.real(paths.DEPLOYMENTS)).exists():
             # gear protects the images and volumes that a deployment's record needs from `podman
             # prune`. `maintained` ends that protection once the records are gone.
-            with holds.maintained(request.progress, keeps_images=True):
+            with holds.maintained(request.progress, keeps=holds.needed_images()):
                 files.remove_tree(directory)
         if (directories := paths.real(paths.DIRECTORIES)).exists():
             files.remove_tree(directories)

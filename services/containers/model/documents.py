@@ -57,6 +57,7 @@ _REQUEST_FIELDS: Mapping[str, type] = {
     "AllowEmpty": bool,
     "DataPlaces": dict,
     "NoWait": bool,
+    "Recreate": bool,
     "Finished": bool,
     **settings.TYPES,
 }
@@ -106,6 +107,8 @@ class InstallRequest(NamedTuple):
     no_wait: bool = False
     """Whether to skip the health check and accept an early exit, because the caller checks later.
     """
+    recreate: bool = False
+    """Whether to replace the container even if nothing differs."""
     timeout: int = 0
     """The seconds to wait for the container this time, or 0 for the container's own timeout."""
 
@@ -175,6 +178,7 @@ def install_request(name: str, document: object) -> InstallRequest:
             override for override, key in _OVERRIDE_FIELDS.items() if fields.get(key)
         ),
         no_wait=fields.get("NoWait", False),
+        recreate=fields.get("Recreate", False),
     )
 
 

@@ -1,12 +1,11 @@
-"""`gear receive-push`: the pre-receive hook (githooks(5)) that builds and deploys a commit."""
+"""The pre-receive hook (githooks(5)) that builds and deploys a commit."""
 
 from __future__ import annotations
 
 import os
 import re
 import sys
-from argparse import Namespace
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -17,8 +16,7 @@ from services.containers.api.messages import Progress, new_request_id
 from services.containers.build import builder, engine, sandbox, source
 from services.containers.build.spec import Pusher, Spec
 from services.containers.build.steps import Steps
-from services.containers.client import Client
-from services.containers.lifecycle import operations, store
+from services.containers.lifecycle import deployments, holds, operations, store
 from services.containers.model import documents
 from services.containers.model.container import Container, Health, parse_ports
 from services.containers.repositories import limits, repository
@@ -30,8 +28,12 @@ _BRANCHES = "refs/heads/"
 _TAG_LENGTH = 12
 
 
-def receive_push(args: Namespace, client: Client) -> None:
-    """Build and deploy what is being pushed. Git runs this command."""
+ProjectDeployer = Callable[[str, str], None]
+"""Gives a container of a Compose project another image. It gets the names of both."""
+
+
+def run_hook(deploy_service: ProjectDeployer) -> None:
+    """Build and deploy what Git is receiving into the repository of the working directory."""
     record = repository.get(Path.cwd().stem)
     updates = {
         ref: new
@@ -39,7 +41,9 @@ def receive_push(args: Namespace, client: Client) -> None:
     }
     # Until the hook succeeds, the new objects are only in a quarantine directory.
     objects = ["objects", *filter(None, [os.environ.get("GIT_QUARANTINE_PATH")])]
-    receive(record, updates, [Path(path).resolve() for path in objects], _tell_pusher)
+    receive(
+        record, updates, [Path(path).resolve() for path in objects], _tell_pusher, deploy_service
+    )
 
 
 def _tell_pusher(line: str) -> None:
@@ -54,7 +58,11 @@ def deployed_branch(record: Repository, branches: Sequence[str]) -> str:
 
 
 def receive(
-    record: Repository, updates: Mapping[str, str], objects: Sequence[Path], say: Progress
+    record: Repository,
+    updates: Mapping[str, str],
+    objects: Sequence[Path],
+    say: Progress,
+    deploy_service: ProjectDeployer,
 ) -> None:
     """Act on a push, given as the new commit of each ref. An error refuses the whole push."""
     if any(new.strip("0") for new in updates.values()):
@@ -83,8 +91,13 @@ def receive(
     builder.build(spec, pusher.origin, fetch, say, new_request_id())
     try:
         say(f"Deploying {record.target}")
-        with store.locked(say):
-            container = _deploy(record, tag, say)
+        if deployments.is_in_project(record.target) and store.find(record.target):
+            _check_access(store.get(record.target).container)
+            deploy_service(record.target, tag)
+            container = store.get(record.target).container
+        else:
+            with store.locked(say):
+                container = _deploy(record, tag, say)
         engine.tag(tag, spec.previous)
     finally:
         _remove_unused_images(record)
@@ -133,11 +146,7 @@ def _deploy(record: Repository, image: str, say: Progress) -> Container:
     """Run the image in the repository's container, or leave the container as it was."""
     name = record.target
     if installed := store.find(name):
-        if access := installed.container.settings.host_access:
-            raise Forbidden(
-                f"a push cannot deploy {name}, which has access to the host ({', '.join(access)})",
-                "ask the host's administrator to deploy it",
-            )
+        _check_access(installed.container)
         return operations.replace_image(name, image, say, watch=True).container
     ports = parse_ports([record.ports] if record.ports else [])
     check = Health(port=ports[0].internal) if ports else Health()
@@ -145,9 +154,17 @@ def _deploy(record: Repository, image: str, say: Progress) -> Container:
     return operations.install(documents.install_request(name, body), say, watch=True).container
 
 
+def _check_access(container: Container) -> None:
+    if access := ", ".join(container.settings.host_access):
+        raise Forbidden(
+            f"a push cannot deploy {container.name}, which has access to the host ({access})",
+            "ask the host's administrator to deploy it",
+        )
+
+
 def _remove_unused_images(record: Repository) -> None:
     """Remove the images of commits that no container runs, or would return to in a rollback."""
-    used = set().union(*(container.image_ids for container in store.records()))
+    used = holds.needed_images()
     template = "--format={{.Repository}}:{{.Tag}} {{.Id}}"
     listed = podman.run("images", "--no-trunc", template, record.image, check=False).text
     for name, image_id in map(str.split, listed.splitlines()):

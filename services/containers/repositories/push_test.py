@@ -42,7 +42,7 @@ def receive(tmp_path, files, branch="main"):
     """Run the hook for a commit that, as in a quarantine, is not in the repository yet."""
     head = commit(tmp_path / "clone", files)
     objects = [tmp_path / "clone/.git/objects"]
-    push.receive(repository.get("web"), {f"refs/heads/{branch}": head}, objects, print)
+    push.receive(repository.get("web"), {f"refs/heads/{branch}": head}, objects, print, None)
     return head
 
 
@@ -57,7 +57,7 @@ def test_the_first_push_chooses_the_branch_and_installs_the_container(engine, tm
     record = repository.get("web")
     assert (record.commit, git(record.path, "symbolic-ref", "HEAD")) == (head, "refs/heads/main")
     with pytest.raises(Conflict, match="cannot be deleted"):
-        push.receive(record, {"refs/heads/main": "0" * 40}, [], print)
+        push.receive(record, {"refs/heads/main": "0" * 40}, [], print, None)
 
 
 @pytest.mark.parametrize("step", ["the build", "the test", "the container"])

@@ -51,6 +51,7 @@ def text(container: Container, variables: Variables | None = None) -> str:
         "settings": sha256(settings).hexdigest(),
         "variable_files": " ".join(map(str, files)),
         "secret_names": " ".join(secret.name for secret in podman_secrets),
+        "owner": container.settings.network_owner,
         "after": " ".join(container.after),
         "boot_links": " ".join(map(str, service.boot_links(container))),
     }

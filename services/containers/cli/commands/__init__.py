@@ -3,6 +3,7 @@
 The parts, from top to bottom:
 
     repositories  `gear create-repo`, `gear delete-repo` and `gear list-repos`
+    receive_push  `gear receive-push`, which Git runs
     build         `gear build` and `gear list-builds`
     install       `gear install`
     backup        `gear backup` and `gear restore`

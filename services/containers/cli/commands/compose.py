@@ -28,6 +28,10 @@ def up_arguments(parser: ArgumentParser) -> None:
         help="how long to wait for each container",
     )
     parser.add_argument("--dry-run", action="store_true", help="show the changes, but make none")
+    parser.add_argument("--no-deps", action="store_true", help="leave their dependencies alone")
+    parser.add_argument(
+        "--force-recreate", action="store_true", help="replace containers even if nothing differs"
+    )
     for flag in _OWN_FLAGS:
         parser.add_argument(flag, action="store_true", help="see `gear deploy --help`")
     for flags in (("-d", "--detach"), ("--build",), ("--wait",), ("--remove-orphans",)):

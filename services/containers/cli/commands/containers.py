@@ -167,7 +167,7 @@ def _change_projects(args: Namespace, client: Client, *, rollback: bool) -> list
         document, services = outcome.value or (None, set())
         if not document:
             others.append(outcome.item)
-        elif rollback or not args.scheduled or _is_active(client, outcome.item):
+        elif rollback or not args.scheduled or projects.is_active(client, outcome.item):
             project = outcome.item._replace(name=document["Name"])
             found.setdefault(project, (document, []))[1].append(services)
     for project, (document, selections) in found.items():
@@ -186,12 +186,6 @@ def _change_projects(args: Namespace, client: Client, *, rollback: bool) -> list
             is_scheduled=is_scheduled,
         )
     return others
-
-
-def _is_active(client: Client, target: Locator) -> bool:
-    first = projects.members(client, target, services=True)[:1] or [target]
-    status = client.request(target.host, "GET", f"/container/{first[0].name}/status").data
-    return bool(status["ActiveState"] != "inactive")
 
 
 def _remove_projects(args: Namespace, client: Client) -> list[Locator]:
@@ -336,14 +330,23 @@ def set_env_arguments(parser: ArgumentParser) -> None:
 def set_env(args: Namespace, client: Client) -> int:
     """Set variables in environments. Containers get them when they next start.
 
-    The name of a container stands for the environment that it uses.
+    The name of a container stands for the environment that it uses. A running service of a Compose
+    project gets the variables at once, by a deployment.
     """
     names, variables = read_variables(args, args.words)
     if not names or not (variables or args.reset or args.env_file):
         raise UsageError("an environment and a variable are required", "write ID NAME=VALUE")
     method = "PUT" if args.reset else "PATCH"
     body = {"Variables": documents.variables_to_json(variables)}
-    return report_errors(_on_environments(names, client, method, body))
+    selections = projects.running(client, map(parse_locator, names))
+    for project, (document, services) in selections.items():
+        from services.containers.cli.commands import deploy  # It is slow to load.
+
+        checked, named = environment.checked(variables), set(services.values())
+        deploy.set_variables(client, project, document, named, checked, reset=args.reset)
+    deployed = projects.containers_in(selections)
+    others = [name for name in names if parse_locator(name) not in deployed]
+    return report_errors(_on_environments(others, client, method, body))
 
 
 def env_arguments(parser: ArgumentParser) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import shlex
 import sys
 from argparse import ArgumentParser, Namespace
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import redirect_stdout, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -106,12 +106,16 @@ def deploy(args: Namespace, client: Client) -> int:
         args.source = default_file()
     request, file = _request(args, client)
     if services := frozenset(getattr(args, "services", ())):
-        request = _limited(request, services)
+        request = _limited(request, services, with_dependencies=not args.no_deps)
+    if getattr(args, "force_recreate", False):
+        request = replace(request, recreated=services or frozenset(request.description.components))
     _run(args, client, request, is_compose=file.is_compose)
     return 0
 
 
-def _limited(request: DeployRequest, services: frozenset[str]) -> DeployRequest:
+def _limited(
+    request: DeployRequest, services: frozenset[str], *, with_dependencies: bool
+) -> DeployRequest:
     """Return a request in which all but some services, and what they need, are inactive."""
     wanted = request.description
     if unknown := services - wanted.components.keys():
@@ -119,6 +123,8 @@ def _limited(request: DeployRequest, services: frozenset[str]) -> DeployRequest:
             f"the file has no active service {min(unknown)}", f"use {', '.join(wanted.components)}"
         )
     needed = services.union(*map(wanted.dependencies_of, services))
+    if not with_dependencies:  # Release steps still run.
+        needed = services | {name for name in needed if wanted.components[name].is_job}
     components = {
         name: component for name, component in wanted.components.items() if name in needed
     }
@@ -137,9 +143,15 @@ def default_file() -> str:
 
 
 def change_project(
-    args: Namespace, client: Client, project: Locator, document: Any, **options: Any
+    args: Namespace,
+    client: Client,
+    project: Locator,
+    document: Any,
+    *,
+    edit: Callable[[Description], Description] | None = None,
+    **options: Any,
 ) -> None:
-    """Update, roll back or remove a project without its file. `options` are the request's fields.
+    """Change, roll back or remove a project without its file. `options` are the request's fields.
 
     `document` is the JSON record that the project's host stores about it. With `args.json`, the
     text goes to stderr, which leaves stdout to the caller.
@@ -147,8 +159,9 @@ def change_project(
     stored = record.from_json(document)
     hosts = [] if project.host.is_local else [project.host]
     rollback_words = ["gear", "deploy", "--rollback", "--name", stored.name, stored.origin]
+    wanted = replace(stored.deployed, name=stored.name, instances=())
     request = DeployRequest(
-        replace(stored.deployed, name=stored.name, instances=()),
+        edit(wanted) if edit else wanted,
         stored.name,
         hosts,
         origin=stored.origin,
@@ -164,6 +177,50 @@ def change_project(
         _run(flags, client, request, is_compose=True)
 
 
+def set_variables(
+    client: Client,
+    project: Locator,
+    document: Any,
+    services: Collection[str],
+    variables: Mapping[str, str],
+    *,
+    reset: bool,
+) -> None:
+    """Deploy a project again, with other variables for some of its services."""
+
+    def edit(wanted: Description) -> Description:
+        components = dict(wanted.components)
+        for name in services:
+            old = components[name]
+            if reset:
+                old = replace(old, variables={}, file_variables={}, added_names=())
+            components[name] = old.with_added(variables)
+        return replace(wanted, components=components)
+
+    change_project(Namespace(), client, project, document, edit=edit, services=frozenset(services))
+
+
+def set_image(client: Client, project: Locator, document: Any, service: str, image: str) -> None:
+    """Deploy a project again, with another image for a service and for its own release steps.
+
+    Those are the jobs that it waits for, and that run the same image. The image is a pusher's, so a
+    job with access to the host keeps its own.
+    """
+
+    def edit(wanted: Description) -> Description:
+        components = dict(wanted.components)
+        replaced = components[service].template.image
+        jobs = (name for name in wanted.dependencies_of(service) if components[name].is_job)
+        for name in (service, *jobs):
+            template = components[name].template
+            if template.image == replaced and not template.settings.host_access:
+                template = replace(template, image=image)
+                components[name] = replace(components[name], template=template, pull=False)
+        return replace(wanted, components=components)
+
+    change_project(Namespace(), client, project, document, edit=edit, services=frozenset([service]))
+
+
 def _is_edited(stored: record.Record) -> bool:
     """Return whether a project's file now reads differently. One that cannot be read does not."""
     if not stored.origin.startswith("/"):
@@ -172,6 +229,11 @@ def _is_edited(stored: record.Record) -> bool:
         wanted = source.read(stored.origin, name=stored.name, host_access=True).description
     except StrakeError:
         return False
+    components = {
+        name: component.with_additions_of(stored.deployed.components.get(name, component))
+        for name, component in wanted.components.items()
+    }
+    wanted = replace(wanted, components=components)
     old, new = (
         {
             component["Name"]: component
@@ -217,7 +279,7 @@ def _run(args: Namespace, client: Client, request: DeployRequest, *, is_compose:
         if f"warning: {warning}" not in said:
             _warn(warning)
     path = ""
-    if not request.dry_run:
+    if not (request.dry_run or request.amends):  # An amendment leaves the list as it is.
         try:
             if is_compose:
                 path = project_results.update(report, args.source)

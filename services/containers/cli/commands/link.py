@@ -7,7 +7,7 @@ from functools import partial
 
 from services.containers.api.messages import Response
 from services.containers.cli import names, output
-from services.containers.client import Client, Host, Locator
+from services.containers.client import Client, Host, Locator, projects
 from services.containers.model.link import parse_links
 
 
@@ -29,16 +29,21 @@ def link(args: Namespace, client: Client) -> int:
     """Replace the links of containers, or test them.
 
     With -n, connections to each local address in the container go to HOST:PORT from now on. The
-    container is not restarted. The default local address is 127.0.0.1.
+    container is not restarted. The default local address is 127.0.0.1. For a running service of a
+    Compose project, the change is a deployment, which `gear rollback` undoes.
 
     Without -n, nothing is changed, and the exit status is 1 if a link is down.
     """
     locators = names.locators(args)
     changing = args.net_links is not None
-    links = [link.to_json() for link in parse_links(args.net_links or ())]
+    wanted = parse_links(args.net_links or ())
+    links = [link.to_json() for link in wanted]
+    selections = projects.running(client, locators) if changing else {}
+    deployed = projects.containers_in(selections)
 
     def set_links(host: Host, *, dry_run: bool = False) -> None:
-        items = [{"Id": it.name, "NetworkLinks": links} for it in locators if it.host == host]
+        own = (it for it in locators if it.host == host and (dry_run or it not in deployed))
+        items = [{"Id": it.name, "NetworkLinks": links} for it in own]
         flags = {"resolve": not args.force, "dry-run": dry_run}
         query = {flag: "1" for flag, is_set in flags.items() if is_set}
         client.request(host, "POST", "/containers/links", {"Links": items}, query=query)
@@ -49,9 +54,16 @@ def link(args: Namespace, client: Client) -> int:
     if changing:
         hosts = {it.host for it in locators}
         # A problem on one host must stop the command before another host is changed.
-        checks = client.each(hosts, partial(set_links, dry_run=True)) if len(hosts) > 1 else ()
+        is_one_request = len(hosts) == 1 and not deployed
+        checks = () if is_one_request else client.each(hosts, partial(set_links, dry_run=True))
+        hosts = {it.host for it in locators if it not in deployed}
         if output.report_errors(checks) or output.report_errors(client.each(hosts, set_links)):
             return 1
+    for project, (document, services) in selections.items():
+        from services.containers.cli.commands import deploy  # It is slow to load.
+
+        named, own = frozenset(services.values()), dict.fromkeys(services, wanted)
+        deploy.change_project(args, client, project, document, services=named, links=own)
     outcomes = client.each(locators, probe)
     reports = [(outcome.item, outcome.value) for outcome in outcomes if outcome.value]
     if args.json:

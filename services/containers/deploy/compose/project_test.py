@@ -277,7 +277,7 @@ def test_includes_cannot_be_endless(read):
 @pytest.mark.parametrize("mode", ["service:vpn", "container:tunnel"])
 def test_a_service_joins_the_network_of_another(mode):
     text = service(f"network_mode: {mode}") + "  vpn: {image: vpn, container_name: tunnel}"
-    found = project.read(text, "URL", LocalFiles(None), {}, name="p", host_access=True)
+    found = project.read(text, "URL", LocalFiles(None), {}, name="p")
     joiner = found.description.components["a"]
     assert (joiner.template.settings.network_owner, joiner.depends_on) == ("ctr-p-vpn-1", ("vpn",))
 

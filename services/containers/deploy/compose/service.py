@@ -275,7 +275,10 @@ def component(
     def put(new: Mapping[str, object], place: Value) -> None:
         """Add fields that come from one place in the file, if they are valid and allowed."""
         with place.collected():
-            if settings.from_json(new).host_access and not project.allows_host_access:
+            # A service of the same project has no more access than the file has been allowed.
+            joins_sibling = "NetworkMode" in new and "NetworkMode" in derived_fields
+            is_allowed = project.allows_host_access or joins_sibling
+            if settings.from_json(new).host_access and not is_allowed:
                 is_joining = new.get("NetworkMode", "host") != "host"
                 what = "another container's network" if is_joining else "the host"
                 raise place.error(f"this gives access to {what}", file_format.HOST_ACCESS_HINT)
