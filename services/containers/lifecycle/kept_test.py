@@ -132,7 +132,8 @@ def test_new_variables_are_a_deployment_that_keeps_the_images(host, deploy):
     host.gear("set-env shop-web-1 TOKEN=a")
     assert host.events == ["run migrate", "start shop-web-1"]
     assert host.running["shop-web-1"] == ("web:1", "TOKEN=a\n")
-    host.gear("set-env shop-web-1 TOKEN=b")
+    host.gear("set-env web TOKEN=b")
+    assert host.variables_of("shop-web-1") == "TOKEN=b\n"
     host.gear("rollback web")
     assert host.running["shop-web-1"] == ("web:1", "TOKEN=a\n")
     assert "TOKEN" not in host.gear("deploy --json --name shop")

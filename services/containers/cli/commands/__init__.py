@@ -11,9 +11,9 @@ The parts, from top to bottom:
     containers    the commands for installed containers and for environments
     copy          `gear copy`
     daemon        `gear daemon`
-    deploy        `gear deploy`
     keys          `gear add-keys`, `gear remove-keys` and `gear list-keys`
     link          `gear link`
+    deploy        `gear deploy`
     one_off       `gear run` and `gear exec`
     tls           `gear tls`
     trust         `gear trust`

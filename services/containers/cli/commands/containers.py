@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import sys
 from argparse import ArgumentParser, Namespace
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -338,15 +338,25 @@ def set_env(args: Namespace, client: Client) -> int:
         raise UsageError("an environment and a variable are required", "write ID NAME=VALUE")
     method = "PUT" if args.reset else "PATCH"
     body = {"Variables": documents.variables_to_json(variables)}
-    selections = projects.running(client, map(parse_locator, names))
+    targets = [found for name in names for found in _environments(client, parse_locator(name))]
+    selections = projects.running(client, targets)
     for project, (document, services) in selections.items():
         from services.containers.cli.commands import deploy  # It is slow to load.
 
         checked, named = environment.checked(variables), set(services.values())
         deploy.set_variables(client, project, document, named, checked, reset=args.reset)
     deployed = projects.containers_in(selections)
-    others = [name for name in names if parse_locator(name) not in deployed]
+    others = [target for target in targets if target not in deployed]
     return report_errors(_on_environments(others, client, method, body))
+
+
+def _environments(client: Client, target: Locator) -> list[Locator]:
+    """Return a service's containers if no environment has its name, or else the name itself."""
+    check_name(target.name, "environment ID")
+    if not isinstance(_on_environments([target], client, "GET")[0].error, NotFound):
+        return [target]
+    _, services = projects.find(client, target)
+    return projects.members(client, target, services=True) if services else [target]
 
 
 def env_arguments(parser: ArgumentParser) -> None:
@@ -357,7 +367,7 @@ def env_arguments(parser: ArgumentParser) -> None:
 
 def env(args: Namespace, client: Client) -> int:
     """Print the variables of environments, in the form that --env-file reads."""
-    return show(_on_environments(args.names, client, "GET"), args)
+    return show(_on_environments(map(parse_locator, args.names), client, "GET"), args)
 
 
 def clean_arguments(parser: ArgumentParser) -> None:
@@ -510,9 +520,8 @@ def _project_members(client: Client, project: Locator, suffix: str) -> list[Loca
 
 
 def _on_environments(
-    names: Sequence[str], client: Client, method: str, body: object = None
+    targets: Iterable[Locator], client: Client, method: str, body: object = None
 ) -> list[Outcome[Locator, Response]]:
-    targets = map(parse_locator, names)
     paths = {
         target: f"/environment/{check_name(target.name, 'environment ID')}" for target in targets
     }
