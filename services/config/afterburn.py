@@ -5,6 +5,7 @@ Afterburn (formerly coreos-metadata) uses different variable names on each platf
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from pathlib import Path
 
 from services.config.desired import File
@@ -18,6 +19,8 @@ _VARIABLES = {
     "openstack": ("IPV4_LOCAL", "IPV4_PUBLIC"),
     "custom": ("PRIVATE_IPV4", "PUBLIC_IPV4"),
 }
+_ALSO = {"hetzner": ("PRIVATE_IPV4_0", "PUBLIC_IPV4")}
+"""Platforms that have these names besides those of `custom`."""
 _RENAMED = {"ec2": "aws", "gce": "gcp"}
 
 
@@ -40,19 +43,22 @@ def files(metadata: Metadata) -> tuple[File, ...]:
     The order matters: coreos-metadata.service waits for the last file.
     """
     platform = metadata.platform if metadata.platform in _VARIABLES else "custom"
-    private, public = _VARIABLES[platform]
-    values = {
-        "HOSTNAME": metadata.hostname,
-        private: metadata.addresses.get("private_ipv4"),
-        public: metadata.addresses.get("public_ipv4"),
-    }
+    names = {platform: _VARIABLES[platform]}
+    if metadata.platform in _ALSO:
+        names[metadata.platform] = _ALSO[metadata.platform]
+    values = metadata.hostname, *map(metadata.addresses.get, ("private_ipv4", "public_ipv4"))
 
-    def file(name: str, prefix: str) -> File:
-        lines = (f"{prefix.upper()}_{key}={value}\n" for key, value in values.items() if value)
+    def file(name: str, prefix: str, renamed: Mapping[str, str]) -> File:
+        lines = (
+            f"{prefix}_{renamed.get(each, each).upper()}_{key}={value}\n"
+            for each, keys in names.items()
+            for key, value in zip(("HOSTNAME", *keys), values, strict=True)
+            if value
+        )
         return File(f"/run/metadata/{name}", "".join(lines).encode())
 
     return (
-        file("afterburn", f"afterburn_{_RENAMED.get(platform, platform)}"),
-        file("flatcar", f"coreos_{platform}"),
-        file("coreos", f"coreos_{platform}"),
+        file("afterburn", "AFTERBURN", _RENAMED),
+        file("flatcar", "COREOS", {}),
+        file("coreos", "COREOS", {}),
     )

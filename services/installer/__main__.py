@@ -45,8 +45,8 @@ def main() -> int:
     """Return the exit status. An error is also shown at each login."""
     try:
         _install(platform.freedesktop_os_release())
-    except StrakeError as error:
-        _say(f"The unattended installation has failed: {error.message}")
+    except (StrakeError, OSError) as error:
+        _say(f"The unattended installation has failed: {getattr(error, 'message', error)}")
         raise
     return 0
 
@@ -88,16 +88,22 @@ def _install(release: Mapping[str, str]) -> None:
 
 
 def _wait_for(*devices: Path) -> Path | None:
-    """Return the first of `devices` that exists, with links resolved, or None.
+    """Return the first of `devices` that is present, with links resolved, or None.
 
     Devices can appear late. Given /dev/nvme0n1 and /dev/sda, this waits up to `_DEVICE_TIMEOUT_S`
     for /dev/nvme0n1, even if /dev/sda is there already.
     """
     deadline = time.monotonic() + _DEVICE_TIMEOUT_S
     run(["udevadm", "settle"], check=False)
-    while not devices[0].exists() and time.monotonic() < deadline:
+    while not _is_present(devices[0]) and time.monotonic() < deadline:
         time.sleep(0.5)
-    return next((device.resolve() for device in devices if device.exists()), None)
+    return next((device.resolve() for device in devices if _is_present(device)), None)
+
+
+def _is_present(device: Path) -> bool:
+    """A card reader without a card, or an empty virtual drive, has a device of size 0."""
+    size = Path("/sys/class/block", device.resolve().name, "size")
+    return size.exists() and int(size.read_text()) > 0
 
 
 def _target(wanted: Settings, medium: Path) -> Path:

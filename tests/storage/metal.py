@@ -1,4 +1,4 @@
-"""Install the metal flavor on an emulated server, update it, and lose a disk of its RAID array."""
+"""Install the metal flavor on an emulated, used server, update it, and lose a disk of its array."""
 
 from __future__ import annotations
 
@@ -27,6 +27,10 @@ _SYSTEM_DISK_BYTES = 5 << 30
 _KEYS = {" ": "spc", "\n": "ret"}
 _KEY_S = 0.2
 _SCREEN: tuple[str, ...] = ("-device", "VGA,romfile=")
+_LARGE_SECTORS = (
+    *("-global", "nvme.logical_block_size=4096"),
+    *("-global", "nvme.physical_block_size=4096"),
+)
 _ARGUMENT = "mitigations=auto"
 _SEPARATE_VAR = """
 disks:
@@ -70,6 +74,8 @@ def install(setup: UpdateSetup, medium: Medium, files: Path, log: Log) -> Update
     """
     disk = setup.directory / "system.raw"
     setup = replace(setup, nic=server.NIC, qemu_args=tuple(server.devices(setup.directory)))
+    if not setup.bios:  # A BIOS cannot boot from such a disk.
+        setup = replace(setup, qemu_args=(*setup.qemu_args, *_LARGE_SECTORS))
     target = (*server.drive(disk, _SYSTEM_DISK_BYTES), "-device", "nvme,drive=system,serial=system")
     if medium is Medium.USB:
         stick, devices = files / "system.iso", _SCREEN
@@ -90,6 +96,7 @@ def install(setup: UpdateSetup, medium: Medium, files: Path, log: Log) -> Update
             server.check_kernel(machine)
             _type_on_keyboard(machine)
             log("a command from the USB keyboard has run")
+        output(machine, server.EARLIER_USE)
         machine.ssh("cat >config.bu", stdin=_config(setup).encode())
         log(output(machine, "coreos-install -d /dev/nvme0n1 -i ~core/config.bu"))
     return replace(setup, image=replace(setup.image, disk=disk), bus=Bus.NVME)
@@ -165,7 +172,8 @@ def _use_server(setup: UpdateSetup, target: Version, log: Log) -> None:
         output(machine, "echo kept >/var/data/later")
         machine.shutdown()
     remaining = server.MIRRORS[1:]
-    degraded = replace(setup, qemu_args=tuple(server.devices(setup.directory, remaining)))
+    sectors = () if setup.bios else _LARGE_SECTORS
+    degraded = replace(setup, qemu_args=(*server.devices(setup.directory, remaining), *sectors))
     with degraded.machine("server") as machine:
         machines.expect_version(machines.wait_booted(machine), first)
         server.check_storage(machine, "[_U]")

@@ -44,6 +44,19 @@ storage:
 """
 """RAID 1 with XFS, and Btrfs on the disk of the RAID controller."""
 
+EARLIER_USE = """
+mirrors=$(ls /dev/disk/by-id/virtio-mirror-?)
+for disk in /dev/nvme0n1 $mirrors; do echo , | sfdisk --quiet --label gpt $disk; done
+udevadm settle
+vgcreate old /dev/nvme0n1p1 && lvcreate --size 64M --name root old && vgchange --activate n old
+mdadm --create old --run --level 1 --raid-devices 2 --assume-clean $(printf '%s-part1 ' $mirrors)
+udevadm settle && mdadm --stop /dev/md/old
+udevadm trigger --subsystem-match block --action add --settle
+if lsblk -no TYPE | grep -E 'lvm|raid'; then echo the live system has started these; exit 1; fi
+vgchange --activate y old
+"""
+"""Leaves an old array on the data disks, and an active volume group on the system disk."""
+
 IMPORT_IMAGE = (
     "tar -C / -c bin lib lib64 usr/bin/sh usr/bin/dash usr/bin/cat"
     " usr/lib64/ld-linux-x86-64.so.2 usr/lib/x86_64-linux-gnu/ld-linux-x86-64.so.2"
@@ -61,8 +74,15 @@ def drive(path: Path, size: int = _DISK_BYTES) -> tuple[str, str]:
 
 
 def devices(directory: Path, mirrors: tuple[str, ...] = MIRRORS) -> Iterator[str]:
-    """Yield the QEMU arguments for a USB keyboard, a MegaRAID with a disk, and further disks."""
+    """Yield the QEMU arguments for the server's devices.
+
+    On USB, it has a keyboard, an empty card reader, and the adapter of a management controller.
+    """
     yield from ("-device", "qemu-xhci,id=keyboard", "-device", "usb-kbd,bus=keyboard.0")
+    yield from ("-drive", "if=none,id=card", "-device", "usb-bot,id=reader,bus=keyboard.0")
+    yield from ("-device", "scsi-hd,bus=reader.0,drive=card,removable=on")
+    yield from ("-netdev", "user,id=bmc,restrict=on,net=198.51.100.0/24")
+    yield from ("-device", "usb-net,bus=keyboard.0,netdev=bmc")
     yield from ("-device", "megasas-gen2,id=raid", *drive(directory / "archive.raw"))
     yield from ("-device", "scsi-hd,bus=raid.0,drive=archive,wwn=0x5000c50000000001")
     for name in mirrors:
@@ -78,7 +98,8 @@ def check_kernel(machine: VirtualMachine) -> None:
         ("cat /proc/sys/kernel/tainted", "0"),
         ("cat /sys/class/watchdog/watchdog0/identity", "iTCO_wdt"),
         ("ls /sys/kernel/btf/vmlinux", "/sys/kernel/btf/vmlinux"),
-        ("basename $(readlink /sys/class/net/e*/device/driver | grep -v e1000)", NIC),
+        (f"readlink /sys/class/net/e*/device/driver | grep -o '{NIC}$'", NIC),
+        ("dmesg | grep -c 'verity.*sha256-generic' || true", "0"),
         ("cat /sys/class/scsi_host/*/proc_name | grep megaraid", "megaraid_sas"),
         ("grep -c 'Name=.*USB Keyboard' /proc/bus/input/devices", "1"),
     ):

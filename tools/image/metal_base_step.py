@@ -80,8 +80,13 @@ def _select_modules(tree: dict[str, Node], step: guest.Step) -> None:
     ]
     merge.drop(tree, [f"{prefix}*", f"{FIRMWARE}/*", *(f"!{each}*" for each in _MICROCODE)])
     config = f"{MODULES}/{release}/config"
+    at_boot = modules.with_dependencies(
+        modules.matching(kept, rules.initrd), kept, kept.__getitem__
+    )
+    names = "".join(f"{name}\n" for name in sorted(map(modules.name_of, at_boot)))
     added = [
         *firmware,
+        file(f"{MODULES}/{release}/modules.initrd", names.encode(), package),  # for check-boot-disk
         *(
             replace(packed[path], path=prefix + path, blob=Blob.of_file(root / prefix / path))
             for path in sorted(kept)

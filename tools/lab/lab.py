@@ -182,7 +182,7 @@ class Lab:
         """
         # PR_SET_PDEATHSIG kills a child when its parent thread exits, so the pool's threads must
         # outlive the systems.
-        pool = self._stack.enter_context(ThreadPoolExecutor(len(names)))
+        pool = self._stack.enter_context(ThreadPoolExecutor(len(names) or 1))
 
         def start(index: int, name: str) -> System:
             system = self._start(index, name, (), config)

@@ -18,9 +18,13 @@ from services.installer.settings import Settings, SettingsError
 from services.lib import files
 from services.lib.release import flavors
 
-_DEVICE = re.compile(r"/dev/[!-~]+")
-_PARTITION = re.compile(r"/dev/((s|v|xv)d[a-z]+\d+|(nvme\d+n\d+|mmcblk\d+)p\d+|disk/.*-part\d+)")
-"""Partitions, such as /dev/sda1, /dev/nvme0n1p1 and /dev/disk/by-id/NAME-part1."""
+_DEVICE = re.compile(r"/dev/[\w#+.:=@\\/-]+", re.ASCII)
+_NO_DISK = re.compile(
+    r"/dev/((s|v|xv)d[a-z]+\d+|(nvme\d+n\d+|mmcblk\d+|loop\d+)p\d+|disk/.*-part\d+"
+    r"|disk/by-(part)?(label|uuid)/.*|(nvme|ng|sr|sg|dm-)\d+|mmcblk\d+(boot\d|rpmb)"
+    r"|(md|mapper/).*|disk/by-id/(md|dm|lvm)-.*|.*/)"
+)
+"""Partitions, file systems, controllers, drives for CDs, arrays and logical volumes."""
 
 
 @click.command()
@@ -66,7 +70,11 @@ def installer(
     Anyone with the copy can read the config. See docs/install/bare-metal.md.
     """
     for disk in disks:
-        if not _DEVICE.fullmatch(disk) or _PARTITION.fullmatch(disk):
+        if set(disk) & set(",;*?[{ "):
+            raise click.BadParameter(
+                f"{disk} is not one name; repeat --disk for each disk", param_hint="--disk"
+            )
+        if not _DEVICE.fullmatch(disk) or _NO_DISK.fullmatch(disk):
             raise click.BadParameter(
                 f"{disk} is not a whole disk, such as /dev/sda or /dev/nvme0n1", param_hint="--disk"
             )
@@ -74,6 +82,8 @@ def installer(
         raise click.UsageError(
             "the output is the ISO itself, which would no longer match its release"
         )
+    if config and output.exists() and output.samefile(config):
+        raise click.UsageError("the output is the config, which would be lost")
     if output.exists() and not output.is_file():
         raise click.UsageError(f"{output} is not a file; write the finished ISO to a stick with dd")
     # The flavor decides what the config is checked against. Without --flavor, the name of the ISO

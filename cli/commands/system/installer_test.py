@@ -45,3 +45,16 @@ def test_bad_input_writes_nothing(make, tmp_path, disk, changes, problem):
     done = make("--disk", disk, **changes)
     assert problem in f"{done.output}{done.exception}"
     assert sorted(path.name for path in tmp_path.iterdir()) == ["config", "in.iso"]
+
+
+@pytest.mark.parametrize(
+    "disk", ["sda,/dev/sdb", "sd*", "nvme0", "md0p1", "disk/by-partlabel/STATE", "mapper/a", "sr0"]
+)
+def test_a_name_that_is_no_disk_is_refused(make, disk):
+    assert make("--disk", f"/dev/{disk}").exit_code == 2
+    assert make("--disk", "/dev/disk/by-path/pci-0000:00:1f.2-ata-1.0").exit_code == 0
+
+
+def test_the_config_is_not_overwritten(make, tmp_path):
+    assert make("--disk", "/dev/sda", output="config").exit_code == 2
+    assert (tmp_path / "config").read_bytes() == CONFIG

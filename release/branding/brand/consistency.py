@@ -24,9 +24,10 @@ from release.branding.brand.packages import (
     require_current_format,
 )
 from release.contents.drivers import targets as modules
-from services.config import addresses
+from services.config import addresses, ctl
 from services.config.desired import Context, Level, Remote
 from services.config.read import read
+from services.lib.errors import StrakeError
 from tools.brand import Brand
 from tools.image.rootfs import overlay_rules
 
@@ -217,8 +218,11 @@ def _check_default_config(brand: Brand) -> list[str]:
         return b'{"ignition": {"version": "3.0.0"}}'
 
     context = Context(addresses=addresses.UNSUBSTITUTED)
-    findings = read(brand.default_config.read_bytes(), context, no_download).findings
     name = brand.default_config.relative_to(brand.directory)
+    try:
+        findings = read(ctl.read_file(brand.default_config), context, no_download).findings
+    except StrakeError as error:
+        return [f"{name}: {error.message}"]
     return [f"{name}: {finding}" for finding in findings if finding.level is Level.ERROR]
 
 

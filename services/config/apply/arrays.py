@@ -10,8 +10,10 @@ from services.config.machine import Volume
 
 _MEMBER = "linux_raid_member"
 
-STOP_UNUSED = Run(("mdadm", "--stop", "--scan"), critical=False)
-"""udev assembles the arrays that it finds, and their disks are busy until they are stopped."""
+
+def release(*devices: str) -> Run:
+    """Stop the arrays and volumes that udev has started on devices, which are busy until then."""
+    return Run(("/usr/lib/strake/release-disk", *devices))
 
 
 def commands(
@@ -43,6 +45,7 @@ def commands(
     spares = ("--spare-devices", str(array.spares)) if array.spares else ()
     create = ("mdadm", "--create", array.path, "--force", "--run", "--homehost", "any")
     return [
+        release(*array.devices),
         Run(("wipefs", "--all", "--quiet", *array.devices)),
         Run((*create, *shape, *spares, *array.options, *array.devices)),
     ]

@@ -47,7 +47,10 @@ def test_other_data_is_replaced_only_with_consent(other: Volume) -> None:
     commands, (refusal,) = decide(MEMBER, other)
     assert not commands
     assert "set `wipe_table`" in refusal
-    assert decide(MEMBER, other, overwrite=True)[0][0] == "wipefs --all --quiet /dev/vdb /dev/vdc"
+    assert decide(MEMBER, other, overwrite=True)[0][:2] == [
+        "/usr/lib/strake/release-disk /dev/vdb /dev/vdc",
+        "wipefs --all --quiet /dev/vdb /dev/vdc",
+    ]
 
 
 @pytest.mark.parametrize(

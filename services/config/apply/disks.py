@@ -48,13 +48,12 @@ def plan(desired: DesiredState, machine: MachineView, refusals: list[str]) -> Di
             refusals.append(f"{disk.device} does not exist on this machine")
         elif volume.system:
             before += _system_partitions(disk, volume, refusals)
-        else:
-            before += partition_steps(disk, volume, refusals)
+        elif steps := list(partition_steps(disk, volume, refusals)):
+            before += [arrays.release(disk.device)] if disk.wipe or desired.arrays else []
+            before += steps
     if refusals:
         return DiskPlan()  # do not wait for the partitions of a missing disk
     repartitioned = desired.disks if any(step != _GROW_STATE for step in before) else ()
-    if desired.arrays and repartitioned:
-        before.insert(0, arrays.STOP_UNUSED)
     before += _arrays(desired, machine, repartitioned, refusals)
     mapped = {path for array in desired.arrays for path in array.paths}
     if desired.state_volume:
@@ -233,6 +232,7 @@ def format_steps(
         refusals.append(f"{filesystem.device} {reason}")
         return
     if filesystem.wipe:
+        yield arrays.release(filesystem.device)
         yield Run(("wipefs", "--all", "--quiet", filesystem.device))
     elif volume.kind == filesystem.kind and not _mismatch(filesystem, volume):
         return

@@ -14,11 +14,17 @@ PARTITIONED = Volume(table="gpt", partitions=({"node": "/dev/vdb1"},))
         ("ext4", {"uuid": UUID.upper()}, Volume("ext4", uuid=UUID), [], ""),
         ("vfat", {"uuid": "2e24ec82"}, Volume("vfat", uuid="2E24-EC82"), [], ""),
         ("ext4", {"uuid": UUID}, Volume("ext4", uuid="1"), [], "correct the config to keep"),
-        ("ext4", {"wipe": True}, Volume("vfat"), ["wipefs", "mkfs.ext4"], ""),
+        (
+            "ext4",
+            {"wipe": True},
+            Volume("vfat"),
+            ["/usr/lib/strake/release-disk", "wipefs", "mkfs.ext4"],
+            "",
+        ),
         ("ext4", {}, PARTITIONED, [], "contains partitions"),
         ("none", {}, Volume(), [], ""),
         ("none", {}, Volume("ext4"), [], "contains ext4"),
-        ("none", {"wipe": True}, Volume("ext4"), ["wipefs"], ""),
+        ("none", {"wipe": True}, Volume("ext4"), ["/usr/lib/strake/release-disk", "wipefs"], ""),
     ],
 )
 def test_reuse_of_filesystems(kind, options, volume, programs, refusal):

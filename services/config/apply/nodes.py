@@ -64,7 +64,7 @@ _SETTINGS_FOR_ROOT = (
     "/etc/flatcar/update.conf",
     "/etc/flannel/options.env",
 )
-"""Only root's programs need these files. With a secret and without a mode, they get 0600."""
+"""Only root's programs need these files. With a secret, the usual mode becomes 0600."""
 
 
 def steps(desired: DesiredState, machine: MachineView, refusals: list[str]) -> Iterator[Step]:
@@ -198,7 +198,7 @@ def _file(
     content = (present or b"" if item.keep_existing else _bytes(item.content)) + b"".join(fragments)
     for env_file in variables:
         content = _with_variables(content, env_file)
-    is_for_root = item.path in _SETTINGS_FOR_ROOT and item.mode is None and not item.group
+    is_for_root = item.path in _SETTINGS_FOR_ROOT and item.mode in (None, 0o644) and not item.group
     if is_for_root and has_secret(content.decode(errors="replace")):
         item = replace(item, mode=0o600)
     entry = once.Entry(instance.id, item.fingerprint)

@@ -175,18 +175,10 @@ def _ensure_array(step: EnsureArray) -> None:
     if refusals:
         raise ConfigError(refusals[0])
     _run(Run(("udevadm", "settle")))
-    if create and (stale := _holders(array.devices)):
-        _run(Run(("mdadm", "--stop", *sorted(stale))))
     for command in create:
         _run(command)
     if not create and not os.path.exists(array.path):
         _run(Run(("mdadm", "--assemble", array.path, *array.devices)))
-
-
-def _holders(devices: Iterable[str]) -> set[str]:
-    """Return the arrays that udev has assembled from these devices."""
-    nodes = (Path("/sys/class/block", Path(device).resolve().name) for device in devices)
-    return {f"/dev/{holder.name}" for node in nodes for holder in node.glob("holders/md*")}
 
 
 def _ensure_filesystem(step: EnsureFilesystem) -> None:

@@ -25,6 +25,7 @@ from services.lib.errors import StrakeError
 
 NO_FILES = (
     "local file paths are relative to a files directory that must be specified with -d/--files-dir"
+    ": embed the files with `./strake config convert -d DIRECTORY`"
 )
 
 Tree = dict[str, Any]

@@ -58,7 +58,7 @@ write_files:
         ("\ufeff#cloud-config\r\nfs-setup: [{device: /dev/vdb}]\r\n", "2: fs_setup is refused"),
         (MIME.format("disk_setup: {/dev/vdb: {}}"), "disk_setup is refused"),
         ("#!/bin/sh\ntrue", "a script cannot be"),
-        (BUTANE + "storage: {files: [{path: /etc/a, contents: {local: a}}]}", "set the Ignition"),
+        (BUTANE + "storage: {files: [{path: /etc/a, contents: {local: a}}]}", "embed the files"),
         ("nonsense", "not recognized"),
         ("#cloud-config\nwrite_fils: [{path: /etc/a}]", "the config sets nothing"),
         ("#cloud-config\nwrite_files: [{path: /usr/x}]", "read-only"),

@@ -67,19 +67,12 @@ def parse(data: bytes, context: Context, fetch: Fetch) -> Parsed:
     """Parse a config for use in a cluster. Any error refuses all of it."""
     result, decoded = read(data, context, fetch), userdata.decode(data)
     source = "\n".join(part.text for part in (decoded, *decoded.parts) if part.text)
-    findings = (*rules.disk_sections(decoded, result.desired), *map(_with_advice, result.findings))
+    findings = (*rules.disk_sections(decoded, result.desired), *result.findings)
     parsed = Parsed(result.desired and _adapted(result.desired), findings, source[:_MAX_SEARCHED])
     if parsed.desired is None:
         return parsed.with_notices(())
     _, notices = resources.read(parsed.desired.files)
     return parsed.with_notices((*rules.refusals(parsed.desired), *notices))
-
-
-def _with_advice(finding: Finding) -> Finding:
-    if "--files-dir" not in finding.text:
-        return finding
-    advice = "run `./strake config convert --files-dir`, and set the Ignition config"
-    return replace(finding, text=f"a machine cannot read local files: {advice}")
 
 
 def _adapted(desired: DesiredState) -> DesiredState:

@@ -40,6 +40,7 @@ def collect(machine: FakeSystem) -> Metadata:
         ({"sys_vendor": "Microsoft Corporation", "product_name": "Virtual Machine"}, "machine"),
         ({"sys_vendor": "DigitalOcean", "product_name": "Droplet"}, "digitalocean"),
         ({"sys_vendor": "Hetzner", "product_name": "vServer"}, "hetzner"),
+        ({"sys_vendor": "Hetzner", "product_name": "B665D4U-1L"}, "machine"),
         ({"sys_vendor": "Vultr", "product_name": "VC2"}, "vultr"),
         ({"sys_vendor": "OpenStack Foundation", "product_name": "OpenStack Nova"}, "openstack"),
         ({"sys_vendor": "Red Hat", "product_name": "OpenStack Compute"}, "openstack"),

@@ -19,13 +19,15 @@ class Platform:
 
     `dmi_prefixes` are pairs of a DMI field and a lowercase prefix of its value. One must match.
     `metadata_urls` are alternative base URLs of the metadata service. `time_servers` are NTP
-    servers that need no route to the internet.
+    servers that need no route to the internet. If there is a `product`, the DMI field
+    `product_name` must begin with it too.
     """
 
     name: str
     dmi_prefixes: tuple[tuple[str, str], ...] = ()
     metadata_urls: tuple[str, ...] = ()
     time_servers: tuple[str, ...] = ()
+    product: str = ""
 
 
 PLATFORMS = (
@@ -48,7 +50,8 @@ PLATFORMS = (
     ),
     Platform("azure", (("chassis_asset_tag", "7783-7084-3265-9085-8269-3286-77"),), (_LINK_LOCAL,)),
     Platform("digitalocean", (("sys_vendor", "digitalocean"),), (_LINK_LOCAL,)),
-    Platform("hetzner", (("sys_vendor", "hetzner"),), (_LINK_LOCAL,)),
+    # Hetzner's dedicated servers can have the same vendor, and have no metadata service.
+    Platform("hetzner", (("sys_vendor", "hetzner"),), (_LINK_LOCAL,), product="vServer"),
     Platform("vultr", (("sys_vendor", "vultr"),), (_LINK_LOCAL,)),
     Platform(
         "openstack",
@@ -74,6 +77,7 @@ MACHINE = Platform("machine")
 def platform(system: System) -> Platform:
     """Detect the platform from DMI fields, without any network request."""
     for row in PLATFORMS:
-        if any(system.dmi(field).lower().startswith(start) for field, start in row.dmi_prefixes):
+        matches = (system.dmi(field).lower().startswith(start) for field, start in row.dmi_prefixes)
+        if any(matches) and system.dmi("product_name").startswith(row.product):
             return row
     return MACHINE

@@ -213,19 +213,29 @@ class System:
         )
 
     def addresses(self) -> dict[str, str]:
-        """Return `private_ipv4` and `public_ipv4`, if an interface currently has them."""
+        """Return `private_ipv4` and `public_ipv4`, if an interface currently has them.
+
+        A USB adapter without a default route may lead to the server's management controller. It
+        comes last, and like any interface beside the one with the route, has no public address.
+        """
         result: dict[str, str] = {}
+        routed = self.default_interfaces()
+        internal = {name for name in self.interfaces if self._is_usb(name)}.difference(routed)
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
-            for name in self._with_upper_links(self.interfaces):
+            for name in self._with_upper_links(sorted(self.interfaces, key=internal.__contains__)):
                 with suppress(OSError):  # the interface has no IPv4 address
                     response = fcntl.ioctl(sock, _GET_ADDRESS, name.encode().ljust(40, b"\0"))
                     address = socket.inet_ntoa(response[20:24])
                     kind = "private_ipv4" if _PRIVATE.match(address) else "public_ipv4"
-                    if address.startswith(_LINK_LOCAL):
+                    is_aside = name in internal or (routed and name not in routed)
+                    if address.startswith(_LINK_LOCAL) or (is_aside and kind == "public_ipv4"):
                         continue
                     if result.get(kind, _NAT_SUBNET).startswith(_NAT_SUBNET):
                         result[kind] = address
         return result
+
+    def _is_usb(self, name: str) -> bool:
+        return self.value(f"{_NET}/{name}/device/modalias").startswith("usb:")
 
     def _with_upper_links(self, names: list[str]) -> Iterator[str]:
         """Yield the interfaces, and the bonds, bridges and VLANs on top of them."""

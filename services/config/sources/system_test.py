@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 from contextlib import AbstractContextManager
 from pathlib import Path
 
@@ -100,3 +101,26 @@ def test_reads_interface_addresses(tmp_path: Path) -> None:
     system = System(str(tmp_path))
     assert system.interfaces == ["lo", "no-such-port"]
     assert system.addresses() == {"private_ipv4": "127.0.0.1"}
+
+
+@pytest.mark.parametrize(
+    ("own", "routed", "expected"),
+    [
+        ("10.0.0.5", ["eno1"], {"private_ipv4": "10.0.0.5"}),
+        ("10.0.0.5", [], {"private_ipv4": "10.0.0.5"}),
+        ("192.0.2.5", [], {"public_ipv4": "192.0.2.5"}),
+        ("10.0.0.5", ["usb0"], {"private_ipv4": "10.0.0.5", "public_ipv4": "16.1.15.2"}),
+    ],
+)
+def test_a_management_controller_gives_no_address(tmp_path, monkeypatch, own, routed, expected):
+    for index, (name, bus) in enumerate({"usb0": "usb:v03F0", "eno1": "pci:v8086"}.items()):
+        (tmp_path / f"sys/class/net/{name}/device").mkdir(parents=True)
+        (tmp_path / f"sys/class/net/{name}/device/modalias").write_text(bus)
+        (tmp_path / f"sys/class/net/{name}/ifindex").write_text(str(index))
+
+    def ioctl(_socket, _request, name):
+        return bytes(20) + socket.inet_aton("16.1.15.2" if name.startswith(b"usb0") else own)
+
+    monkeypatch.setattr("fcntl.ioctl", ioctl)
+    monkeypatch.setattr(System, "default_interfaces", lambda _: routed)
+    assert System(str(tmp_path)).addresses() == expected

@@ -8,8 +8,7 @@ The parts, from top to bottom:
     live_gpt         changes a partition's UUID on a disk that is in use, safely across power cuts
     pcr_policy       the signed PCR 11 policy of a unified kernel image (UKI), as systemd-measure(1)
                      defines it
-    gpt              encodes and decodes GUID partition tables (UEFI 2.10, chapter 5) with 512-byte
-                     sectors
+    gpt              encodes and decodes GUID partition tables (UEFI 2.10, chapter 5)
     partition_types  the GPT partition types that depend on the architecture (UAPI.2, Discoverable
                      Partitions)
     pe               finds the sections of a PE file, such as a unified kernel image (UKI)

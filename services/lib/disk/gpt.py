@@ -1,7 +1,6 @@
-"""Encode and decode GUID partition tables (UEFI 2.10, chapter 5) with 512-byte sectors.
+"""Encode and decode GUID partition tables (UEFI 2.10, chapter 5).
 
-`encode` returns the sectors for the start and the end of a disk, and its output is reproducible.
-`decode` verifies signatures and checksums.
+`encode` and `decode` are for images, which have sectors of 512 bytes. `TableCopy` takes any size.
 """
 
 from __future__ import annotations
@@ -45,16 +44,17 @@ class Partition:
     last: int
     label: str
     attributes: int = 0
+    sector_size: int = SECTOR
 
     @property
     def offset(self) -> int:
         """The offset of the partition on the disk, in bytes."""
-        return self.first * SECTOR
+        return self.first * self.sector_size
 
     @property
     def bytes(self) -> int:
         """Size in bytes."""
-        return (self.last - self.first + 1) * SECTOR
+        return (self.last - self.first + 1) * self.sector_size
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,22 +111,25 @@ class TableCopy:
 
     header: _Header
     entries: bytes
+    sector_size: int = SECTOR
 
     @classmethod
-    def read(cls, read_at: Callable[[int, int], bytes], sector: int) -> TableCopy:
+    def read(
+        cls, read_at: Callable[[int, int], bytes], sector: int, sector_size: int = SECTOR
+    ) -> TableCopy:
         """Read the copy whose header is in `sector`, by calling `read_at(size, offset)`.
 
         Raises:
             GptError: there is no header, or a checksum is wrong.
         """
-        raw = read_at(_HEADER.size, sector * SECTOR)
+        raw = read_at(_HEADER.size, sector * sector_size)
         if len(raw) < _HEADER.size or not raw.startswith(_SIGNATURE):
             raise GptError("the disk has no GUID partition table")
         header = _Header(*_HEADER.unpack(raw))
         size = header.entry_count * header.entry_size
         plausible = size <= _MAX_ENTRIES_BYTES and header.entry_size >= _ENTRY.size
-        if plausible and header.my_lba == sector and header.entries_lba < 1 << 53:
-            copy = cls(header, read_at(size, header.entries_lba * SECTOR))
+        if plausible and header.my_lba == sector and header.entries_lba < 1 << 50:
+            copy = cls(header, read_at(size, header.entries_lba * sector_size), sector_size)
             if len(copy.entries) == size and copy._packed_header() == raw:
                 return copy
         raise GptError("the partition table is damaged: a checksum is wrong")
@@ -139,8 +142,9 @@ class TableCopy:
             kind, uuid, first, last, attributes, name = _ENTRY.unpack_from(self.entries, offset)
             if any(kind):
                 label = name.decode("utf-16-le", "replace").partition("\0")[0]
+                ids = UUID(bytes_le=kind), UUID(bytes_le=uuid)
                 partitions[number] = Partition(
-                    UUID(bytes_le=kind), UUID(bytes_le=uuid), first, last, label, attributes
+                    *ids, first, last, label, attributes, self.sector_size
                 )
         return partitions
 
@@ -153,18 +157,22 @@ class TableCopy:
 
     def as_primary(self, last_sector: int) -> bytes:
         """Encode the header and then the entries, to be written at sector 1."""
-        return self._header_sector(1, last_sector, 2) + _whole_sectors(self.entries)
+        return self._header_sector(1, last_sector, 2) + self._whole_sectors(self.entries)
 
     def as_backup(self, last_sector: int) -> bytes:
         """Encode the entries and then the header, to be written at the very end of the disk."""
-        entries = _whole_sectors(self.entries)
-        return entries + self._header_sector(last_sector, 1, last_sector - len(entries) // SECTOR)
+        entries = self._whole_sectors(self.entries)
+        entries_lba = last_sector - len(entries) // self.sector_size
+        return entries + self._header_sector(last_sector, 1, entries_lba)
+
+    def _whole_sectors(self, data: bytes) -> bytes:
+        return data + bytes(-len(data) % self.sector_size)
 
     def _header_sector(self, my_lba: int, alternate_lba: int, entries_lba: int) -> bytes:
         header = self.header._replace(
             my_lba=my_lba, alternate_lba=alternate_lba, entries_lba=entries_lba
         )
-        return _whole_sectors(replace(self, header=header)._packed_header())
+        return self._whole_sectors(replace(self, header=header)._packed_header())
 
     def _packed_header(self) -> bytes:
         header = self.header._replace(header_crc=0, entries_crc=binascii.crc32(self.entries))
@@ -193,10 +201,6 @@ def encode(table: Table) -> tuple[bytes, bytes]:
     entries = b"".join(map(_entry, table.partitions)).ljust(ENTRIES * _ENTRY.size, b"\0")
     copy = TableCopy(header, entries)
     return _protective_mbr(table.sectors) + copy.as_primary(last), copy.as_backup(last)
-
-
-def _whole_sectors(data: bytes) -> bytes:
-    return data + bytes(-len(data) % SECTOR)
 
 
 def _entry(part: Partition) -> bytes:

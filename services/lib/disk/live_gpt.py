@@ -28,8 +28,9 @@ class PartitionTable:
     def __init__(self, disk: Path) -> None:
         self._disk = disk
         with disk.open("rb", buffering=0) as file:
-            self._last_sector = file.seek(0, os.SEEK_END) // SECTOR - 1
-            primary, backup = _read(file.fileno(), 1), _read(file.fileno(), self._last_sector)
+            size = sector_size(disk)
+            self._last_sector = file.seek(0, os.SEEK_END) // size - 1
+            primary, backup = (_read(file.fileno(), at, size) for at in (1, self._last_sector))
         table = primary or backup
         if table is None:
             raise GptError("the disk has no valid GUID partition table")
@@ -51,16 +52,26 @@ class PartitionTable:
             self._write(file.fileno(), backup=False)
 
     def _write(self, disk: int, *, backup: bool) -> None:
+        size = self._table.sector_size
         if backup:
             data = self._table.as_backup(self._last_sector)
-            os.pwrite(disk, data, (self._last_sector + 1) * SECTOR - len(data))
+            os.pwrite(disk, data, (self._last_sector + 1) * size - len(data))
         else:
-            os.pwrite(disk, self._table.as_primary(self._last_sector), SECTOR)
+            os.pwrite(disk, self._table.as_primary(self._last_sector), size)
         os.fsync(disk)
 
 
-def _read(disk: int, sector: int) -> TableCopy | None:
+def sector_size(disk: Path) -> int:
+    """Return the size of a block device's logical sectors, or that of an image's."""
+    if not disk.is_block_device():
+        return SECTOR
+    number = disk.stat().st_rdev
+    queue = Path(f"/sys/dev/block/{os.major(number)}:{os.minor(number)}/queue")
+    return int((queue / "logical_block_size").read_text())
+
+
+def _read(disk: int, sector: int, size: int) -> TableCopy | None:
     try:
-        return TableCopy.read(partial(os.pread, disk), sector)
+        return TableCopy.read(partial(os.pread, disk), sector, size)
     except GptError:
         return None

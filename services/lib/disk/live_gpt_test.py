@@ -10,7 +10,7 @@ from uuid import UUID
 
 import pytest
 
-from services.lib.disk import gpt
+from services.lib.disk import gpt, live_gpt
 from services.lib.disk.live_gpt import PartitionTable
 
 SECTORS = 4096
@@ -46,6 +46,19 @@ def test_a_partition_gets_another_uuid(disk: Path) -> None:
         os.pwrite(file.fileno(), bytes(512), 512)  # destroy the primary header
     assert PartitionTable(disk).partitions[3].uuid == NEW
     assert primary_uuids(disk) == before | {"PART-3": NEW}  # the primary copy was repaired
+
+
+def test_a_disk_with_large_sectors(disk, monkeypatch):
+    small = gpt.TableCopy.read(lambda size, at: disk.read_bytes()[at : at + size], 1)
+    large = gpt.TableCopy(small.header, small.entries, 4096)
+    disk.write_bytes((bytes(4096) + large.as_primary(SECTORS - 1)).ljust(SECTORS * 4096, b"\0"))
+    monkeypatch.setattr(live_gpt, "sector_size", lambda _: 4096)
+    PartitionTable(disk).set_uuid(3, NEW)
+    assert disk.read_bytes()[-4096:].startswith(b"EFI PART")
+    with disk.open("r+b") as file:
+        os.pwrite(file.fileno(), bytes(4096), 4096)  # destroy the primary header
+    third = PartitionTable(disk).partitions[3]
+    assert (third.uuid, third.offset, third.bytes) == (NEW, 300 * 4096, 100 * 4096)
 
 
 def test_power_failure_leaves_a_valid_copy(disk: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import fcntl
-import os
 import struct
 from pathlib import Path
 from typing import BinaryIO, Final, Literal, NamedTuple
@@ -93,16 +92,15 @@ class Firmware(NamedTuple):
         """Set a variable, or delete it if the value is empty. Raises OSError."""
         path = self._path(name, vendor)
         if path.exists():
-            # efivarfs makes most variables immutable. If that stays, the unlink reports it.
+            # efivarfs makes most variables immutable. If that stays, the change reports it.
             with path.open("rb") as file, contextlib.suppress(OSError):
                 fcntl.ioctl(file, _FS_IOC_SETFLAGS, bytes(8))
-            path.unlink()
-        if value:
-            descriptor = os.open(path, os.O_WRONLY | os.O_CREAT, 0o644)
-            try:
-                os.write(descriptor, _STORED + value)  # it must be a single write
-            finally:
-                os.close(descriptor)
+        if not value:
+            path.unlink(missing_ok=True)
+            return
+        # The old value stays if the firmware refuses the write. efivarfs ignores the truncation.
+        with path.open("wb", buffering=0) as variable:
+            variable.write(_STORED + value)  # it must be a single write
 
     def _mirrored(self, name: str) -> Database:
         """The shim continues a long list in NAME1, NAME2 and so on."""

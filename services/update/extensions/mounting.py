@@ -7,6 +7,7 @@ import re
 import tempfile
 from contextlib import ExitStack
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from uuid import UUID
 
@@ -86,19 +87,16 @@ def may_mount(host: ExtensionHost) -> bool:
 def _file_system(image: Path, kind: Kind) -> tuple[int, str]:
     """Return the offset of the file system that holds the release file, and its mount point."""
     with image.open("rb") as file:
-        for scale in (1, 4096 // gpt.SECTOR):
-
-            def read_at(size: int, offset: int, scale: int = scale) -> bytes:
-                return os.pread(file.fileno(), size, offset * scale)
-
+        read_at = partial(os.pread, file.fileno())
+        for sector_size in (gpt.SECTOR, 4096):
             try:
-                partitions = gpt.TableCopy.read(read_at, 1).partitions.values()
+                partitions = gpt.TableCopy.read(read_at, 1, sector_size).partitions.values()
             except gpt.GptError:
                 continue
             for type_, mounted_at in _PARTITIONS.items():
                 for partition in partitions:
                     if partition.type == type_ and (kind is SYSEXT or not mounted_at):
-                        return partition.offset * scale, mounted_at
+                        return partition.offset, mounted_at
     return 0, ""
 
 

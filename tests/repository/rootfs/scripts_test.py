@@ -728,16 +728,17 @@ def install(root: Path, args: str, **facts: str) -> Completed:
         "id": "echo 0",
         "readlink": "echo $2",
         "lsblk": f"""case $* in
-*TYPE,*) echo '{facts.get("used", "disk ")}' ;; *SIZE*) echo {facts.get("size", "8000000000")} ;;
+*MOUNT*) echo {facts.get("used", "")} ;; *SIZE*) echo {facts.get("size", "8000000000")} ;;
 *) echo {facts.get("kind", "disk")} ;; esac""",
         "strakectl": f"exit {facts.get('wrong', '0')}",
+        "check-boot-disk": facts.get("boots", ":"),
         "sfdisk": "echo sfdisk; exit 1",
     }
     for name, body in programs.items():
         write_script(root / "bin" / name, body)
     text = (SCRIPTS.parents[1] / "bin/coreos-install").read_text().replace("[ -b ", "[ -e ")
     text = text.replace("/usr/lib/os-release", f"{root}/os-release").replace("/var/tmp", str(root))
-    text = text.replace("/usr/lib/strake/update-engine", "false")
+    text = text.replace("/usr/lib/strake/update-engine", "false").replace("/usr/lib/strake/", "")
     (root / "os-release").write_text("ID=strake IMAGE_VERSION=324.0.0\n")
     (root / "disk").touch()
     (root / "script").write_text(text)
@@ -751,13 +752,14 @@ def install(root: Path, args: str, **facts: str) -> Completed:
         ("", {}, "usage: coreos-install"),
         ("-d gone", {}, "gone is not a block device"),
         ("-d disk", {"kind": "part"}, "is not a whole disk"),
-        ("-d disk", {"used": "part /var"}, "is in use"),
+        ("-d disk", {"used": "/var"}, "is in use"),
+        ("-d disk", {"boots": "echo it is far; false"}, "boot from disk, because it is far"),
         ("-d disk", {"size": "1000"}, "is too small"),
         ("-d disk -i gone.ign", {}, "gone.ign cannot be read"),
         ("-d disk -c os-release", {"wrong": "1"}, "nothing was written to disk"),
         ("-d disk", {}, "nothing was written to disk"),
     ],
-    ids="usage,none,part,used,small,unread,wrong,offline".split(","),
+    ids="usage,none,part,used,far,small,unread,wrong,offline".split(","),
 )
 def test_installer_writes_nothing_on_error(
     tmp_path: Path, args: str, facts: dict[str, str], expected: str
@@ -766,6 +768,37 @@ def test_installer_writes_nothing_on_error(
     assert result.returncode in (1, 2)
     assert expected in result.stderr.decode()
     assert "sfdisk" not in result.text
+
+
+@pytest.mark.parametrize(
+    ("transport", "module", "reason"),
+    [
+        ("sata", "ahci", ""),
+        ("", "built_in", ""),
+        ("", "ufshcd_pci", "its driver ufshcd_pci is loaded too late"),
+        ("fc", "ahci", "it is attached through fc"),
+        ("iscsi", "built_in", "it is attached through iscsi"),
+    ],
+)
+def test_a_boot_disk_needs_a_driver_of_the_initrd(tmp_path, transport, module, reason):
+    controller = tmp_path / "sys/devices/pci0/0000:01"
+    for directory in (
+        controller / "host0/block/sda",
+        controller / "driver",
+        tmp_path / "sys/block",
+    ):
+        directory.mkdir(parents=True)
+    (tmp_path / "sys/block/sda").symlink_to(controller / "host0/block/sda")
+    (controller / "driver/module").symlink_to(tmp_path / module)
+    (tmp_path / module).mkdir()
+    if module != "built_in":
+        (tmp_path / module / "initstate").touch()
+    (tmp_path / "modules.initrd").write_text("ahci\nsd_mod\n")
+    text = (SCRIPTS / "check-boot-disk").read_text().replace("/sys", f"{tmp_path}/sys")
+    text = text.replace("/usr/lib/modules/$(uname -r)", str(tmp_path))
+    script = f"lsblk() {{ echo {transport}; }}\n{text}"
+    result = run(["sh", "-c", script, "-", "/dev/sda"], check=False)
+    assert (result.returncode, result.text.strip()) == (bool(reason), reason)
 
 
 @pytest.mark.parametrize("frequency", ["once", "instance"])
