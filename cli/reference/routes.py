@@ -86,6 +86,8 @@ def _fleet(root: Path) -> list[tuple[str, str, str]]:
         # Skip tests, and the modules without roles, in which `Route` may be a network route.
         if "Role." not in text or file.name.endswith(("_test.py", "testkit.py", "conftest.py")):
             continue
+        if file == root / _FLEET / "daemon/worker.py":
+            continue  # It only replaces some of a member's routes.
         nodes = list(ast.walk(ast.parse(text)))
         module = ".".join(file.relative_to(root).with_suffix("").parts)
         for method, path, role, handler in _routes_in(module, nodes):

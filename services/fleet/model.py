@@ -157,6 +157,10 @@ class Requirements:
     run_once: bool = False
     """`RunOnce=`: after the unit has ended successfully, do not start it on another machine."""
     data: Data = Data.NONE
+    shares_volume: bool = False
+    """Whether all instances of the template write to a volume of one name, and so stay apart."""
+    variables: str = ""
+    """The ID of the variables that are stored beside the unit; see `unit.variables`."""
 
 
 @dataclass(frozen=True)
@@ -198,6 +202,10 @@ class Drain:
     """Whether units stay with their data even with `force`."""
 
 
+AGENT_VERSION = 1
+"""From version 1 on, fleetd gives units their variables, and keeps them with their data."""
+
+
 @dataclass(frozen=True, slots=True)
 class FleetMachine:
     """A machine of the cluster. `id` is the content of its /etc/machine-id."""
@@ -218,6 +226,8 @@ class FleetMachine:
     For example, the registry was emptied, or restored from a backup that is older than the unit.
     """
     drain: Drain | None = None
+    version: int = 0
+    """The `AGENT_VERSION` of its fleetd. Releases up to base 2027-01-04 report none."""
 
 
 @dataclass(frozen=True, slots=True)

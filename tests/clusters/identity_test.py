@@ -78,7 +78,7 @@ def test_a_clone_stays_out_and_is_named(lab, cluster):
 
 def test_a_member_from_before_a_restore_is_an_error(lab, cluster):
     [old], new = cluster.members, lab.start("new")
-    succeed(old, "fleetctl backup save /var/tmp/lab.backup; systemctl stop etcd")
+    succeed(old, "fleetctl backup save --no-encryption /var/tmp/lab.backup; systemctl stop etcd")
     copy(old, new, "var/tmp/lab.backup")
     succeed(new, f"fleetctl backup restore /var/tmp/lab.backup --members {new.address}")
     until(new, "fleetctl health")

@@ -283,6 +283,7 @@ def _summary(plan: Plan, authority: ClusterCa, bootstrap: Bootstrap) -> dict[str
         "certificate": env_file.CERTIFICATE_FILE,
         "key": env_file.KEY_FILE,
         "env": env_file.ENV_FILE,
+        "passphrase": env_file.PASSPHRASE_FILE,
     }
     return {
         "name": plan.name,
@@ -301,6 +302,7 @@ def _next_steps(plan: Plan, directory: Path, bootstrap: Bootstrap) -> str:
     env = shlex.quote(str(directory / env_file.ENV_FILE))
     lines = [
         f"Created the cluster {plan.name} in {directory}/. Keep this directory secret.",
+        f"Keep a copy of it, too: only {directory / env_file.PASSPHRASE_FILE} opens the backups.",
         "",
         f"1. Provision {members} with {directory / plan.member_file}.",
         f"2. Provision any other machines with {directory / plan.worker_file}.",

@@ -24,7 +24,7 @@ from services.containers.model.environment import Variables
 from services.containers.model.link import ANNOTATION, podman_arguments
 from services.containers.units import options, syntax
 from services.containers.units.options import UID_COUNT
-from services.fleet.client import dns_label, volume_options
+from services.fleet.client import dns_label, unit_variables, volume_options
 
 FIRST_UIDS = range(0x78000000, 0x7FFE0000, UID_COUNT)
 """The host's UIDs at which the user namespace of an isolated unit can start.
@@ -34,6 +34,7 @@ fleet units use only its upper half, so that the two kinds of container do not g
 """
 SINGLE_WRITER = "SingleWriter=true"
 """The `[X-Fleet]` option that keeps fleet from starting a second copy if a machine is cut off."""
+RECORD = "RECORD"
 _RECORD_UNIT = re.compile(r"gear-deployment-(.+)\.target")
 _CHUNK_CHARS = 1000
 _HEALTH_INTERVAL_S = 2
@@ -53,13 +54,21 @@ def service_record(target: Instance, port: PortMapping, domain: str) -> str:
 
 
 def text(
-    deployment: Description, component: Component, container: Container, variables: Variables
+    deployment: Description,
+    component: Component,
+    container: Container,
+    variables_id: str,
+    variables: Variables,
 ) -> str:
-    """Return the unit of an instance. Raises Invalid."""
+    """Return the unit of an instance, which has only the ID of its variables. Raises Invalid."""
     if unsupported := next(_unsupported(component), ""):
         raise Invalid(f"container {component.name}: --fleet does not support {unsupported}")
     process = container.settings
-    words = (*_options(container, variables), container.image, *process.command)
+    words = (
+        *map(syntax.command_word, _options(container)),
+        *unit_variables.podman_arguments(variables_id, variables),
+        *map(syntax.command_word, (container.image, *process.command)),
+    )
     name = container.name
     others = set(component.needs)
     targets = [instance for instance in deployment.instances if instance.component in others]
@@ -80,8 +89,9 @@ def text(
             "Restart=always",
             "RestartSec=1",
             "TimeoutStartSec=15min",
+            *unit_variables.service_lines(variables_id, variables),
             f"ExecStartPre=/usr/bin/gear prepare-unit {container.image}",
-            f"ExecStart=/usr/bin/podman run {' '.join(map(syntax.command_word, words))}",
+            f"ExecStart=/usr/bin/podman run {' '.join(words)}",
             f"ExecStop=/usr/bin/podman stop --ignore --time={process.stop_timeout} {name}",
             f"ExecStopPost=/usr/bin/podman rm --force --ignore {name}",
             *([f"TimeoutStopSec={process.stop_timeout + 60}"] if process.stop_timeout > 30 else []),
@@ -115,12 +125,37 @@ def record_name(deployment: str) -> str:
 def record_text(record: Record) -> str:
     """Return the unit file that stores a record, as compressed JSON in base64.
 
-    fleet has no other place for a client's data. The unit is never loaded on a machine.
+    The unit is never loaded on a machine.
     """
     data = base64.b64encode(zlib.compress(json.dumps(records.to_json(record)).encode())).decode()
     chunks = (data[at : at + _CHUNK_CHARS] for at in range(0, len(data), _CHUNK_CHARS))
-    head = f"[Unit]\nDescription=The record of the deployment {record.name}\n\n[X-Gear]\n"
-    return head + "".join(f"Record={chunk}\n" for chunk in chunks)
+    return _record_head(record) + "".join(f"Record={chunk}\n" for chunk in chunks)
+
+
+def has_variables(record: Record) -> bool:
+    """Return whether a record has values of variables, and so must not be in a unit file."""
+    for description in record.descriptions:
+        components = description.components.values()
+        if any(component.variables or component.file_variables for component in components):
+            return True
+        if any(instance.variables for instance in description.instances):
+            return True
+    return False
+
+
+def record_reference(record: Record, variables_id: str) -> str:
+    """Return the unit file of a record whose `record_text` is stored as the variable `RECORD`."""
+    return f"{_record_head(record)}Variables={variables_id}\n"
+
+
+def referenced_id(unit: str) -> str:
+    """Return the ID in a `record_reference`, or "" for a unit file that has the record itself."""
+    match = re.search(r"^Variables=(\w+)$", unit, re.MULTILINE)
+    return match[1] if match else ""
+
+
+def _record_head(record: Record) -> str:
+    return f"[Unit]\nDescription=The record of the deployment {record.name}\n\n[X-Gear]\n"
 
 
 def deployment_of(unit_name: str) -> str:
@@ -164,13 +199,12 @@ def _unsupported(component: Component) -> Iterator[str]:
     yield from (name for name, is_set in flags.items() if is_set)
 
 
-def _options(container: Container, variables: Variables) -> Iterator[str]:
+def _options(container: Container) -> Iterator[str]:
     yield f"--name={container.name}"
     yield from ("--rm", "--replace", "--detach", "--sdnotify=conmon", "--pull=never")
     # In the unit's cgroup, fleet can measure the container, and TasksMax= limits it.
     yield from ("--cgroups=split", "--pids-limit=0")
     yield from (f"--publish={port.external}:{port.internal}" for port in container.ports)
-    yield from (f"--env={name}={value}" for name, value in variables.items())
     if container.isolate:
         yield from (f"--{kind}map=0:{container.first_uid}:{UID_COUNT}" for kind in ("uid", "gid"))
     yield from (f"--volume={volume}" for volume in _volumes(container))

@@ -23,6 +23,7 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from types import MappingProxyType
 from typing import NamedTuple
 
 from services.containers.api.errors import ApiError, Conflict, Invalid, Slow
@@ -44,7 +45,8 @@ from services.containers.deploy.request import (
 from services.containers.deploy.result import FLEET
 from services.containers.model import data_rules
 from services.containers.model.data_rules import Contents, Facts
-from services.fleet.client import FleetError, Unit, normalized
+from services.containers.model.environment import Variables
+from services.fleet.client import FleetError, Unit, normalized, unit_variables
 from services.lib.errors import StrakeError
 
 _MAX_UNIT_BYTES = 1_400_000
@@ -57,6 +59,8 @@ class _Step(NamedTuple):
     action: Action
     id: str
     text: str = ""
+    variables_id: str = ""
+    variables: Variables = MappingProxyType({})
 
     @property
     def unit(self) -> str:
@@ -73,16 +77,17 @@ def deploy(request: DeployRequest, say: Progress, cluster: FleetCluster | None =
     request = replace(request, timeout=request.timeout or DEFAULT_TIMEOUT_S)
     cluster = cluster or FleetCluster()
     units = cluster.units()
-    record = _find_record(request, units)
+    record = _find_record(request, units, cluster)
     wanted = _placed(request.target(record), record, units, cluster.machine_count())
     has_links = any(component.links for component in wanted.components.values())
-    steps = _steps(wanted, record, units, cluster.domain() if has_links else "")
+    before = _deployed(record, units, cluster)
+    steps = _steps(wanted, before, units, cluster.domain() if has_links else "")
     if not request.remove:
         _check_size(wanted, record)
     for facts in _renamed_volumes(wanted, record.deployed):
         data_rules.enforce(facts, request.overrides)
     if not request.dry_run:
-        _roll_out(cluster, request, record, wanted, steps, units, say)
+        _roll_out(cluster, request, record, wanted, steps, units, before, say)
     return Report(
         wanted,
         [step.summary() for step in steps],
@@ -90,14 +95,44 @@ def deploy(request: DeployRequest, say: Progress, cluster: FleetCluster | None =
     )
 
 
-def _find_record(request: DeployRequest, units: Mapping[str, Unit]) -> Record:
+def _deployed(record: Record, units: Mapping[str, Unit], cluster: FleetCluster) -> dict[str, _Step]:
+    """Return, for each instance that the cluster has, the step that would restore it."""
+    steps = {}
+    for _, instance in record.containers:
+        if unit := units.get(name := fleet_unit.name_of(instance)):
+            values = cluster.variables(name, unit.variables_id) if unit.variables_id else None
+            steps[instance] = _Step(
+                Action.UPDATE, instance, unit.text, unit.variables_id, values or {}
+            )
+    return steps
+
+
+def _read_record(name: str, unit: Unit, cluster: FleetCluster) -> Record:
+    text = unit.text
+    if variables_id := fleet_unit.referenced_id(text):
+        text = (cluster.variables(name, variables_id) or {}).get(fleet_unit.RECORD, "")
+    return fleet_unit.read_record(name, text)
+
+
+def _put_record(record: Record, cluster: FleetCluster) -> None:
+    name, text = fleet_unit.record_name(record.name), fleet_unit.record_text(record)
+    if fleet_unit.has_variables(record):
+        variables_id = unit_variables.new_id()
+        cluster.put_variables(name, variables_id, {fleet_unit.RECORD: text})
+        text = fleet_unit.record_reference(record, variables_id)
+    cluster.put(name, text)
+
+
+def _find_record(
+    request: DeployRequest, units: Mapping[str, Unit], cluster: FleetCluster
+) -> Record:
     """Return the record of the deployment that the request means, or a new record."""
     stored = []
     for unit_name, unit in units.items():
         if name := fleet_unit.deployment_of(unit_name):
             stored.append(Record(name))
             with suppress(ApiError):  # A damaged record must not block other deployments.
-                stored[-1] = fleet_unit.read_record(unit_name, unit.text)
+                stored[-1] = _read_record(unit_name, unit, cluster)
     # These are the deployments that still have at least one unit in the cluster.
     alive = {
         record.name
@@ -106,7 +141,7 @@ def _find_record(request: DeployRequest, units: Mapping[str, Unit]) -> Record:
     }
     name = records.find_name(request.description, request.file_name, stored, alive, request.origin)
     if (unit_name := fleet_unit.record_name(name)) in units:
-        return fleet_unit.read_record(unit_name, units[unit_name].text)
+        return _read_record(unit_name, units[unit_name], cluster)
     return Record(name)
 
 
@@ -190,17 +225,16 @@ def _renamed_volumes(wanted: Description, deployed: Description) -> Iterator[Fac
 
 
 def _steps(
-    wanted: Description, record: Record, units: Mapping[str, Unit], domain: str
+    wanted: Description, before: Mapping[str, _Step], units: Mapping[str, Unit], domain: str
 ) -> list[_Step]:
     """Return a step for each instance, in start order, and then the deletions."""
-    owned = {name for _, name in record.containers if fleet_unit.name_of(name) in units}
     used_uids = {fleet_unit.first_uid(unit.text) for unit in units.values()}
     free_uids = (uid for uid in fleet_unit.FIRST_UIDS if uid not in used_uids)
     steps = []
     for name in wanted.start_order():
         for instance in wanted.instances_of(name):
             old = units.get(unit_name := fleet_unit.name_of(instance.id))
-            if old and instance.id not in owned:
+            if old and instance.id not in before:
                 message = f"the cluster has a unit {unit_name} that is not in the deployment"
                 raise Conflict(message, "destroy it, or set an IdPrefix in the file")
             # The lambda gives the host and port to which a link leads. The host is a DNS name with
@@ -214,10 +248,15 @@ def _steps(
                 # An isolated unit keeps its range of UIDs. A new one gets the first free range.
                 uid = (old and fleet_unit.first_uid(old.text)) or next(free_uids)
                 container = replace(container, first_uid=uid)
-            text = fleet_unit.text(wanted, wanted.components[name], container, variables)
+            # The same values keep their ID, so that the unit file stays the same.
+            last = before.get(instance.id)
+            is_same = last and last.variables == variables
+            variables_id = last.variables_id if last and is_same else unit_variables.new_id()
+            component = wanted.components[name]
+            text = fleet_unit.text(wanted, component, container, variables_id, variables)
             text = normalized(unit_name, text)
-            steps.append(_Step(_action(old, text), instance.id, text))
-    gone = owned - {instance.id for instance in wanted.instances}
+            steps.append(_Step(_action(old, text), instance.id, text, variables_id, variables))
+    gone = before.keys() - {instance.id for instance in wanted.instances}
     return steps + [_Step(Action.DELETE, name) for name in sorted(gone)]
 
 
@@ -262,6 +301,7 @@ def _roll_out(
     wanted: Description,
     steps: Sequence[_Step],
     units: Mapping[str, Unit],
+    before: Mapping[str, _Step],
     say: Progress,
 ) -> None:
     """Apply the steps and save the record, by the rules at the top of this module.
@@ -271,11 +311,10 @@ def _roll_out(
 
     def save(version: Record) -> None:
         """Store the record, or destroy its unit if the deployment has no other units left."""
-        name = fleet_unit.record_name(record.name)
         if version.current or version.claims:
-            cluster.put(name, fleet_unit.record_text(replace(version, serial=record.serial + 1)))
+            _put_record(replace(version, serial=record.serial + 1), cluster)
         else:
-            cluster.destroy([name], request.timeout)
+            cluster.destroy([fleet_unit.record_name(record.name)], request.timeout)
 
     deletions = [step for step in steps if step.action is Action.DELETE]
     early_deletions = _early_deletions(wanted, steps, units)
@@ -286,6 +325,9 @@ def _roll_out(
     if not request.rollback:
         after = replace(after, origin=request.origin)
     after = replace(after, current=None) if request.remove else after.advanced(Revision(wanted))
+    # A cluster that cannot take the variables refuses them here, before anything has changed.
+    for step in changes:
+        _put_variables(cluster, step)
     begun: list[_Step] = []
     try:
         if not claims <= record.containers:  # Rule 1: some of the units are new.
@@ -306,7 +348,7 @@ def _roll_out(
     except BaseException as error:
         # If a step cannot be undone, the claims stay stored, so that the next run can clean up.
         with uninterrupted():
-            if not (failures := _undo(cluster, begun, units, request.timeout, say)):
+            if not (failures := _undo(cluster, begun, units, before, request.timeout, say)):
                 with suppress(FleetError):
                     save(record)
         if begun:
@@ -357,6 +399,7 @@ def _start(cluster: FleetCluster, step: _Step, timeout: float) -> None:
     healthy, `await_healthy` raises Slow.
     """
     deadline = time.monotonic() + timeout
+    _put_variables(cluster, step)
     if not fleet_unit.can_write_data(step.text):
         cluster.start(step.unit, step.text, timeout)
     elif step.action is Action.UPDATE:
@@ -371,10 +414,17 @@ def _start(cluster: FleetCluster, step: _Step, timeout: float) -> None:
             cluster.await_healthy(step.unit, step.text, deadline)
 
 
+def _put_variables(cluster: FleetCluster, step: _Step) -> None:
+    """Store a step's variables. fleet deletes them again if no unit uses them for some minutes."""
+    if step.variables:
+        cluster.put_variables(step.unit, step.variables_id, step.variables)
+
+
 def _undo(
     cluster: FleetCluster,
     begun: Sequence[_Step],
     units: Mapping[str, Unit],
+    before: Mapping[str, _Step],
     timeout: float,
     say: Progress,
 ) -> list[StrakeError]:
@@ -389,8 +439,9 @@ def _undo(
             if not old:
                 cluster.destroy([step.unit], timeout)
             elif old.is_up:
-                _start(cluster, _Step(Action.UPDATE, step.id, old.text), timeout)
+                _start(cluster, before[step.id], timeout)
             else:
+                _put_variables(cluster, before[step.id])
                 cluster.put(step.unit, old.text, old.desired_state)
         except (FleetError, Slow) as error:
             failures.append(error)

@@ -1,5 +1,4 @@
 import random
-import shlex
 from dataclasses import replace
 
 import pytest
@@ -110,10 +109,24 @@ def test_a_unit_is_undone_if_it_exits_or_cannot_write_data(cluster):
         assert deploy(cluster, DB) == {}
 
 
-def test_values_stay_text(cluster):
-    deploy(cluster, DB | {"Environment": [{"Name": "A", "Value": '"%n" $B\n[X-Fleet]'}]})
-    words = shlex.split(cluster.units()["db-1.service"].text)
-    assert '--env=A="%%n" $$B\\x0a[X-Fleet]' in words
+def test_variables_are_in_no_unit_file_and_come_back_with_their_version(cluster):
+    def db(value, **fields):
+        return DB | {"Environment": [{"Name": "A", "Value": value}], **fields}
+
+    def variables():
+        return cluster.variables("db-1.service", cluster.units()["db-1.service"].variables_id)
+
+    first = 'secret "%n" $B\n[X-Fleet]'
+    deploy(cluster, db(first))
+    assert variables() == {"A": first}
+    assert not any("secret" in u.text or "Record=" in u.text for u in cluster.units().values())
+    assert deploy(cluster, db(first)) == {}
+    with pytest.raises(FleetError):
+        deploy(cluster, db("second", Image="bad:1"))
+    assert variables() == {"A": first}
+    assert deploy(cluster, db("second")) == {"db-1": "update"} and variables() == {"A": "second"}
+    deploy(cluster, DB, rollback=True)
+    assert variables() == {"A": first}
 
 
 @pytest.mark.parametrize(

@@ -8,6 +8,7 @@
                              stopped, and is deleted afterwards
     /run/fleet/runs/NAME     JSON: what became of the unit, and the last stop request it has obeyed
     /run/fleet/volumes/NAME  the variable and, in NAME.conf, the mounts from `image_volumes`
+    /run/fleet/variables/NAME/  the variables of the unit's container, for root only
     /run/fleet/registry      JSON: what `continuity` remembers about the registry
     /run/fleet/lease         the expiry time of the machine's lease, on the clock of `now`
 
@@ -19,8 +20,9 @@ from __future__ import annotations
 import json
 import math
 import os
+import shutil
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -47,6 +49,8 @@ class UnitFiles:
         self._runs, self._volumes = state_dir / "runs", state_dir / "volumes"
         for directory in (self._units, self._started, self._runs, self._volumes):
             directory.mkdir(parents=True, exist_ok=True)
+        self._variables = state_dir / "variables"
+        self._variables.mkdir(0o700, exist_ok=True)
 
     def units(self) -> Iterator[tuple[str, str]]:
         """Yield the name and contents of each installed unit."""
@@ -79,6 +83,18 @@ class UnitFiles:
             link.parent.mkdir(parents=True, exist_ok=True)
             with suppress(FileExistsError):
                 link.symlink_to(path)
+
+    def has_variables(self, name: str, file_name: str) -> bool:
+        return (self._variables / name / file_name).exists()
+
+    def write_variables(self, name: str, contents: Mapping[str, str]) -> None:
+        """Replace the files with a unit's variables. `contents` is by file name."""
+        directory = self._variables / name
+        with suppress(FileNotFoundError):
+            shutil.rmtree(directory)
+        for file_name, text in contents.items():
+            directory.mkdir(exist_ok=True)
+            files.write(directory / file_name, text.encode(), mode=0o600)
 
     def write_drop_in(self, name: str, text: str, suffix: str = "") -> None:
         """Install one of fleet's drop-ins for a unit, or remove it if `text` is empty."""

@@ -23,7 +23,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from functools import partial
 
@@ -38,7 +38,7 @@ from services.fleet.agent.stopping import REFUSED_BY_UNIT, Stopper
 from services.fleet.agent.unit_files import UnitFiles
 from services.fleet.agent.unit_states import Entry, UnitStates
 from services.fleet.model import CANNOT_STOP, CutOff, Option, Outcome, Unit, UnitState
-from services.fleet.unit import fleet_section, service, timers
+from services.fleet.unit import fleet_section, service, timers, variables
 from services.lib.runtime.tasks import Owner, until_first_error
 from services.lib.systemd.manager import Systemd, SystemdError
 
@@ -53,18 +53,23 @@ _STRONG_DEPENDENCIES = ("Requires", "Requisite", "BindsTo", "PartOf")
 _KILL_MARGIN = 0.1
 """How long before the lease expires a `CutOff=stop` unit is killed, as a part of `agent_ttl`."""
 
+FetchVariables = Callable[[str, str], Awaitable[variables.Variables | None]]
+"""Returns the variables for a unit's name and their ID, or None. Raises StoreError."""
+
 
 class UnitManager:
     """The units that fleet has installed on this machine.
 
     Their states stay current while `monitor` runs. Methods raise SystemdError, ContainerError,
-    OSError and BusError.
+    OSError, BusError and StoreError.
     """
 
-    def __init__(self, machine_id: str, files: UnitFiles, systemd: Systemd, ttl: float) -> None:
+    def __init__(
+        self, machine_id: str, files: UnitFiles, systemd: Systemd, ttl: float, fetch: FetchVariables
+    ) -> None:
         self.changed: Callable[[], None] = lambda: None
         """A callback that is invoked whenever a unit state may have changed."""
-        self._files, self._systemd = files, systemd
+        self._files, self._systemd, self._fetch = files, systemd, fetch
         self._ownership, self._containers = Ownership(files, systemd), Containers()
         self._stopper = Stopper(files, systemd, self._containers, _KILL_MARGIN * ttl)
         self._states = UnitStates(machine_id, files, systemd, self._ownership)
@@ -223,6 +228,7 @@ class UnitManager:
     async def _install(self, unit: Unit, options: tuple[Option, ...]) -> None:
         name, before = unit.name, self._entries.get(unit.name)
         changed = before is None or bool(before.refusal) or before.unit.contents != unit.contents
+        await self._install_variables(name, unit.requirements.variables)
         self._files.write(name, unit.contents)
         self._files.write_drop_in(name, _drop_in(unit, options))
         volumes = image_volumes.drop_in(unit, options, self._files.volumes(name))
@@ -233,7 +239,16 @@ class UnitManager:
         if adds_dependencies or await self._systemd.needs_reload(name):
             await self._systemd.reload()
 
+    async def _install_variables(self, name: str, variables_id: str) -> None:
+        if variables_id and self._files.has_variables(name, variables_id):
+            return
+        values = await self._fetch(name, variables_id) if variables_id else None
+        if variables_id and values is None:
+            log.warning("%s cannot start, because the cluster does not have its variables", name)
+        self._files.write_variables(name, variables.files(variables_id, values) if values else {})
+
     async def _uninstall(self, name: str) -> None:
+        self._files.write_variables(name, {})
         if self._files.has(name):
             self._files.remove(name)
             # systemd keeps a unit loaded while other units refer to it.

@@ -67,7 +67,7 @@ def test_unit_comes_back_after_its_dependency_is_replaced_but_not_after_it_is_st
 
     async def test():
         files = UnitFiles(tmp_path / "fleet", tmp_path / "system")
-        manager = unit_manager.UnitManager("m", files, FakeSystemd(stopped_as), 30.0)
+        manager = unit_manager.UnitManager("m", files, FakeSystemd(stopped_as), 30.0, None)
         monitor = asyncio.create_task(manager.monitor())
         await manager.load(units.unit(DB, SERVICE))
         await manager.load(units.unit(APP, f"[Unit]\nRequires={DB}\n{SERVICE}"))
@@ -86,3 +86,28 @@ def test_unit_comes_back_after_its_dependency_is_replaced_but_not_after_it_is_st
 
     is_due_to_start = not tasks.run(test()).since
     assert is_due_to_start == replaced
+
+
+def test_variables_are_in_a_private_file_for_as_long_as_their_version_is_loaded(tmp_path):
+    first, second, lost = "1" * 32, "2" * 32, "3" * 32
+    stored, directory = {first: {"A": "1"}, second: {"A": "2"}}, tmp_path / "fleet/variables"
+
+    async def fetch(name, variables_id):
+        return stored.pop(variables_id, None)
+
+    async def test():
+        files = UnitFiles(tmp_path / "fleet", tmp_path / "system")
+        manager = unit_manager.UnitManager("m", files, FakeSystemd("inactive"), 30.0, fetch)
+
+        async def load(variables_id):
+            option = f"--env-file=/run/fleet/variables/%n/{variables_id}"
+            await manager.load(units.unit(DB, f"[Service]\nExecStart=/bin/podman run {option} db"))
+            return "".join(path.read_text() for path in directory.glob("*/*"))
+
+        assert [await load(version) for version in (lost, first, first)] == ["", "A=1\n", "A=1\n"]
+        assert await load(second) == "A=2\n"
+        assert (directory / DB / second).stat().st_mode & 0o777 == 0o600
+        await manager.unload(DB)
+        assert list(directory.iterdir()) == []
+
+    tasks.run(test())

@@ -13,7 +13,7 @@ from services.fleet.api.access import Access, read
 from services.fleet.api.handler import Api
 from services.fleet.api.memory_backend import MemoryBackend
 from services.fleet.api.server import activated, listen, serve
-from services.fleet.model import FleetMachine
+from services.fleet.model import AGENT_VERSION, FleetMachine
 from services.lib.cli.exits import report_errors
 from services.lib.errors import StrakeError
 from services.lib.runtime import tasks
@@ -36,7 +36,10 @@ def parser() -> argparse.ArgumentParser:
 
 def fake_machines(count: int) -> list[FleetMachine]:
     """Return `count` machines with realistic IDs and IP addresses."""
-    return [FleetMachine(f"{n:032x}"[::-1], f"192.0.2.{n % 255}") for n in range(1, count + 1)]
+    return [
+        FleetMachine(f"{n:032x}"[::-1], f"192.0.2.{n % 255}", version=AGENT_VERSION)
+        for n in range(1, count + 1)
+    ]
 
 
 async def run(args: argparse.Namespace) -> None:

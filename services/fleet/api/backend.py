@@ -122,6 +122,15 @@ class Backend(Protocol):
     async def destroy(self, name: str) -> None:
         """Stop a unit and remove it from the cluster."""
 
+    async def put_variables(self, name: str, variables_id: str, values: Mapping[str, str]) -> None:
+        """Store the variables for a version of a unit, which need not exist yet."""
+
+    async def variables(self, name: str, variables_id: str) -> Mapping[str, str] | None:
+        """Return stored variables, or None."""
+
+    async def is_assigned(self, name: str, machine: str) -> bool:
+        """Return whether a machine is meant to have a unit."""
+
     async def update_metadata(self, changes: Sequence[MetadataChange]) -> None:
         """Apply metadata changes to machines. The changes to one machine are atomic."""
 

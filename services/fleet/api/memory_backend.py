@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Callable, Collection, Iterable, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from services.fleet.api.backend import (
@@ -53,6 +53,8 @@ class MemoryBackend:
         self._units: dict[str, ScheduledUnit] = {}
         self._states: dict[tuple[str, str], UnitState] = {}
         """The states, by unit name and machine ID."""
+        self._variables: dict[str, dict[str, Mapping[str, str]]] = {}
+        """By unit name and ID."""
         self._readers: list[asyncio.Queue[Event | None]] = []
         """A queue for each subscriber to the events. None ends its stream."""
 
@@ -99,7 +101,17 @@ class MemoryBackend:
     async def stop(self, name: str) -> None:
         await self.set_desired(name, JobState.LOADED)
 
+    async def put_variables(self, name: str, variables_id: str, values: Mapping[str, str]) -> None:
+        self._variables.setdefault(name, {})[variables_id] = values
+
+    async def variables(self, name: str, variables_id: str) -> Mapping[str, str] | None:
+        return self._variables.get(name, {}).get(variables_id)
+
+    async def is_assigned(self, name: str, machine: str) -> bool:
+        return (name, machine) in self._states
+
     async def destroy(self, name: str) -> None:
+        self._variables.pop(name, None)
         if self._units.pop(name, None):
             self._set_states(name, {})
             self._publish(Event("unit", name, None))

@@ -24,6 +24,7 @@ from collections.abc import (
     Callable,
     Collection,
     Iterator,
+    Mapping,
     Sequence,
 )
 from contextlib import contextmanager
@@ -54,6 +55,7 @@ from services.fleet.registry import (
     StoreError,
     changes,
     retained_units,
+    variables,
 )
 from services.fleet.registry.feed import decode_unit, decode_units
 from services.fleet.registry.members import MemberHealth
@@ -175,6 +177,22 @@ class RegistryBackend:
     async def destroy(self, name: str) -> None:
         with _translate_errors():
             await self._registry.destroy(name)
+
+    async def put_variables(self, name: str, variables_id: str, values: Mapping[str, str]) -> None:
+        with _translate_errors():
+            await self._registry.store.commit([variables.put(name, variables_id, values)])
+
+    async def variables(self, name: str, variables_id: str) -> Mapping[str, str] | None:
+        with _translate_errors():
+            return await variables.read(self._registry.store, name, variables_id)
+
+    async def is_assigned(self, name: str, machine: str) -> bool:
+        key = f"placed/{machine}/{name}"
+        with _translate_errors():
+            item = (await self._registry.get(key)).get(key)
+        if item is None:
+            return False
+        return changes.decode_assignment(item.value or b"").desired is not JobState.INACTIVE
 
     async def explain(self, name: str) -> Sequence[str]:
         """Return the reasons for a unit's placement, or for why it is pending.

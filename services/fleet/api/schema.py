@@ -61,6 +61,7 @@ def machine_json(machine: FleetMachine) -> Json:
         hostname=machine.hostname,
         diskFull=machine.disk_full,
         kept=machine.kept,
+        version=machine.version,
     )
 
 

@@ -12,11 +12,18 @@ from services.fleet.api.backend import (
     UnitQuery,
 )
 from services.fleet.api.pagination import page
-from services.fleet.api.routes import Request, RequestError, Route, no_content, reply
+from services.fleet.api.routes import (
+    Request,
+    RequestError,
+    Route,
+    no_content,
+    reply,
+    worker_error,
+)
 from services.fleet.api.schema import BodyError, Json
 from services.fleet.goals import UnitUpdate, Update, Version
 from services.fleet.model import JobState, Outcome, Unit
-from services.fleet.unit import check_name, dump, parse, unit, wants
+from services.fleet.unit import check_name, dump, parse, unit, variables, wants
 from services.lib.transport.http import HttpResponse
 
 _DEFAULT_LINES = 100
@@ -47,6 +54,8 @@ class UnitRoutes:
             Route("POST", "units/*/restart", Role.OPERATOR, self._restart_unit),
             Route("POST", "units/*/start", Role.OPERATOR, self._revive_unit),
             Route("POST", "units/*/stop", Role.OPERATOR, self._stop_unit),
+            Route("GET", "units/*/variables/*", Role.OPERATOR, self._get_variables, machines=True),
+            Route("PUT", "units/*/variables/*", Role.OPERATOR, self._set_variables),
             Route("GET", "updates", Role.VIEWER, self._list_updates),
             Route("POST", "updates", Role.OPERATOR, self._begin_update),
             Route("POST", "preview-update", Role.OPERATOR, self._preview_update),
@@ -94,6 +103,40 @@ class UnitRoutes:
         if scheduled is not None:
             await self._launch_wants(replace(scheduled.unit, desired=desired))
         await self._cluster.set_desired(name, desired, scheduled)
+        return no_content()
+
+    async def _get_variables(self, request: Request) -> HttpResponse:
+        """Return the variables with an ID. A worker gets only those of the units that it has."""
+        (name, variables_id), caller = request.names, request.caller
+        is_worker = caller.machine and caller.role < Role.ADMIN
+        if is_worker and not await self._cluster.is_assigned(name, caller.machine):
+            raise worker_error("a worker may read only the variables of its own units")
+        if (values := await self._cluster.variables(name, variables_id)) is None:
+            # With 404, a server of an older release says that it lacks this route.
+            raise RequestError(410, f"the cluster does not have these variables of {name}")
+        return reply({"variables": dict(values)})
+
+    async def _set_variables(self, request: Request) -> HttpResponse:
+        """Store variables under an ID, for a unit file that is about to name it."""
+        (name, variables_id), values = request.names, request.json().get("variables")
+        check_name(name)
+        if not variables.ID.fullmatch(variables_id):
+            raise RequestError(400, "the ID must have 32 hexadecimal digits")
+        if not (isinstance(values, dict) and all(isinstance(v, str) for v in values.values())):
+            raise BodyError("variables must be an object of strings")
+        try:
+            variables.check(values)
+        except ValueError as error:
+            raise RequestError(400, str(error)) from None
+        # The present version would be stopped, for one that may have to stay there and cannot run.
+        if (scheduled := await self._cluster.unit(name)) and scheduled.machine:
+            for machine in await self._cluster.machines():
+                if machine.id == scheduled.machine and not machine.version:
+                    message = (
+                        f"{name} is on {machine.address}, whose release is too old for variables"
+                    )
+                    raise RequestError(409, message, "update that machine first")
+        await self._cluster.put_variables(name, variables_id, values)
         return no_content()
 
     async def _begin_update(self, request: Request) -> HttpResponse:

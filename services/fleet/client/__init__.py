@@ -32,10 +32,19 @@ if TYPE_CHECKING:
         Unit,
         dns_label,
         normalized,
+        unit_variables,
         volume_options,
     )
 
-__all__ = ["Cluster", "FleetError", "Unit", "dns_label", "normalized", "volume_options"]
+__all__ = [
+    "Cluster",
+    "FleetError",
+    "Unit",
+    "dns_label",
+    "normalized",
+    "unit_variables",
+    "volume_options",
+]
 
 
 def __getattr__(name: str) -> object:

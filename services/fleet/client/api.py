@@ -13,7 +13,7 @@ from urllib.parse import quote, urlencode
 from services.fleet.client import wire
 from services.fleet.client.cache import Cache
 from services.fleet.client.connection import Connection, Dial
-from services.fleet.client.errors import ApiError
+from services.fleet.client.errors import ApiError, FleetError
 from services.fleet.client.event_stream import Stream
 from services.lib.http.http1 import Response
 
@@ -64,6 +64,31 @@ class Client:
     def set_unit(self, name: str, **fields: object) -> None:
         """Create a unit, or change its `options` or `desiredState`."""
         self.call("PUT", f"units/{quote(name)}", {"name": name, **fields})
+
+    def variables(self, name: str, variables_id: str) -> dict[str, str] | None:
+        """Return the variables that are stored beside a unit, or None if they are gone."""
+        try:
+            return dict(self._call_variables("GET", name, variables_id)["variables"])
+        except ApiError as error:
+            if error.code != 410:
+                raise
+            return None
+
+    def set_variables(self, name: str, variables_id: str, values: Mapping[str, str]) -> None:
+        self._call_variables("PUT", name, variables_id, {"variables": dict(values)})
+
+    def _call_variables(
+        self, method: str, name: str, variables_id: str, body: Json | None = None
+    ) -> Json:
+        try:
+            return self.call(method, f"units/{quote(name)}/variables/{variables_id}", body)
+        except ApiError as error:
+            if error.code != 404:
+                raise
+            raise FleetError(
+                "This member's release is too old to keep variables secret",
+                "update it, or set FLEETCTL_ENDPOINT to a member that is updated",
+            ) from None
 
     def set_units(
         self, changes: Sequence[tuple[str, Json]], *, in_order: bool = False

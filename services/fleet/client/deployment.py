@@ -18,10 +18,19 @@ from services.fleet.client.api import Client
 from services.fleet.client.endpoint import connect
 from services.fleet.client.errors import FleetError
 from services.fleet.client.submission import Submission, submit
+from services.fleet.unit import variables as unit_variables
 from services.fleet.unit.dns_names import label as dns_label
 from services.fleet.unit.volumes import fleet_options as volume_options
 
-__all__ = ["Cluster", "FleetError", "Unit", "dns_label", "normalized", "volume_options"]
+__all__ = [
+    "Cluster",
+    "FleetError",
+    "Unit",
+    "dns_label",
+    "normalized",
+    "unit_variables",
+    "volume_options",
+]
 
 
 class Unit(NamedTuple):
@@ -30,6 +39,7 @@ class Unit(NamedTuple):
     is_up: bool
     ports: Collection[int]
     """The ports that it reserves."""
+    variables_id: str = ""
 
 
 def normalized(name: str, text: str) -> str:
@@ -52,6 +62,7 @@ class Cluster:
                     unit.get("desiredState", "inactive"),
                     unit["name"] in up,
                     units.requirements_of(unit).resources.ports,
+                    units.requirements_of(unit).variables,
                 )
                 for unit in client.units()
             }
@@ -64,6 +75,16 @@ class Cluster:
         """Return the domain of the units' DNS names."""
         with _connected() as client:
             return str(client.call("GET", "endpoints")["domain"])
+
+    def variables(self, name: str, variables_id: str) -> unit_variables.Variables | None:
+        """Return the variables that are stored beside a unit, or None if they are gone."""
+        with _connected() as client:
+            return client.variables(name, variables_id)
+
+    def put_variables(self, name: str, variables_id: str, values: unit_variables.Variables) -> None:
+        """Store variables, just before the unit file that has their ID."""
+        with _connected() as client:
+            client.set_variables(name, variables_id, values)
 
     def put(self, name: str, text: str, desired_state: str = "inactive") -> None:
         """Create or replace a unit, without waiting."""

@@ -25,7 +25,7 @@ from services.lib.runtime.tasks import cancel
 _CONNECT_TIMEOUT_S, _TIMEOUT_S = 5.0, 15.0
 _HEAD_START_S = 0.5
 """A member that has not completed the handshake in this time competes with the next one."""
-_UNAVAILABLE = 503
+_NOT_FOUND, _UNAVAILABLE = 404, 503
 
 
 class MemberError(StoreError):
@@ -46,14 +46,20 @@ class MemberClient:
         self._tls = ClientTls(str(paths.ca), str(paths.certificate), str(paths.key))
         self._preferred = ""
 
-    async def call(self, method: str, path: str, body: Json | None = None) -> Json:
+    async def call(
+        self, method: str, path: str, body: Json | None = None, *, skip_older: bool = False
+    ) -> Json:
         """Request `/fleet/v1/PATH` and return the JSON object of the response.
+
+        With `skip_older`, a member that lacks the route is passed over.
 
         Raises:
             MemberError: a member has refused the request.
             StoreError: no member can serve it.
         """
-        response, connection = await self.send(wire.request(method, path, body), _TIMEOUT_S)
+        request = wire.request(method, path, body)
+        skipped = (_UNAVAILABLE, _NOT_FOUND) if skip_older else (_UNAVAILABLE,)
+        response, connection = await self.send(request, _TIMEOUT_S, skipped)
         try:
             with closing(connection):
                 async with asyncio.timeout(_TIMEOUT_S):
@@ -61,8 +67,10 @@ class MemberClient:
         except OSError as error:
             raise StoreError(f"{self._preferred}: {reason(error)}") from error
 
-    async def send(self, request: bytes, timeout: float) -> tuple[Response, AsyncConnection]:
-        """Return the first response that is not a 503, and the connection that has its body.
+    async def send(
+        self, request: bytes, timeout: float, skipped: tuple[int, ...] = (_UNAVAILABLE,)
+    ) -> tuple[Response, AsyncConnection]:
+        """Return the first response whose status is not `skipped`, and its connection.
 
         The caller must close the connection. Raises StoreError.
         """
@@ -72,7 +80,7 @@ class MemberClient:
             try:
                 async with asyncio.timeout(timeout):
                     response = await connection.send(request, max_body_bytes=None)
-                    if response.status != _UNAVAILABLE:
+                    if response.status not in skipped:
                         self._preferred = host
                         return response, connection
                     await _read(response, connection)

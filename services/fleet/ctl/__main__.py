@@ -29,6 +29,8 @@ def parse_command_line(argv: Sequence[str]) -> tuple[Command, Arguments]:
     if flags.help or selected.is_group:
         flags.args = words
         return _command_named("help"), flags
+    if flags.version and flags.args and selected.name != "help":
+        raise UsageError(f"-v is --version, which cannot be used with {' '.join(words)}")
     return (_command_named("version") if flags.version else selected), flags
 
 

@@ -7,8 +7,10 @@ from __future__ import annotations
 
 import getpass
 import json
+import os
 import sys
 from contextlib import AbstractContextManager, nullcontext
+from dataclasses import replace
 from pathlib import Path
 from typing import IO
 
@@ -16,6 +18,7 @@ from services.fleet.client.api import Client, Json
 from services.fleet.client.errors import ApiError, FleetError
 from services.fleet.client.options import numeric
 from services.fleet.cluster.setup import calls
+from services.fleet.cluster.setup.env_file import PASSPHRASE_FILE
 from services.fleet.ctl import arguments, local
 from services.fleet.ctl.command_table import Command
 from services.fleet.ctl.flags import Arguments, UsageError
@@ -24,8 +27,16 @@ from services.lib.cli.values import boolean
 from services.lib.text.sizes import megabytes
 from services.lib.text.times import rfc3339
 
-_ENCRYPT = Flag("passphrase-file", "Encrypt with the first line of this file", default="")
-_DECRYPT = Flag("passphrase-file", "File with the passphrase, in place of a prompt", default="")
+_DEFAULT_FILE = "defaults to the file `passphrase` beside your certificate"
+_ENCRYPT = (
+    Flag(
+        "passphrase-file", f"Encrypt with the first line of this file; {_DEFAULT_FILE}", default=""
+    ),
+    Flag("no-encryption", "Leave the CA's key and all secrets readable in the backup", boolean),
+)
+_DECRYPT = Flag(
+    "passphrase-file", f"File with the passphrase; {_DEFAULT_FILE}, or a prompt", default=""
+)
 GRACE = Flag(
     "worker-grace",
     "How long units stay assigned to workers that do not know the new address",
@@ -59,7 +70,7 @@ COMMANDS = (
     ),
     Command("run", "", "Make the next scheduled backup now", "backups:run"),
     Command(
-        "save", "FILE", "Save etcd's data and the CA's key to a file", "backups:save", (_ENCRYPT,)
+        "save", "FILE", "Save etcd's data and the CA's key to a file", "backups:save", _ENCRYPT
     ),
     Command(
         "schedule",
@@ -69,7 +80,7 @@ COMMANDS = (
         (
             Flag("every", "Time between two backups, such as 6h", default="24h"),
             Flag("keep", "Number of backups to keep", numeric(int), 7),
-            _ENCRYPT,
+            *_ENCRYPT,
             Flag("credentials-file", "File with the destination's NAME=VALUE lines", default=""),
             Flag("off", "End the schedule, and keep its backups", boolean),
             Flag("resume", "Go on with the schedule that a restore has paused", boolean),
@@ -92,16 +103,12 @@ COMMANDS = (
     ),
 )
 _JOB_WAIT_S = 7200.0
-_NOT_ENCRYPTED = (
-    "WARNING: {} NOT encrypted. Anyone with a backup has the CA's key, and so controls the"
-    " cluster. To encrypt, pass --passphrase-file."
-)
 
 
 def save(client: Client, flags: Arguments) -> int:
     from services.fleet.cluster.backup import saving
 
-    name, passphrase = arguments.expect(flags, "file"), _given_passphrase(flags)
+    name, passphrase = arguments.expect(flags, "file"), _passphrase_to_encrypt(flags)
     path = Path(name).expanduser().resolve()
     if name == "-" or (path.exists() and not path.is_file()):
         raise UsageError(f"{name} is not a regular file", "a backup is read back to verify it")
@@ -109,7 +116,7 @@ def save(client: Client, flags: Arguments) -> int:
         manifest = saving.save(flags.options, path, passphrase)
     size = megabytes(path.stat().st_size, ".2f")
     local.say(f"Saved and verified {name}, a backup of the cluster {manifest.seed.name} ({size})")
-    _say_what_is_needed(passphrase, "this backup is")
+    _say_what_is_needed(flags)
     record = {"file": str(path), "ca": manifest.seed.ca_fingerprint, "encrypted": bool(passphrase)}
     try:
         calls.call(client, "POST", "backup/saved", record)
@@ -134,16 +141,17 @@ def schedule(client: Client, flags: Arguments) -> int:
         calls.call(client, "DELETE", "backup/schedule")
         print("The cluster makes no more scheduled backups")
         return 0
-    destination, passphrase = arguments.expect(flags, "destination"), _given_passphrase(flags)
+    destination, passphrase = arguments.expect(flags, "destination"), _passphrase_to_encrypt(flags)
     with local.reporting("schedule backups"):
         text = arguments.read_file(flags.credentials_file) if flags.credentials_file else ""
         every = arguments.seconds(flags.every, "--every")
         new = Schedule(destination, every, flags.keep, passphrase, settings.parse_credentials(text))
+        new = replace(new, no_encryption=flags.no_encryption)
         settings.check(new)
     local.say("Making the first backup")
     result = _job(client, "PUT", "schedule", new.to_json())
     print(f"The members save one to {destination} every {flags.every}, and keep {flags.keep}")
-    _say_what_is_needed(passphrase, "the backups are")
+    _say_what_is_needed(flags)
     if destination.startswith("/") and not result["mounted"]:
         print(
             f"WARNING: {destination} is on the disk of whichever member makes a backup, and is lost"
@@ -217,27 +225,50 @@ def opened(name: str) -> AbstractContextManager[IO[bytes]]:
 
 def passphrase_of(flags: Arguments, name: str) -> str:
     """Return the passphrase of an encrypted backup. Raises FleetError."""
-    if flags.passphrase_file:
-        return _given_passphrase(flags)
+    if path := _passphrase_file(flags):
+        return _first_line(path)
     if not sys.stdin.isatty():
         raise FleetError(f"{name} is encrypted", "pass --passphrase-file")
     return getpass.getpass(f"Passphrase of {name}: ")
 
 
-def _given_passphrase(flags: Arguments) -> str:
-    if not flags.passphrase_file:
+def _passphrase_file(flags: Arguments) -> str:
+    """Return the file that the flag names, or else the one among the credentials, or ""."""
+    if flags.passphrase_file or not flags.options.cert_file:
+        return str(flags.passphrase_file)
+    path = Path(flags.options.cert_file).expanduser().with_name(PASSPHRASE_FILE)
+    return str(path) if os.path.lexists(path) else ""
+
+
+def _passphrase_to_encrypt(flags: Arguments) -> str:
+    """Return the passphrase for new backups, or "" with `--no-encryption`. Raises FleetError."""
+    if flags.no_encryption:
+        if flags.passphrase_file:
+            raise UsageError("--no-encryption cannot be used with --passphrase-file")
         return ""
-    if not (line := arguments.read_file(flags.passphrase_file).partition("\n")[0].strip()):
-        raise FleetError(f"The first line of {flags.passphrase_file} is empty")
+    if not (path := _passphrase_file(flags)):
+        # A passphrase that was made here would be missing from the owner's copy of the credentials.
+        raise FleetError(
+            "A backup has the CA's key, and there is no passphrase to encrypt it with",
+            "use the credentials from `cluster init`, which include the file `passphrase`; or"
+            " pass --passphrase-file, or --no-encryption",
+        )
+    return _first_line(path)
+
+
+def _first_line(path: str) -> str:
+    if not (line := arguments.read_file(path).partition("\n")[0].strip()):
+        raise FleetError(f"The first line of {path} is empty")
     return line
 
 
-def _say_what_is_needed(passphrase: str, subject: str) -> None:
-    if passphrase:
-        print("A restore needs only a backup and its passphrase: keep both outside the cluster")
+def _say_what_is_needed(flags: Arguments) -> None:
+    if flags.no_encryption:
+        print("Anyone who reads a backup controls the cluster: keep it secret, outside the cluster")
     else:
-        local.say("A restore needs only a backup: keep it outside the cluster")
-        print(_NOT_ENCRYPTED.format(subject), file=sys.stderr)
+        print(
+            f"A restore needs a backup and {_passphrase_file(flags)}: keep both outside the cluster"
+        )
 
 
 def _interval(seconds: int) -> str:

@@ -17,8 +17,8 @@ JSON = Flag("json", "Print the API objects as JSON instead of a table", boolean)
 NO_BLOCK = Flag("no-block", "Do not wait for the operation to finish", boolean)
 ATTEMPTS = Flag(
     "block-attempts",
-    "Give up after N attempts of 2 seconds each; with 0, only a unit that is not ready after 15"
-    " minutes ends the wait",
+    "Give up after N attempts of 2 seconds each; with 0, a unit has 15 minutes to get ready, and"
+    " start --replace then rolls back",
     numeric(int),
     0,
 )
@@ -276,12 +276,15 @@ COMMANDS = (
             ),
             Flag(
                 "env",
-                "Set an environment variable, as NAME=VALUE",
+                "Set a variable, as NAME=VALUE, or as NAME to pass yours; the value stays secret",
                 repeated=True,
                 short="e",
             ),
             Flag(
-                "volume", "Mount a volume, as NAME:PATH or EXISTING_HOST_PATH:PATH", repeated=True
+                "volume",
+                "Mount a volume, as NAME:PATH or EXISTING_HOST_PATH:PATH",
+                repeated=True,
+                short="v",
             ),
             Flag(
                 "data",

@@ -538,7 +538,7 @@ def test_run_container(transcript):
         ! --publish=http has no valid host port
         ! hint: use a value such as 8080:80
         [1]
-        $ fleetctl run --image quay.io/x/app:1 --dry-run --env 'A=b c' -- serve --all '100%'
+        $ fleetctl run --image quay.io/x/app:1 --dry-run --volume '/a b:/c:ro' -- serve --all '100%'
         [Unit]
         Description=Container quay.io/x/app:1
         Wants=network-online.target
@@ -552,7 +552,7 @@ def test_run_container(transcript):
         TasksMax=2048
         Restart=always
         TimeoutStartSec=15min
-        ExecStart=/usr/bin/podman run --name=%N --rm --replace --sdnotify=conmon --cgroups=split --pids-limit=0 --detach "--env=A=b c" quay.io/x/app:1 serve --all "100%%"
+        ExecStart=/usr/bin/podman run --name=%N --rm --replace --sdnotify=conmon --cgroups=split --pids-limit=0 --detach "--volume=/a b:/c:ro" quay.io/x/app:1 serve --all "100%%"
         ExecStop=/usr/bin/podman stop --ignore --time=10 %N
         ExecStopPost=/usr/bin/podman rm --force --ignore %N
     """)  # noqa: E501

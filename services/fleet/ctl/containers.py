@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import os
 import re
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
 
 from services.fleet.client.api import Client
 from services.fleet.client.errors import FleetError
@@ -13,7 +16,16 @@ from services.fleet.client.units import options_json
 from services.fleet.ctl.discovery import print_name
 from services.fleet.ctl.flags import Arguments, wait_of
 from services.fleet.model import START_TIMEOUT_S, Option
-from services.fleet.unit import UnitError, discovery, dump, from_argument, parse, unit, volumes
+from services.fleet.unit import (
+    UnitError,
+    discovery,
+    dump,
+    from_argument,
+    parse,
+    unit,
+    variables,
+    volumes,
+)
 from services.fleet.unit.text import quoted
 
 _IMAGE = re.compile(r"[\w.:/@+-]+", re.ASCII)
@@ -26,16 +38,22 @@ def run(client: Client, flags: Arguments) -> int:
         what = f"{flags.image!r} is not a valid image name" if flags.image else "No image given"
         raise FleetError(what, command="fleetctl run --image IMAGE [-- COMMAND]")
     name = from_argument(flags.name or _name(flags.image))
+    values, variables_id = _variables(flags.env), variables.new_id()
+    _hide_from_process_list(flags.env)
     try:
-        text = unit(name, dump(_options(flags, name))).contents
+        text = unit(name, dump(_options(flags, name, variables_id, values))).contents
     except UnitError as error:
         raise FleetError(f"{name}: {error.message}", error.hint) from error
     if flags.dry_run:
         sys.stdout.write(text)
+        if values:
+            client.warn("This unit cannot run as it is, because a dry run stores no variables")
         return 0
     if client.unit(name):
         hint = "choose another name with --name, or destroy the unit"
         raise FleetError(f"Unit {name} already exists", hint, command=f"fleetctl destroy {name}")
+    if values:
+        client.set_variables(name, variables_id, values)
     client.set_unit(name, options=options_json(parse(text)), desiredState="launched")
     if flags.no_block:
         print(f"Triggered unit {name} start")
@@ -59,12 +77,44 @@ def _name(image: str) -> str:
     return re.sub(r"[^\w.-]", "-", last, flags=re.ASCII)
 
 
+def _variables(words: Sequence[str]) -> dict[str, str]:
+    """Return the variables of `--env`. A name without a value has the one that it has here."""
+    values = {}
+    for word in words:
+        name, equals, value = word.partition("=")
+        if not equals and name not in os.environ:
+            raise FleetError("--env names a variable that is not set", "export it, or add =VALUE")
+        values[name] = value if equals else os.environ[name]
+    try:
+        variables.check(values)
+    except ValueError as error:
+        raise FleetError(f"--env: {error}") from None
+    return values
+
+
+def _hide_from_process_list(words: Sequence[str]) -> None:
+    """Overwrite the values of `--env` in this process's command line, which all users can read."""
+    pairs = [os.fsencode(word) for word in words if "=" in word]
+    with suppress(OSError), open("/proc/self/mem", "r+b", buffering=0) as memory:
+        # The address is `arg_start`, field 48 in proc_pid_stat(5). Field 2 ends with ")".
+        address = int(Path("/proc/self/stat").read_bytes().rpartition(b")")[2].split()[45])
+        for argument in Path("/proc/self/cmdline").read_bytes().split(b"\0"):
+            address += len(argument)
+            for pair in filter(argument.endswith, pairs):
+                length = len(pair.partition(b"=")[2])
+                memory.seek(address - length)
+                memory.write(b"*" * length)
+            address += 1
+
+
 def _named(volume: str, unit_name: str) -> str:
     """Give a name to an anonymous volume, such as `/data`, so that `--rm` does not delete it."""
     return volume if ":" in volume else f"{volumes.name_for(unit_name, volume)}:{volume}"
 
 
-def _options(flags: Arguments, unit_name: str) -> Iterator[Option]:
+def _options(
+    flags: Arguments, unit_name: str, variables_id: str, values: variables.Variables
+) -> Iterator[Option]:
     yield Option("Unit", "Description", f"Container {flags.image}".replace("%", "%%"))
     yield Option("Unit", "Wants", "network-online.target")
     yield Option("Unit", "After", "network-online.target")
@@ -80,15 +130,15 @@ def _options(flags: Arguments, unit_name: str) -> Iterator[Option]:
     argv = ["--rm", "--replace", "--sdnotify=conmon", "--cgroups=split", "--pids-limit=0"]
     argv += ["--detach"]
     argv += [f"--publish={port}" for port in flags.publish]
-    argv += [f"--env={pair}" for pair in flags.env]
     mounts = [_named(volume, unit_name) for volume in flags.volume]
     argv += [f"--volume={volume}" for volume in mounts]
     argv += [f"--memory={flags.memory}"] if flags.memory else []
     argv += [f"--cpus={flags.cpu}"] if flags.cpu else []
     argv += _health_arguments(flags)
-    command = " ".join(
-        quoted(argument) for argument in (*argv, full_image(flags.image), *flags.args)
-    )
+    words = [*map(quoted, argv), *variables.podman_arguments(variables_id, values)]
+    command = " ".join((*words, *map(quoted, (full_image(flags.image), *flags.args))))
+    for line in variables.service_lines(variables_id, values):
+        yield Option("Service", *line.split("=", 1))
     yield Option("Service", "ExecStart", f"/usr/bin/podman run --name=%N {command}")
     yield Option("Service", "ExecStop", "/usr/bin/podman stop --ignore --time=10 %N")
     yield Option("Service", "ExecStopPost", "/usr/bin/podman rm --force --ignore %N")

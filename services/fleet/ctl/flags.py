@@ -53,7 +53,8 @@ def parse(
     """Parse a command's flags and the global ones. Raises UsageError."""
     dialect = Dialect(combined=True, flags_end_after=max_interspersed)
     try:
-        parsed = go_flags.parse(argv, (*flags, *GLOBAL), dialect, environment)
+        # A later flag wins, so `-v` is `--volume` in a command that has it.
+        parsed = go_flags.parse(argv, (*GLOBAL, *flags), dialect, environment)
     except FlagError as error:
         raise UsageError(error.message) from None
     fields = parsed.fields

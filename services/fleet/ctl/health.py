@@ -223,7 +223,7 @@ def _examine_registry(client: Client, found: _Health) -> None:
     # After an alarm, etcd takes no writes, and the records of machines and units go stale. They are
     # then not judged, because the alarm is the problem to report.
     configs, is_writable = get("config"), not diagnosis.alarms(found.members)
-    found.machines = attempt("the machines", client.machines)
+    found.machines, unpinned = attempt("the machines", client.machines), list[str]()
     if found.machines is not None and is_writable:
         found.problems += diagnosis.of_machines(found.machines)
         units = attempt("the units", client.units) or []
@@ -231,8 +231,7 @@ def _examine_registry(client: Client, found: _Health) -> None:
         found.problems += diagnosis.of_units(placed, found.machines)
         states = attempt("the units' states", client.states) or []
         found.problems += diagnosis.of_states(units, states, time.time())
-        if unpinned := [unit["name"] for unit in placed if has_unpinned_data(unit)]:
-            found.problems.append(diagnosis.unpinned_data(unpinned))
+        unpinned = [unit["name"] for unit in placed if has_unpinned_data(unit)]
     if configs:
         found.problems += _of_configs(configs)
     if (found.secure is not False) and (enrolled := get("cluster/machines")):
@@ -244,9 +243,18 @@ def _examine_registry(client: Client, found: _Health) -> None:
         listed = (get("cluster/grants") or {}).get("grants", ())
         found.problems += diagnosis.of_grants(_ineffective_grants(listed))
         found.open_claims = any(problem.kind == "group-claims" for problem in found.problems)
+    if unpinned and (older := _older_schedulers(found)):
+        found.problems.append(diagnosis.unpinned_data(unpinned, older))
     if found.secure is False:
         message = "this cluster has no CA, so any writer to its etcd is root on all machines"
         found.problems.append(Problem("open-cluster", message, "see `fleetctl help secure`"))
+
+
+def _older_schedulers(found: _Health) -> list[str]:
+    """Return the addresses of the machines of an older release that could run the scheduler."""
+    older = [row.get("primaryIP", "") for row in found.machines or () if not row.get("version")]
+    workers = {row["address"] for row in found.enrolled or () if row["role"] == "worker"}
+    return [address for address in older if address not in workers]
 
 
 def _ineffective_grants(listed: Sequence[Json]) -> dict[str, str]:

@@ -2,6 +2,7 @@
 
 import json
 from contextlib import contextmanager
+from dataclasses import replace
 
 import pytest
 
@@ -117,11 +118,13 @@ def test_a_cluster_with_a_failed_unit_is_not_healthy(run, is_global):
         assert run(url, "health")[0] == 0
 
 
-def test_a_generated_unit_that_does_not_ask_to_stay_is_named(run, tmp_path):
-    with server(GOOD, GOOD, GOOD) as url:
+@pytest.mark.parametrize("version", [0, 1])
+def test_unpinned_data_is_named_only_while_an_older_release_can_schedule(run, tmp_path, version):
+    machines = [replace(MACHINES[0], version=1), replace(MACHINES[1], version=version)]
+    with server(GOOD, GOOD, GOOD, backend=MemoryBackend(machines)) as url:
         text = run(url, "run", "--dry-run", "--image", "db", "--volume", "/srv/db:/data")[1]
         (tmp_path / "new.service").write_text(text)
         (tmp_path / "old.service").write_text(text.replace("SingleWriter=true", ""))
         run(url, "start", "--no-block", *map(str, tmp_path.iterdir()))
         status, out, _ = run(url, "health")
-    assert status == 0 and "do not ask for it: old.service\n" in out
+    assert status == 0 and ("ran the scheduler: old.service\n" in out) == (version == 0)

@@ -23,6 +23,7 @@ import tempfile
 import time
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from services.fleet import interfaces
@@ -128,7 +129,10 @@ def drill(flags: Arguments) -> int:
 
 def _unpack(flags: Arguments, name: str, snapshot: Path) -> Manifest:
     with backups.opened(name) as file, snapshot.open("wb") as copy:
-        return archive.read(file, name, lambda: backups.passphrase_of(flags, name), copy.write)[0]
+        passphrase = partial(backups.passphrase_of, flags, name)
+        manifest, is_encrypted = archive.read(file, name, passphrase, copy.write)
+    say(f"The passphrase opens {name}" if is_encrypted else f"{name} is NOT encrypted")
+    return manifest
 
 
 def _read(flags: Arguments, name: str, work: Path) -> tuple[Path, Manifest | None, MemberSeed]:

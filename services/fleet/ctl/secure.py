@@ -30,7 +30,9 @@ from services.fleet.client.errors import FleetError
 from services.fleet.cluster.ca.seed import MemberSeed
 from services.fleet.cluster.secure.facts import ClusterFacts, SecuringError
 from services.fleet.cluster.secure.procedure import Procedure
+from services.fleet.cluster.setup import env_file
 from services.fleet.ctl.flags import Arguments, UsageError
+from services.lib import files
 from services.lib.errors import StrakeError
 from services.lib.text import textfile
 from services.lib.text.controls import printable
@@ -64,6 +66,7 @@ def secure(flags: Arguments) -> int:
         if flags.dry_run:
             _say("The cluster can be secured. Nothing was changed.")
             return 0
+        _ensure_passphrase(directory / env_file.PASSPHRASE_FILE)
         resume_hint = "remove the cause, and run the same command again to continue"
         procedure.prepare(survey)
         requires_auth_already = survey.cluster.has_auth  # an earlier run has got that far
@@ -79,6 +82,17 @@ def secure(flags: Arguments) -> int:
         hint = error.hint or resume_hint
         raise FleetError(f"Unable to secure the cluster: {message}", hint) from error
     return 0
+
+
+def _ensure_passphrase(path: Path) -> None:
+    """Give a passphrase for backups to a directory from the `cluster init` of an older release."""
+    if os.path.lexists(path):
+        return
+    try:
+        files.write(path, env_file.new_passphrase().encode(), mode=0o600)
+    except OSError as error:
+        raise SecuringError(f"cannot write {path}: {error.strerror}") from error
+    _say(f"Wrote {path}. Keep a copy of it, because nothing else opens the cluster's backups.")
 
 
 def read_seed(directory: Path) -> MemberSeed:

@@ -4,6 +4,7 @@ import pytest
 
 from services.fleet.cluster.ca.issuer import new_ca
 from services.fleet.cluster.secure.facts import ClusterFacts, SecuringError
+from services.fleet.cluster.secure.procedure import Survey
 from services.fleet.cluster.setup import creation
 from services.fleet.ctl import secure
 from services.fleet.ctl.__main__ import main
@@ -49,3 +50,19 @@ def test_a_wrong_directory_is_explained(tmp_path, capsys):
 def test_a_failed_step_is_explained(status, stdout, stderr, message):
     with pytest.raises(SecuringError, match=message):
         secure.result_of("one", CompletedProcess([], status, stdout, stderr))
+
+
+def test_an_older_directory_gets_a_passphrase_once(tmp_path, monkeypatch):
+    def prepare(*_):
+        raise SecuringError("stopped")
+
+    survey = Survey({}, ClusterFacts({}, {}))
+    monkeypatch.setattr(secure.Procedure, "survey", lambda *_: survey)
+    monkeypatch.setattr(secure.Procedure, "prepare", prepare)
+    file = create(tmp_path).directory / "passphrase"
+    file.unlink()
+    assert main(["secure", str(file.parent), "--dry-run"]) == 0 and not file.exists()
+    main(["secure", str(file.parent)])
+    written = file.read_text()
+    main(["secure", str(file.parent)])
+    assert (file.read_text(), len(written), file.stat().st_mode & 0o777) == (written, 33, 0o600)

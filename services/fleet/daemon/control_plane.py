@@ -25,9 +25,10 @@ from services.fleet.api.server import Listener
 from services.fleet.api.worker_routes import WorkerRoutes
 from services.fleet.client import settings
 from services.fleet.cluster.hosting import FeatureHost
+from services.fleet.cluster.supervision import supervise
 from services.fleet.daemon import serving
 from services.fleet.engine.leader import TTL_S, Engine
-from services.fleet.registry import Registry, Store, StoreError
+from services.fleet.registry import Registry, Store, StoreError, variables
 from services.fleet.registry.gateway import GatewayStore
 from services.fleet.registry.members import Members
 from services.fleet.registry.migration import PREFIX as OLD_PREFIX
@@ -72,6 +73,8 @@ async def run(
             engine = Engine(registry, host.machine_id, ttl, host.metrics, host.leadership)
             old_registry = GatewayStore(host.etcd, _old_prefix(config))
             group.create_task(_lead(registry, old_registry, engine, agent, config))
+            sweep = partial(host.leadership.run, partial(variables.sweep, registry.store))
+            group.create_task(supervise("variables", sweep))
 
 
 async def _lead(

@@ -31,10 +31,10 @@ from services.fleet.client.members import MemberClient
 from services.fleet.cluster.hosting import FeatureHost
 from services.fleet.cluster.supervision import supervise
 from services.fleet.daemon import features, local_machine, serving, watchdog
-from services.fleet.daemon.worker import WorkerApi, WorkerStore
+from services.fleet.daemon.worker import WorkerApi, WorkerStore, fetch_variables
 from services.fleet.metrics import Metrics
 from services.fleet.model import FleetMachine
-from services.fleet.registry import Registry
+from services.fleet.registry import Registry, variables
 from services.fleet.registry.gateway import GatewayStore
 from services.fleet.registry.members import Members
 from services.fleet.scoped_tasks import TaskScope
@@ -170,7 +170,12 @@ class Daemon:
         registry = Registry(
             WorkerStore(etcd, prefix, members) if self._is_worker else GatewayStore(etcd, prefix)
         )
-        units = UnitManager(self._machine_id, files, systemd, config.agent_ttl)
+        fetch = (
+            partial(fetch_variables, members)
+            if self._is_worker
+            else partial(variables.read, registry.store)
+        )
+        units = UnitManager(self._machine_id, files, systemd, config.agent_ttl, fetch)
         await units.open()
         machine = partial(self._machine, units)
         last = last_address.LastAddress(last_address.PATH)

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from services.fleet import addresses, architecture, interfaces
 from services.fleet.client.settings import Settings
-from services.fleet.model import FleetMachine, Resources
+from services.fleet.model import AGENT_VERSION, FleetMachine, Resources
 
 _ROUTES = Path("/proc/net/route")
 _LOCAL = ("lo", "fleet-dns")
@@ -33,6 +33,7 @@ def machine(machine_id: str, settings: Settings, declared_disk: int) -> FleetMac
         _capacity(disk, declared_disk),
         hostname=socket.gethostname(),
         disk_full=is_full(disk),
+        version=AGENT_VERSION,
     )
 
 

@@ -5,13 +5,14 @@ from __future__ import annotations
 import itertools
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import closing, suppress
+from urllib.parse import quote
 
 from services.etcd.client.gateway import GatewayClient
 from services.fleet.api.access import Access, Role
 from services.fleet.api.gates import OpenGate
 from services.fleet.api.router import Gate, Router, read_body
-from services.fleet.api.routes import Request, RequestError, Route
-from services.fleet.client.members import MemberClient
+from services.fleet.api.routes import Request, RequestError, Route, worker_error
+from services.fleet.client.members import MemberClient, MemberError
 from services.fleet.metrics import CONTENT_TYPE, Metrics
 from services.fleet.registry import batches, delegation
 from services.fleet.registry.gateway import GatewayStore
@@ -23,6 +24,7 @@ _REQUEST_HEADERS = ("accept", "content-type")
 _OWN_HEADERS = ("connection", "content-length", "date", "server", "transfer-encoding")
 """The response headers that describe one hop."""
 _FORWARD_TIMEOUT_S = 60.0
+_GONE = 410
 
 
 class WorkerStore(GatewayStore):
@@ -53,6 +55,19 @@ async def commit_as_worker(
     return applied
 
 
+async def fetch_variables(
+    members: MemberClient, name: str, variables_id: str
+) -> dict[str, str] | None:
+    """Ask the members for a unit's variables. Return None if the cluster lacks them."""
+    path = f"units/{quote(name, safe='')}/variables/{variables_id}"
+    try:
+        return dict((await members.call("GET", path, skip_older=True))["variables"])
+    except MemberError as error:
+        if error.status != _GONE:
+            raise
+        return None
+
+
 class WorkerApi(Router):
     """The API of a worker. A member decides what it may do, given the worker's certificate."""
 
@@ -67,6 +82,8 @@ class WorkerApi(Router):
         self._members = members
         local = (
             *(Route("GET", path, Role.VIEWER, self._render) for path in ("/metrics", "metrics")),
+            Route("GET", "units/*/variables/*", Role.VIEWER, self._refuse),
+            Route("GET", "config-texts/*", Role.VIEWER, self._refuse),
             *(route for route in routes if route.local),
         )
         super().__init__(local, gate or OpenGate(access), self._forward, metrics)
@@ -74,6 +91,10 @@ class WorkerApi(Router):
     async def _render(self, request: Request) -> HttpResponse:
         """Return metrics in Prometheus's text format."""
         return HttpResponse(200, (("content-type", CONTENT_TYPE),), self._metrics.render().encode())
+
+    async def _refuse(self, request: Request) -> HttpResponse:
+        """Refuse, because a member gives this to the worker, and not to the worker's clients."""
+        raise worker_error("a worker does not pass its secrets on")
 
     async def _forward(self, request: HttpRequest) -> HttpResponse:
         await self._gate.admit(request, Role.VIEWER if request.method == "GET" else Role.ADMIN)

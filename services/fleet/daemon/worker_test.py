@@ -27,7 +27,7 @@ from services.fleet.client.members import MemberClient, MemberError
 from services.fleet.cluster.ca import permissions
 from services.fleet.cluster.ca.issuer import new_ca
 from services.fleet.daemon import serving
-from services.fleet.daemon.worker import WorkerApi, commit_as_worker
+from services.fleet.daemon.worker import WorkerApi, commit_as_worker, fetch_variables
 from services.fleet.metrics import Metrics
 from services.fleet.model import Assignment, FleetMachine, JobState, Outcome, Placement, Removal
 from services.fleet.registry import Change, MemoryStore, Registry, StoreError
@@ -237,6 +237,28 @@ def test_client_passes_over_members_that_are_down_or_hang(run):
             client._preferred = "127.0.0.2"
             async with asyncio.timeout(4):
                 assert await client.call("GET", "units") == {}
+
+    run(test)
+
+
+def test_variables_reach_a_worker_but_not_the_clients_of_its_socket(run):
+    async def test(lab):
+        client, first, lost = lab.client(WORKER), "1" * 32, "2" * 32
+        await RegistryBackend(lab.registry).put_variables(JOB.name, first, {"A": "1"})
+        await lab.registry.write([Placement(JOB.name, ME.id)])
+        assert await fetch_variables(client, JOB.name, first) == {"A": "1"}
+        assert await fetch_variables(client, JOB.name, lost) is None
+        path = f"units/{JOB.name}/variables/{first}"
+        assert (await refusal(lab.client("user:view"), "GET", path))[0] == 403
+        with pytest.raises(StoreError, match="no member can serve"):
+            await client.call("GET", "newer-route", skip_older=True)
+        socket_path = lab.directory / "sock"
+        api = WorkerApi(client, Access, Metrics(), ())
+        server = await serve(api, [listen(f"unix://{socket_path}")])
+        with closing(AsyncConnection(*await asyncio.open_unix_connection(socket_path))) as local:
+            request = encode_request("GET", f"/fleet/v1/{path}", {"Host": "fleet"})
+            assert (await local.send(request)).status == 403
+        await server.stop(0)
 
     run(test)
 

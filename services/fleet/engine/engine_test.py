@@ -27,6 +27,7 @@ from services.fleet.model import (
     Resources,
     UnitState,
 )
+from services.fleet.unit import unit as parsed_unit
 
 GB = 1 << 30
 
@@ -453,3 +454,21 @@ def test_old_version_stays_if_the_new_one_exits():
     state = UnitState(new.name, "b", new.hash, "loaded", "inactive", since=1.0)
     assert harness.send(StateSet(replace(state, outcome=Outcome.EXITED))) == []
     assert moves(harness.send(StateSet(replace(state, outcome=Outcome.FINISHED)))) == ["x<a"]
+
+
+@pytest.mark.parametrize(
+    ("volume", "option", "is_apart"),
+    [
+        ("kv:/data", "", True),
+        ("%p-data:/data", "SingleWriter=true", True),
+        ("kv-%i:/data", "", False),
+        ("kv:/data:ro", "", False),
+        ("/var/log/kv:/log", "", False),
+        ("kv:/data", "Data=disposable", False),
+        ("kv:/data", "MachineID=a", False),
+    ],
+)
+def test_instances_do_not_share_a_named_volume_by_chance(volume, option, is_apart):
+    text = f"[Service]\nExecStart=/usr/bin/podman run -v {volume} kv\n[X-Fleet]\n{option}\n"
+    instances = (parsed_unit(f"kv@{number}.service", text, JobState.LAUNCHED) for number in (1, 2))
+    assert Harness(machine("a")).submit(*instances) == f"kv@1:a kv@2:{'-' if is_apart else 'a'}"

@@ -47,6 +47,9 @@ class SchedulingClass:
     affinities: tuple[Affinity, ...] = ()
     pack: bool = False
     """Whether the unit prefers the most loaded machine (bin packing) to the least loaded one."""
+    needs_variables: bool = False
+    apart_from: str = ""
+    """The template whose instances would share a volume with the unit, or ""."""
     avoids_full_disks: bool = False
 
     def matches_metadata(self, metadata: Mapping[str, str]) -> bool:
@@ -142,6 +145,10 @@ class MachineRecord:
             return "cordoned"
         if machine.disk_full and scheduling_class.avoids_full_disks:
             return "with a full disk"
+        if scheduling_class.needs_variables and not machine.version:
+            return "with a release that is too old for the unit's variables"
+        if scheduling_class.apart_from in self.instances:
+            return "with an instance that uses the same volume, whose name lacks %i"
         for key, values in scheduling_class.metadata:
             if machine.metadata.get(key) not in values:
                 return f"without {key}={' or '.join(sorted(values))}"

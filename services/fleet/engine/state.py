@@ -202,6 +202,8 @@ class ClusterState:
             job.matched,
             requirements.affinities,
             requirements.pack,
+            bool(requirements.variables),
+            job.template if requirements.shares_volume else "",
         )
         job.scheduling_class = self._classes.get(parts)
         if job.scheduling_class is None:

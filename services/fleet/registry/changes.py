@@ -4,6 +4,7 @@
     units/NAME            {text, desired, restarted, finished, last_run}: a submitted unit
     placed/MACHINE/NAME   {reason, desired, hash, restarted, alone, graceful}: an assignment. Each
                           machine watches its own prefix. `inactive` tells it to release the unit
+    variables/NAME/ID     the variables of a unit's container; see `variables`
     holder/NAME           the ID of the single machine that holds (owns) the unit
     machines/MACHINE      {address, metadata, room, ...}: a live machine, attached to its lease
     changed/MACHINE       {metadata, cordoned, drain}: overrides set through the API; no lease
@@ -230,6 +231,7 @@ def join(machine: FleetMachine, lease: int) -> Change:
         "metadata": dict(machine.metadata),
         "room": encode_resources(machine.capacity),
         **_present(hostname=machine.hostname, disk_full=machine.disk_full, kept=machine.kept),
+        **_present(version=machine.version),
     }
     return Change((), ((f"machines/{machine.id}", dump(fields)),), (), lease)
 
@@ -387,6 +389,7 @@ def _decode_registration(machine_id: str, fields: dict[str, Any]) -> FleetMachin
         hostname=blank_controls(fields.get("hostname", "")),
         disk_full=bool(fields.get("disk_full")),
         kept=tuple(map(blank_controls, fields.get("kept", ()))),
+        version=version if isinstance(version := fields.get("version"), int) else 0,
     )
 
 

@@ -18,7 +18,7 @@ from dataclasses import asdict, replace
 from services.fleet.events import AssignmentsObserved, MachineSet
 from services.fleet.goals import GoalDecision
 from services.fleet.model import Drain, FleetMachine, JobState, Placement, Removal, Unit, UnitState
-from services.fleet.registry import changes, goal_keys
+from services.fleet.registry import changes, goal_keys, variables
 from services.fleet.registry.coalescer import Coalescer
 from services.fleet.registry.feed import (
     DECODE_ERRORS,
@@ -156,9 +156,12 @@ class Registry:
         await self._change(state.name, None, change)
 
     async def destroy(self, name: str) -> bool:
-        """Delete a unit, which makes the engine stop it. Return False if it does not exist."""
-        key = f"units/{name}"
-        return await self._commit(Change((Guard(key, exists=True),), (), (key,)))
+        """Delete a unit with its variables. Return False if it does not exist."""
+        key, (items, _) = f"units/{name}", await self.store.read(variables.key(name, ""))
+        destroyed = await self._commit(Change((Guard(key, exists=True),), (), (key,)))
+        if items:
+            await self.store.commit([Change(deletes=(item.key,)) for item in items])
+        return destroyed
 
     async def _change(
         self, name: str, known: Stored | None, change: Callable[[Unit], Unit]

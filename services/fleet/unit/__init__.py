@@ -11,6 +11,7 @@ The parts, from top to bottom:
     fleet_section  interpretation of the `[X-Fleet]` section: constraints, resource requests and
                    failure policy
     volumes        whether a unit writes to a volume on its machine
+    variables      a container's environment variables, which are kept out of its unit file
     timers         the job that a timer starts, and whether it makes up for a missed run
     service        what a unit's own systemd settings say about how it runs: as a job, or with
                    containers

@@ -15,7 +15,7 @@ from typing import TypeVar
 
 from services.fleet.architecture import misspelling
 from services.fleet.model import Affinity, CutOff, Data, Option, Requirements, Resources
-from services.fleet.unit import quantities, service, volumes
+from services.fleet.unit import quantities, service, variables, volumes
 from services.fleet.unit.errors import UnitError
 from services.fleet.unit.metadata import merged_pairs
 from services.fleet.unit.names import Name
@@ -143,7 +143,8 @@ def requirements(name: Name, options: Sequence[Option]) -> Requirements:
     """
     section, after = _Section(name, options), dependencies(name, options, "After")
     is_job, visible_data = service.is_job(options), volumes.data(options)
-    if not (section.used or after or is_job or visible_data):
+    variables_id = variables.id_in(options)
+    if not (section.used or after or is_job or visible_data or variables_id):
         return _NO_REQUIREMENTS
     _check_compatible(section)
     metadata: dict[str, set[str]] = {}
@@ -154,6 +155,9 @@ def requirements(name: Name, options: Sequence[Option]) -> Requirements:
     data = section.last("Data", _parse_data, None) or _implied_data(cut_off, visible_data)
     if _lacks_policy(section, options) and data is Data.LOCAL:
         cut_off = CutOff.STAY
+    # With one of these options, the author has chosen which instances meet.
+    is_pinned = not section.used.isdisjoint(("MachineID", "MachineOf")) or _is_global(section)
+    may_share = "@" in name.full and data is Data.LOCAL and not is_pinned
     return Requirements(
         machine=next(iter(section.all("MachineID")), ""),
         machine_of=section.all("MachineOf"),
@@ -172,6 +176,8 @@ def requirements(name: Name, options: Sequence[Option]) -> Requirements:
         pack=section.last("Pack", quantities.boolean, False),
         cut_off=cut_off,
         data=data,
+        shares_volume=may_share and volumes.has_common_name(options),
+        variables=variables_id,
         after=after,
         run_once=not _is_global(section) and section.last("RunOnce", quantities.boolean, is_job),
     )

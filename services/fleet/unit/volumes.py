@@ -25,6 +25,7 @@ _VOLUME = re.compile(
 )
 _MOUNT = re.compile(r"""(?<![\w-])--mount[= ]\s*([^\s;]+)""")
 _VOLUMES_FROM = re.compile(r"""(?<![\w-])--volumes-from[= ]\s*["']?([^\s;"']+)""")
+_COMMON_NAME = re.compile(r"(?:\w|%p)(?:[\w.-]|%p)*:/[^:]")
 _ENGINE = re.compile(r"\b(?:docker|podman|rkt)\b")
 _FROM_FLEETCTL = "/usr/bin/podman run --name=%N --rm --replace --sdnotify=conmon --cgroups=split "
 _FROM_GEAR = "/usr/bin/gear prepare-unit "
@@ -66,6 +67,11 @@ def data(options: Sequence[Option]) -> Data:
     if service.setting(options, "StateDirectory") or any(map(holds_data, mounted(options))):
         return Data.LOCAL
     return Data.AS_IMAGE if generated_image(options) else Data.NONE
+
+
+def has_common_name(options: Sequence[Option]) -> bool:
+    """Return whether a template writes to a volume that has one name in all instances."""
+    return any(_COMMON_NAME.match(volume) for volume in mounted(options) if holds_data(volume))
 
 
 def mounted(options: Sequence[Option]) -> Iterator[str]:

@@ -13,7 +13,6 @@ from services.lib.machine.identity import PATHS
 from tests.clusters.life import programs, rules, steps
 from tests.clusters.life.site import (
     PASSPHRASE_FILE,
-    SET_PASSPHRASE,
     Site,
     reboot,
     until,
@@ -68,8 +67,7 @@ def move_all(site: Site) -> None:
 def roll_back(site: Site) -> None:
     """The running members are restored from a backup that was saved by hand."""
     must_survive = site.acknowledged()
-    save = f"fleetctl backup save --passphrase-file {PASSPHRASE_FILE}"
-    site.admin(f"{save} {programs.BACKUP_DIRECTORY}/by-hand")
+    site.admin(f"fleetctl backup save {programs.BACKUP_DIRECTORY}/by-hand")
     site.start_unit()  # The backup lacks this unit.
     _fetch(site, "by-hand", site.members)
     site.admin(f"rm {programs.BACKUP_DIRECTORY}/by-hand")
@@ -117,8 +115,9 @@ def _resume_backups(site: Site) -> bool:
 
 def _fetch(site: Site, name: str, machines: list[System]) -> None:
     url = f"http://{site.workstation.address}:{programs.BACKUP_PORT}/{name}"
+    passphrase = site.admin('cat "${FLEETCTL_CA_FILE%/*}/passphrase"')
     for machine in machines:
-        succeed(machine, f"{SET_PASSPHRASE}; curl -fsS -o {_FILE} {url}")
+        succeed(machine, f"cat >{PASSPHRASE_FILE}; curl -fsS -o {_FILE} {url}", passphrase)
 
 
 def _restore(site: Site) -> str:

@@ -29,7 +29,7 @@ from tools.lab import Lab, System
 
 TIMEOUT_S = 300.0
 PASSPHRASE_FILE = "/root/passphrase"
-SET_PASSPHRASE = f"echo 'correct horse battery staple' >{PASSPHRASE_FILE}"
+"""Where a machine that restores a backup has a copy of the workstation's passphrase."""
 _TIMING = "  etcd2: {heartbeat-interval: 300, election-timeout: 3000}\n  fleet: {agent-ttl: 20s}\n"
 """Timing settings for the end of a cloud-config. The machines of a lab share a few CPUs."""
 _AS_ADMIN = f"cd {CREDENTIALS}; . ./env; export FLEETCTL_REQUEST_TIMEOUT=20\n"
@@ -81,7 +81,6 @@ class Site:
         self.workstation = lab.start("workstation")
         for name, text in files.items():
             succeed(self.workstation, f"mkdir -p {CREDENTIALS}; cat >{CREDENTIALS}/{name}", text)
-        succeed(self.workstation, SET_PASSPHRASE)
         self.wait(f"fleetctl list-machines --no-legend | wc -l | grep -x {members + 1}")
         _serve(self.client, "writer", programs.WRITER)
         _serve(self.workstation, "backups", programs.BACKUP_SERVER)

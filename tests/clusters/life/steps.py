@@ -6,7 +6,6 @@ from services.lib.machine.identity import PATHS, PEER_PORT
 from tests.clusters.cluster import POWER_OFF
 from tests.clusters.life import programs, rules
 from tests.clusters.life.site import (
-    PASSPHRASE_FILE,
     Site,
     await_notice,
     blocked,
@@ -201,7 +200,7 @@ def reboot_without_quorum(site: Site) -> None:
 def backup(site: Site) -> None:
     """Schedule backups to the workstation. It keeps the newest ones, which are encrypted."""
     url = f"http://{site.workstation.address}:{programs.BACKUP_PORT}/"
-    options = f"--every 1h --keep {_KEPT_BACKUPS} --passphrase-file {PASSPHRASE_FILE}"
+    options = f"--every 1h --keep {_KEPT_BACKUPS}"
     site.backed_up = site.acknowledged()
     site.admin(f"fleetctl backup schedule {options} {url}")
     fail(site.workstation, f"grep -L age-encryption {programs.BACKUP_DIRECTORY}/* | grep .")

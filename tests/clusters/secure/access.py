@@ -14,8 +14,8 @@ from services.fleet.registry.store import PREFIX
 from services.lib.machine.identity import PATHS
 from tests.clusters.secure.provisioned import CREDENTIALS, GRANTED_PREFIX, SecureCluster
 from tests.harness.measurements import Row
-from tests.harness.scenario import expect
-from tests.harness.scenario.shell import fail, retry, succeed
+from tests.harness.scenario import expect, expect_in
+from tests.harness.scenario.shell import PODMAN_SETUP, fail, retry, succeed
 
 _UNIT = "[Service]\nExecStart=/usr/bin/sleep infinity\n"
 _START = "cat >/tmp/intruder.service; fleetctl {flags} start --no-block /tmp/intruder.service"
@@ -27,6 +27,7 @@ _NO_CERTIFICATE = r"certificate required|unexpected eof|reset by peer|Broken pip
 _DENIED = r"(?i)permission denied|error: 40[13]"
 _SERIAL = f"openssl x509 -noout -serial -in {PATHS.certificate}"
 _SECRET = re.compile(r"fleet1\.\S+\.([0-9a-f]{32})|PRIVATE KEY-----(?:\\n|\s)+([\w+/=]{64})")
+_MARKER = "marked-secret"
 _WRITER = f"""
 while [ ! -e /run/stop ]; do
     {_ETCDCTL} put {GRANTED_PREFIX}$(hostname) written && fleetctl list-machines >/dev/null ||
@@ -76,6 +77,43 @@ def worker(cluster: SecureCluster) -> None:
         fail(machine, f"{_ETCDCTL} put {key} '{{}}'", reason=_DENIED)
     fail(machine, f"{_ETCDCTL} get --prefix {PREFIX}cluster/", reason=_DENIED)
     fail(machine, _START.format(flags=""), _UNIT, reason="member")
+
+
+def variables(cluster: SecureCluster) -> None:
+    """The values of `fleetctl run -e` reach their container, on each machine, and nobody else."""
+    for machine in cluster.machines:
+        succeed(machine, f"{PODMAN_SETUP}tar -C / -c bin lib lib64 | podman import - localhost/app")
+    values = {"ONE": f" {_MARKER} '\"%n $A\\", "TWO": f'{_MARKER}\n"\\ $A `b`\n#c'}
+    flags = " ".join(f"-e {shlex.quote(f'{name}={value}')}" for name, value in values.items())
+    program = "sh -c 'trap exit TERM; /bin/sleep 9000 & wait'"
+    cluster.admin(
+        f"fleetctl run --image localhost/app -v /usr:/usr:ro --metadata role=web {flags}"
+        f" -- /bin/{program}"
+    )
+    first = cluster.host_of("app.service")
+    cluster.admin(f"fleetctl drain {first.address}; fleetctl uncordon {first.address}")
+    host = cluster.host_of("app.service")
+    seen = succeed(host, """podman exec app /bin/sh -c 'printf "<%s>" "$ONE" "$TWO"'""")
+    expect(seen == "<{ONE}><{TWO}>".format(**values), f"the container has {seen}")
+
+    cluster.admin("fleetctl user add guest --role viewer --output /root/guest")
+    shown = cluster.admin(". /root/guest/env; fleetctl cat app; fleetctl list-unit-files --json")
+    path = f"fleet/v1/units/app.service/variables/{re.findall('%n/([0-9a-f]+)', shown)[0]}"
+    url = f"https://{cluster.members[0].address}:49153/{path}"
+    viewer = '--cacert ca.crt --cert "$FLEETCTL_CERT_FILE" --key "$FLEETCTL_KEY_FILE"'
+    expect_in("403", cluster.admin_fails(f". /root/guest/env; {_CURL} {viewer} {url}"))
+    fail(first, f"{_CURL} {_MACHINE_TLS} {url}", reason=_DENIED)
+    fail(first, f"{_ETCDCTL} get --prefix {PREFIX}variables/", reason=_DENIED)
+    fail(host, f"{_CURL} --unix-socket /run/fleet.sock http://fleet/{path}", reason=_DENIED)
+    search = f"grep -rs -D skip {_MARKER} /run/fleet /run/systemd/system || true"
+    shown += succeed(first, search) + succeed(host, f"runuser -u core -- {search}")
+    shown += succeed(host, "cat /proc/[0-9]*/cmdline; systemctl show app; journalctl -a")
+    expect(_MARKER not in shown, "a value is visible")
+
+    cluster.admin("fleetctl destroy app")
+    retry(host, "test ! -e /run/fleet/variables/app.service")
+    left = cluster.admin(f"{_ETCDCTL} get --prefix --keys-only {PREFIX}variables/")
+    expect(not left.strip(), f"etcd still has {left}")
 
 
 def revoked_token(cluster: SecureCluster) -> str:

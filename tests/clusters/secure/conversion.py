@@ -54,6 +54,7 @@ while [ ! -e /run/stop-writer ]; do
   sleep 0.3
 done
 """
+_GROUP_CONFIG = b"#cloud-config\nwrite_files: [{path: /etc/db.env, content: secret}]\n"
 _INVOCATIONS = "systemctl show --property=Id,InvocationID,ActiveState 'steady@*'"
 
 
@@ -75,6 +76,11 @@ def _secure(lab: Lab, directory: Path, log: Callable[[str], object], heartbeat_m
     cluster.wait_for_fleet(systems)
     _deliver_credentials(directory, systems[:_MEMBERS], first)
     _start_workload(systems)
+    worker.run("mkdir -p /etc/fleet; echo metadata=role=db >>/etc/fleet/fleet.conf")
+    worker.run("systemctl reload fleet")
+    retry(first, "fleetctl list-machines | grep role=db")
+    first.run("cat >/run/db.yaml; fleetctl config set role=db /run/db.yaml", stdin=_GROUP_CONFIG)
+    retry(worker, "test -e /etc/db.env")
     before = [output(system, _INVOCATIONS) for system in systems]
     expect(all("is open" in _login_message(system) for system in systems), "no login warning")
 
@@ -151,6 +157,8 @@ def _check_secured(systems: Sequence[System]) -> None:
     denied = output(worker, "! etcdctl put /other/key changed 2>&1")
     expect_in("permission denied", denied)
     cluster.wait_for_fleet(systems)
+    expect_in("Claims are denied", output(systems[0], "fleetctl config claims"))
+    retry(worker, "test -e /etc/db.env")
 
 
 def _login_message(system: System) -> str:

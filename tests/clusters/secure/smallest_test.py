@@ -16,6 +16,7 @@ def test_secure_cluster(way: Backend) -> None:
         access.worker(cluster)
         token = access.revoked_token(cluster)
         network.containers(cluster)
+        access.variables(cluster)
         network.group_config(cluster)
         access.logs(cluster, token)
         access.eviction(cluster)

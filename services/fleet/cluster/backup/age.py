@@ -64,7 +64,9 @@ def decrypt(file: IO[bytes], passphrase: str) -> Iterator[bytes]:
     try:
         file_key = wrapper.decrypt(bytes(12), _decode(wrapped), None)
     except InvalidTag:
-        raise DecryptionError("the passphrase is wrong") from None
+        raise DecryptionError(
+            "the passphrase is wrong", "name its file with --passphrase-file"
+        ) from None
     if not hmac.compare_digest(_mac(file_key, MAGIC + authenticated), _decode(mac)):
         raise DecryptionError("its header is damaged")
     cipher = ChaCha20Poly1305(_derive(file_key, file.read(_NONCE), b"payload"))

@@ -49,8 +49,8 @@ def status(cluster):
 
 def test_save_and_verify(backed_up, tmp_path):
     file, passphrase = tmp_path / "prod.backup", tmp_path / "passphrase"
-    code, _, error = backed_up.attempt("backup", "save", str(file))
-    assert (code, file.stat().st_mode & 0o777) == (0, 0o600) and "NOT encrypted" in error
+    code, _, error = backed_up.attempt("backup", "save", "--no-encryption", str(file))
+    assert (code, error, file.stat().st_mode & 0o777) == (0, "", 0o600)
     with file.open("rb") as opened:
         manifest, _ = archive.read(opened, "", str)
     assert manifest.seed.authority == backed_up.paths.authority.read_text()
@@ -61,10 +61,33 @@ def test_save_and_verify(backed_up, tmp_path):
     assert "intact, and encrypted" in shown and status(backed_up)["lastGood"]["encrypted"]
 
 
+def test_backups_have_the_passphrase_of_the_credentials(backed_up, tmp_path):
+    file, alice = tmp_path / "prod.backup", tmp_path / "alice"
+    backed_up.fleetctl("backup", "save", str(file))
+    with file.open("rb") as opened:
+        assert archive.read(opened, "", (backed_up.admin / "passphrase").read_text().strip)[1]
+    assert "intact, and encrypted" in backed_up.fleetctl("backup", "verify", str(file))
+    backed_up.fleetctl("user", "add", "alice", "--role=admin", f"--output={alice}")
+    for command in ("save", "schedule"):
+        code, _, error = backed_up.attempt("backup", command, f"{tmp_path}/new", credentials=alice)
+        assert code == 1 and "no passphrase" in error and not (tmp_path / "new").exists()
+    (alice / "passphrase").write_text("another")
+    code, _, error = backed_up.attempt("backup", "drill", str(file), credentials=alice)
+    assert code == 1 and "the passphrase is wrong" in error
+
+
+@pytest.mark.parametrize("fields", [{}, {"passphrase": "p"}, {"no_encryption": True}])
+def test_a_schedule_that_is_unencrypted_by_default_gives_a_warning(fields):
+    good = stored.Attempt(time=1.0, ca="ca")
+    report = stored.Report(stored.Schedule("/mnt", **fields), good, good, good)
+    problem = stored.problem(report, "ca", 2.0)
+    assert problem is None if fields else "not encrypted" in problem.message and not problem.failing
+
+
 def test_a_worker_gets_no_backup(backed_up, tmp_path):
     worker, file = backed_up.join(backed_up.token()), tmp_path / "stolen"
     code, _, error = backed_up.attempt(
-        "backup", "save", str(file), credentials=worker.paths.directory
+        "backup", "save", "--no-encryption", str(file), credentials=worker.paths.directory
     )
     assert (code, list(tmp_path.iterdir())) == (1, []) and "worker may not" in error
 

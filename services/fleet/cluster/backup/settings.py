@@ -55,7 +55,7 @@ def check(schedule: Schedule) -> None:
     if server.startswith("http:") and not schedule.passphrase:
         raise ScheduleError(
             "the key of the cluster's CA would cross the network unencrypted",
-            "use https://, or pass --passphrase-file",
+            "use https://, or encrypt the backups",
         )
 
 

@@ -64,6 +64,8 @@ class Schedule(Record):
 
     If so, a backup fails while that is not mounted, instead of going to the member's own disk.
     """
+    no_encryption: bool = False
+    """Whether the owner has asked for that. In older releases, it was the default."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -212,6 +214,10 @@ def problem(report: Report, issuer: str, now: float, is_full: bool = False) -> P
     if good is None:
         hint = save if schedule else f"{save}, or `fleetctl backup schedule DESTINATION`"
         return Problem("the cluster has no backup", hint, failing=False)
+    if schedule and not (schedule.passphrase or schedule.no_encryption):
+        message = "the scheduled backups have the CA's key, and are not encrypted"
+        hint = "run `fleetctl backup schedule` again, with a passphrase or with --no-encryption"
+        return Problem(message, hint, failing=False)
     if good.ca != issuer:
         return Problem("the last backup is from before the CA was rotated", save, failing=False)
     if good.time > now + MAX_SKEW_S:

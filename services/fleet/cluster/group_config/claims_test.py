@@ -55,3 +55,39 @@ def test_denied_claims_leave_a_worker_the_groups_of_its_token_and_the_administra
         await change(registry, allowed=False)
 
     tasks.run(scenario())
+
+
+def test_an_upgraded_cluster_denies_claims_and_every_worker_keeps_its_groups():
+    async def scenario():
+        registry = await cluster()
+        await claims.deny_by_default(registry)
+        assert (await store.read(registry)).binds_groups
+        assert await groups_of(registry, "plain") == ["all", "role=db", "zone=a"]
+        assert await groups_of(registry, "web") == ["all", "role=web"]
+        status = keys.encode_status(Status(metadata={"role": "web"}))
+        await registry.commit([Change(puts=((keys.STATUSES + "plain", status),))])
+        await claims.deny_by_default(registry)
+        assert await groups_of(registry, "plain") == ["all", "role=db", "zone=a"]
+
+    tasks.run(scenario())
+
+
+def test_a_limited_worker_keeps_a_config_that_it_has_claimed():
+    async def scenario():
+        registry = await cluster()
+        await store.set_configs(registry, {"role=web,zone=a": b"secret"}, "", 2.0)
+        await claims.deny_by_default(registry)
+        assert "role=web,zone=a" in await groups_of(registry, "web")
+        assert "role=db" not in await groups_of(registry, "web")
+
+    tasks.run(scenario())
+
+
+def test_claims_that_an_administrator_has_allowed_stay_allowed():
+    async def scenario():
+        registry = await cluster()
+        await change(registry, allowed=True)
+        await claims.deny_by_default(registry)
+        assert not (await store.read(registry)).binds_groups
+
+    tasks.run(scenario())

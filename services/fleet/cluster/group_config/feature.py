@@ -42,6 +42,12 @@ class Configs:
     async def _lead(self, guard: Guard) -> None:
         from services.fleet.cluster.group_config.leader import Leader
 
+        if self._host.identity:
+            from services.fleet.cluster.ca.bootstrap import SECURING
+            from services.fleet.cluster.group_config import claims
+
+            if not SECURING.exists():  # `fleetctl secure` does this once all workers have joined.
+                await claims.deny_by_default(self._host.registry.store, guard)
         await Leader(self._host.registry.store, self._host.machine_id, guard).run()
 
 

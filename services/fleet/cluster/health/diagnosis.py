@@ -295,13 +295,12 @@ def of_states(units: Iterable[Json], states: Iterable[Json], now: float) -> Iter
         yield Problem("failed-units", message, hint, "critical")
 
 
-def unpinned_data(names: Sequence[str]) -> Problem:
+def unpinned_data(names: Sequence[str], older: Sequence[str]) -> Problem:
     message = (
-        "only a scheduler of this release keeps these units with their volumes, because their files"
-        f" do not ask for it: {_some(names)}"
+        f"the older release on {_some(older)} would move these units away from their volumes if it"
+        f" ran the scheduler: {_some(names)}"
     )
-    hint = "add SingleWriter=true or Data= under [X-Fleet], with `fleetctl start --replace`"
-    return Problem("unpinned-data", message, hint)
+    return Problem("unpinned-data", message, "update those machines")
 
 
 def of_enrolled(rows: Iterable[Json]) -> Iterator[Problem]:

@@ -16,6 +16,7 @@ from services.etcd.client.gateway import GatewayClient
 from services.fleet.cluster.ca import grants, permissions, records
 from services.fleet.cluster.ca.etcd_auth import EtcdAuth
 from services.fleet.cluster.ca.member import WORKER_ROLE
+from services.fleet.cluster.group_config import claims
 from services.fleet.cluster.secure.facts import ClusterFacts
 from services.fleet.registry import Change, changes, migration
 from services.fleet.registry.gateway import GatewayStore
@@ -97,6 +98,7 @@ class EtcdSteps:
         await self._store.commit([Change(deletes=(records.TOKENS + token_id,))])
 
     async def enable_auth(self) -> None:
+        await claims.deny_by_default(self._store)
         await self._auth.enable()
 
     async def _has_auth(self) -> bool | None:

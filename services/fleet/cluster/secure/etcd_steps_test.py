@@ -102,6 +102,8 @@ def test_the_login_message_follows_etcd(tmp_path):
         await etcd.call("auth/user/add", {"name": "root", "password": "secret"})
         await EtcdAuth(etcd).ensure_root()
         await EtcdSteps(etcd, PREFIX).enable_auth()
+        with closing(GatewayClient(replace(config, username="root", password="secret"))) as root:
+            assert await GatewayStore(root).get([records.BOUND_GROUPS]), "claims are allowed"
         await replace(notice, config=replace(config, username="root", password="secret")).run()
         assert not notice.notice.exists()
         assert (await EtcdSteps(etcd, PREFIX).describe())["has_auth"]

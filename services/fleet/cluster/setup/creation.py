@@ -198,6 +198,7 @@ def render(plan: Plan, authority: ClusterCa, now: float) -> tuple[dict[str, str]
         CA_FILE: authority.certificate,
         CERTIFICATE_FILE: certificate,
         KEY_FILE: key,
+        env_file.PASSPHRASE_FILE: env_file.new_passphrase(),
         ENV_FILE: env_file.render(
             plan.name, plan.directory, authority.fingerprint, plan.members, plan.discovery
         ),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import secrets
 import shlex
 from collections.abc import Sequence
 from pathlib import Path
@@ -14,6 +15,8 @@ from services.lib.machine.identity import API_PORT, CLIENT_PORT, PEER_PORT
 from services.lib.text import textfile
 
 CA_FILE, CERTIFICATE_FILE, KEY_FILE, ENV_FILE = "ca.crt", "admin.crt", "admin.key", "env"
+PASSPHRASE_FILE = "passphrase"
+"""The passphrase of the cluster's backups. fleetctl looks for it beside the certificate."""
 
 _ENV = """\
 # Source this file to use fleetctl and etcdctl with the cluster {name}.
@@ -90,6 +93,11 @@ def render(
         ca=CA_FILE,
         person=person,
     )
+
+
+def new_passphrase() -> str:
+    """Return the contents for `PASSPHRASE_FILE`."""
+    return secrets.token_urlsafe(24) + "\n"
 
 
 def set_members(path: Path, members: Sequence[str]) -> None:
