@@ -36,6 +36,7 @@ IMAGE_SERVICES = (
     "services/health",
     "services/health/workloads",
     "services/installer",
+    "services/package_files",
     "services/selinux",
     "services/update/agent",
     "services/update/ctl",

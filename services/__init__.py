@@ -11,6 +11,7 @@ The parts, from top to bottom:
     fleet          the cluster scheduler for systemd units, and the features that its daemon hosts
     etcd           the etcd server, client and tools
     etcmerge       the merge of a release's /etc with the administrator's changes
+    package_files  the files of a brand's packages in /opt and other writable places
     selinux        the explanation of SELinux denials
     update_server  the server that rolls releases out to groups of machines
     lib            the shared library

@@ -8,7 +8,10 @@ python_tests(
     batch_compatibility_tag="unit",
 )
 
-lab_tests(name="labs", sources=["etc_test.py", "reboots_test.py", "update_settings_test.py"])
+lab_tests(
+    name="labs",
+    sources=["etc_test.py", "package_files_test.py", "reboots_test.py", "update_settings_test.py"],
+)
 
 machine_tests(
     name="machines",

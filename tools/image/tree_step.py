@@ -126,10 +126,7 @@ def build(step: guest.Step) -> None:
     units.enable(tree, units.SYSTEM)
     units.enable(tree, units.USER)
     if packages or state:
-        # Add the copies of the files for STATE, and the tmpfiles.d file that puts them there. The
-        # programs among them that come from `origins` stay in the image, and STATE gets links.
-        origins = ("brand", *(packages.report.packages if packages else ()))
-        apply.overlay(tree, list(state_files.nodes(state.values(), tree, origins)))
+        apply.overlay(tree, list(state_files.nodes(state.values(), tree)))
     if packages:
         # install.lock records the privileged files of the brand's packages, and the IDs of their
         # users and groups.

@@ -88,6 +88,7 @@ HOST = "/run/host"
 INIT_SCRIPT = """
 mkdir -p /state/var /state/etc/upper /state/etc/work
 mount -aT /usr/lib/strake/preinit.state
+[ ! -x /usr/lib/strake/mount-packages ] || /usr/lib/strake/mount-packages
 [ ! -x /usr/lib/strake/merge-etc ] || /usr/lib/strake/merge-etc
 exec /usr/lib/systemd/systemd
 """

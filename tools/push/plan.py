@@ -46,7 +46,7 @@ _NEEDS_BUILD_OR_BOOT = re.compile(
     r"(?!usr/|etc/).*"
     r"|usr/lib/(selinux|sysusers\.d|modules|firmware|strake/python)/.*"
     r"|usr/lib/(python3[^/]*/.*\.py|os-release|([^/]+-linux-gnu/)?[^/]+\.so[^/]*)"
-    r"|usr/lib/strake/(preinit.*|boot-count|crypt-state|erase|give-up|label-state|merge-etc|mount-var)"
+    r"|usr/lib/strake/(preinit.*|boot-count|crypt-state|erase|give-up|label-state|merge-etc|mount-.*)"
     r"|usr/share/(ca-certificates|coreos)/.*|usr/lib/strake/trust/.*"
     r"|etc/(fstab|crypttab|passwd|group|g?shadow|ld\.so\..*|ca-certificates\.conf|selinux/.*)"
     r"|etc/(issue|issue\.net|motd)"

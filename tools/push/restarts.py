@@ -39,8 +39,8 @@ _OWN_DIRECTORY = re.compile(
     r"(?:etc|usr/(?:lib|libexec|share))/(?!(?:strake|systemd|containers|udev|[^/]*\.d)/)([^/]+)/"
 )
 """The directory of a single program, such as usr/lib/acme/. Shared directories are excluded."""
-_SETTINGS = re.compile(r"etc/(?P<program>[^/.]+)(/.+|\.[^/]+)")
-"""A program's settings, such as etc/nginx/nginx.conf or etc/rsyslog.conf."""
+_SETTINGS = re.compile(r"etc/(?P<program>[^/.]+)[/.].+")
+"""A program's settings, such as etc/nginx/nginx.conf, etc/rsyslog.conf or etc/dnsmasq.d/a."""
 _READERS = {
     "*/systemd/journald.conf*": "systemd-journald.service",
     "*/systemd/logind.conf*": "systemd-logind.service",

@@ -82,7 +82,7 @@ def perform_reboot(
         warned = _give_notice(config, version, sleep)
         _check_again(config, version)
         workloads.finish_recording()
-        # fleet's running jobs get at most half of the time that is left before the hooks must begin.
+        # fleet's running jobs get at most half of the time left before the hooks must begin.
         prepared.drain(min(DRAIN_TIMEOUT_S, _spare_time(config).total_seconds() / 2))
         _check_again(config, version)
         hooks.drain(hooks.DRAIN)

@@ -84,15 +84,14 @@ def test_state_becomes_lines_that_change_nothing_that_exists():
         symlink("usr/local/bin/db", "/opt/db/run", installed.SCRIPTS),
     )
     installed.add_files(tree, layer, ())
-    for node in state_files.nodes(layer.state.values(), tree, layer.report.packages):
+    for node in state_files.nodes(layer.state.values(), tree):
         add_node(tree, node)
     assert content(tree, state_files.TMPFILES).decode().splitlines()[1:] == [
         "d /var/lib/db :0750 :db :db -",
         r"C /var/lib/db/my\x20seed%% :0600 :db :adm - /usr/share/factory/var/lib/db/my\x20seed%%",
-        "L /var/local/bin/db - - - - /opt/db/run",
         "f /var/log/db/log :0644 :root :root -",
-        "L /var/opt/db/run - - - - /usr/share/factory/var/opt/db/run",
     ]
+    assert content(tree, state_files.FOLLOWING) == b'["/var/local/bin", "/var/opt/db"]'
     assert tree["usr/share/factory/var/opt/db/run"].mode == 0o755
     assert not [path for path in tree if path.startswith(("var/", "opt/", "usr/local/"))]
 

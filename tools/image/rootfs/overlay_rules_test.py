@@ -55,7 +55,7 @@ def test_a_private_file_on_state_is_private_in_the_image_too():
     nodes = [directory("var/a", "brand"), own("var/a/b"), own("var/key")]
     state = overlays.state([overlay_rules.with_access(node, rules) for node in nodes], {})
     tree = {}
-    apply.overlay(tree, list(state_files.nodes(state.values(), tree, ["brand"])))
+    apply.overlay(tree, list(state_files.nodes(state.values(), tree)))
     assert tree["usr/share/factory/var/a"].mode == 0o700
     assert tree["usr/share/factory/var/key"].mode == 0o600
     assert b"d /var/a :0700 :999 :999 -" in content(tree, state_files.TMPFILES)

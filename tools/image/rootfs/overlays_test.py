@@ -58,11 +58,9 @@ def test_files_on_state_reach_the_machine(tmp_path):
         "var/www/index.html": file("var/www/index.html", b"theirs", "apache2"),
     }
     state = overlays.state(nodes, packaged)
-    apply.overlay(tree, list(state_files.nodes(state.values(), tree, ["brand"])))
+    apply.overlay(tree, list(state_files.nodes(state.values(), tree)))
     assert {
-        "L /var/opt/a - - - - /usr/share/factory/var/opt/a",
         "C /var/root/b :0644 :root :root - /usr/share/factory/var/root/b",
-        "L /var/local/c - - - - /usr/share/factory/var/local/c",
         "d /var/spool :0730 :root :crontab -",
         "C /var/spool/d :0644 :root :root - /usr/share/factory/var/spool/d",
     } <= set(content(tree, state_files.TMPFILES).decode().splitlines())

@@ -1,35 +1,29 @@
 """What packages and a brand's overlay put into /var, /opt, /srv, /home and /usr/local.
 
 These places are on the STATE partition, which is empty at the first boot and which no update
-changes. So their contents go into /usr/share/factory, and tmpfiles.d(5) creates them at each boot:
+changes. So their contents go into /usr/share/factory.
 
-    a directory                            is created if it is missing
-    a program or web page                  becomes a link into the image, and so follows updates
-    any other file                         is copied if it is missing, and is then the machine's
-
-For example, /opt/acme/bin/agent becomes a link to /usr/share/factory/var/opt/acme/bin/agent, and
-/var/lib/acme/initial.db becomes a copy. A path that exists on the machine is never changed, not
-even its owner or mode.
-
-The content of a file is not examined. It counts as a program or web page if all of this is true:
-
-- It is in /opt, /srv, /usr/local or /var/www, and belongs to root.
-- A package or the brand's overlay ships it. A file that an install script has made does not count.
+- What is in /opt, /srv, /usr/local and /var/www follows the release. See `services.package_files`.
+- tmpfiles.d(5) creates the rest at each boot if it is missing, and it is then the machine's. So it
+  is with a directory in those four places that has no file of the image.
 """
 
 from __future__ import annotations
 
+import json
+import re
 import shlex
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 
 from tools.image.tree.nodes import Kind, Node, content, file
 
 FACTORY = "usr/share/factory"
+FOLLOWING = "usr/lib/strake/package-files.json"
 TMPFILES = "usr/lib/tmpfiles.d/zz-packages.conf"
 
 _LINKED = {"home": "var/home", "opt": "var/opt", "srv": "var/srv", "usr/local": "var/local"}
-_FOR_PROGRAMS = ("var/local/", "var/opt/", "var/srv/", "var/www/")
+_FOLLOWING = re.compile(r"var/(local|opt|srv|www)/[^/]+")
 _CREATING_TYPES = "CDFLQdfpqv"
 """The types of tmpfiles.d lines that create their path."""
 
@@ -42,21 +36,19 @@ def on_state(path: str) -> str:
     return ""
 
 
-def nodes(
-    state: Iterable[Node], tree: Mapping[str, Node], packages: Collection[str]
-) -> Iterator[Node]:
-    """Yield the files for /usr/share/factory, and the tmpfiles.d file that puts them on STATE.
+def nodes(state: Iterable[Node], tree: Mapping[str, Node]) -> Iterator[Node]:
+    """Yield the files for /usr/share/factory, and the two lists that put them on STATE.
 
-    A path is left out if another tmpfiles.d file of `tree` already creates it.
-
-    Args:
-        state: the nodes that belong on STATE.
-        packages: the origins whose programs become links: package names, and `brand`.
+    A path gets no line if another tmpfiles.d file of `tree` already creates it.
     """
     declared, lines = _declared(tree), []
     places = {on_state(node.path): node for node in state}
-    files = [path for path, node in places.items() if node.blob]
+    files = [path for path, node in places.items() if node.kind is not Kind.DIRECTORY]
+    following = {found[0] for path in files if (found := _FOLLOWING.match(path))}
     for path, node in sorted(places.items()):
+        if (found := _FOLLOWING.match(path)) and found[0] in following:
+            yield replace(node, path=f"{FACTORY}/{path}")
+            continue
         # If other users cannot enter a directory on STATE, they must not read the copies of its
         # files in the image either. So its counterpart in the image gets the same owner and mode.
         is_private = node.kind is Kind.DIRECTORY and not node.mode & 0o001
@@ -71,21 +63,18 @@ def nodes(
         if node.kind is Kind.DIRECTORY:
             lines.append(f"d {name} :{node.mode:04o} :{user} :{group} -")
             continue
-        is_program = path.startswith(_FOR_PROGRAMS) and node.origin in packages and user == "root"
-        has_content = node.blob is not None and node.blob.size > 0
-        # An empty file that is no program needs no copy in the image: an `f` line creates it.
-        if is_program or has_content:
-            yield replace(node, path=f"{FACTORY}/{path}")
         if node.kind is Kind.SYMLINK:
             lines.append(f"L {name} - - - - {_escaped(node.target)}")
-        elif is_program:
-            lines.append(f"L {name} - - - - {source}")
-        elif has_content:
+        elif node.blob is not None and node.blob.size > 0:
+            yield replace(node, path=f"{FACTORY}/{path}")
             lines.append(f"C {name} :{node.mode:04o} :{user} :{group} - {source}")
         else:
             lines.append(f"f {name} :{node.mode:04o} :{user} :{group} -")
     text = "".join(f"{line}\n" for line in ("# The files that packages need on STATE.", *lines))
     yield file(TMPFILES, text.encode(), "tmpfiles.d")
+    if following:
+        listed = json.dumps([f"/{path}" for path in sorted(following)])
+        yield file(FOLLOWING, listed.encode(), "tmpfiles.d")
 
 
 def _declared(tree: Mapping[str, Node]) -> set[str]:

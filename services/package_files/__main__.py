@@ -1,0 +1,66 @@
+"""Provide the packages' files. A boot runs this before systemd, and again after the local disks."""
+
+from __future__ import annotations
+
+import json
+import sys
+import tarfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from services.package_files.leftovers import Cleanup, Shipped
+from services.package_files.mounts import Mounts
+
+_IMAGE = Path("/usr/share/factory")
+_LIST = Path("/usr/lib/strake/package-files.json")
+_STATE = Path("/var/lib/strake/packages")
+_LAST_ETC = Path("/var/lib/strake/etc/base.tar")
+_PLACES = tuple(Path("/var", name) for name in ("local", "opt", "srv", "www"))
+
+
+def main() -> int:
+    """Return the exit status. A failure in one directory does not keep the others from the boot."""
+    failures: list[OSError] = []
+
+    @contextmanager
+    def going_on() -> Iterator[None]:
+        try:
+            yield
+        except OSError as error:
+            failures.append(error)
+            print(f"cannot provide all files of packages: {error}", file=sys.stderr)
+
+    wanted = [Path(path) for path in json.loads(_LIST.read_bytes())] if _LIST.exists() else []
+    shipped, mounts = Shipped.load(_STATE / "shipped.json"), Mounts()
+    if not shipped.times and _LAST_ETC.exists():
+        with tarfile.open(_LAST_ETC) as archive:
+            shipped.times.update(int(member.mtime) * 10**9 for member in archive)
+    for path in wanted:
+        shipped.add(_IMAGE, path)
+    with going_on():
+        _STATE.mkdir(mode=0o700, parents=True, exist_ok=True)
+    disks = [path for path in mounts.others if str(path) in shipped.paths]
+    for top in (path for path in (*_PLACES, *disks) if _is_stored(path, mounts)):
+        key = f"disk on {top}" if top.is_mount() else str(top)
+        cleanup = Cleanup(
+            _IMAGE, shipped, _STATE / "removed", mounts.is_overlay, key not in shipped.searched
+        )
+        with going_on():
+            cleanup.run(top)
+            shipped.searched.add(key)
+    with going_on():
+        shipped.save(_STATE / "shipped.json")
+    for path in wanted:
+        with going_on():
+            mounts.provide(_IMAGE, path)
+    return bool(failures)
+
+
+def _is_stored(path: Path, mounts: Mounts) -> bool:
+    is_in_a_place = any(map(path.is_relative_to, _PLACES))
+    return is_in_a_place and path.is_dir() and not mounts.is_overlay(path)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,88 @@
+"""Make the image's files appear at their paths on the machine."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+from pathlib import Path
+
+from services.lib import proc
+from services.package_files.leftovers import in_image, is_directory
+
+_SOURCE = "packages"
+_OPTIONS = "index=off,metacopy=off,redirect_dir=off"
+
+
+class Mounts:
+    """The machine's mounts, as they were when this was created."""
+
+    def __init__(self) -> None:
+        rows = [line.split() for line in Path("/proc/self/mountinfo").read_bytes().splitlines()]
+        own = [row for row in rows if row[-2] == _SOURCE.encode()]
+        self._own = {os.makedev(*map(int, row[2].split(b":"))) for row in own}
+        self.others = sorted({_unescaped(row[4]) for row in rows if row not in own})
+
+    def is_overlay(self, directory: Path) -> bool:
+        """Return whether a directory is in one of the packages' overlays."""
+        return directory.is_dir() and directory.stat().st_dev in self._own
+
+    def provide(self, image: Path, path: Path) -> None:
+        """Provide a file or a directory of the image. Raises OSError."""
+        source = in_image(image, path)
+        if source.is_symlink() or not source.is_dir():
+            if not os.path.lexists(path):
+                _link_or_copy(source, path)
+            return
+        if not os.path.lexists(path):
+            path.mkdir(parents=True)
+            _copy_access(source, path)
+        if not is_directory(path):
+            return
+        # An overlay would hide the owner's disks below it, and cannot be at the top of one.
+        real = path.resolve()
+        has_disks = any(mount.is_relative_to(real) for mount in self.others)
+        if has_disks or not (self.is_overlay(path) or _mount(source, real)):
+            for name in os.listdir(source):
+                self.provide(image, path / name)
+
+
+def _mount(source: Path, path: Path) -> bool:
+    """Mount an overlay, and return whether the file system allows that."""
+    work = path.with_name(".overlays") / path.name
+    work.parent.mkdir(mode=0o700, exist_ok=True)
+    work.mkdir(exist_ok=True)
+    # A descriptor's path needs no escapes.
+    handles = [os.open(each, os.O_PATH) for each in (source, path, work)]
+    lower, upper, scratch = (f"/proc/{os.getpid()}/fd/{handle}" for handle in handles)
+    options = f"lowerdir={lower},upperdir={upper},workdir={scratch},{_OPTIONS}"
+    done = proc.run(["mount", "-t", "overlay", "-o", options, _SOURCE, path], check=False)
+    for handle in handles:
+        os.close(handle)
+    return done.returncode == 0
+
+
+def _link_or_copy(source: Path, path: Path) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    if source.is_symlink():
+        path.symlink_to(source.readlink())
+    elif (info := source.stat()).st_uid == 0:
+        path.symlink_to(source)
+    else:
+        part = path.with_name(f".{path.name}.part")
+        part.unlink(missing_ok=True)
+        part.touch(mode=0o600, exist_ok=False)
+        shutil.copyfile(source, part)
+        _copy_access(source, part)
+        os.utime(part, ns=(info.st_atime_ns, info.st_mtime_ns))
+        part.rename(path)
+
+
+def _copy_access(source: Path, path: Path) -> None:
+    info = source.stat()
+    os.chown(path, info.st_uid, info.st_gid)
+    path.chmod(info.st_mode)
+
+
+def _unescaped(field: bytes) -> Path:
+    return Path(os.fsdecode(re.sub(rb"\\([0-7]{3})", lambda m: bytes([int(m[1], 8)]), field)))
