@@ -36,7 +36,9 @@ def install_step(architecture=None):
         debian_packages(name=f"{prefix}emulator", lock="packages.lock", set="brand-emulator")
         debs.append(f":{prefix}emulator")
     else:  # All architectures share this target, so it is defined only once.
-        optional_files(name="package-files", sources=["install.lock", "packages/*.deb"])
+        optional_files(
+            name="package-files", sources=["install.lock", "packages/*.deb", "packages/debconf.txt"]
+        )
     strake_step(
         name=f"{prefix}script-inputs",
         program="tools.install.select_step",
@@ -225,9 +227,7 @@ def metal_steps(
         step(name, "tools.formats.step", inputs + extra_inputs, outputs, "formats", format=name)
 
 
-def architecture_steps(
-    architecture, brand, *, packages=False, extensions=(), without=()
-):
+def architecture_steps(architecture, brand, *, packages=False, extensions=(), without=()):
     """Define all targets of an architecture besides x86-64, such as `arm64` and `arm64-docker`.
 
     `packages` says that the brand adds Debian packages. `extensions` names the brand's own system

@@ -66,6 +66,9 @@ _MATCHES = (
     *("_TRANSPORT=kernel", "+", "_PID=1", "+", "_SYSTEMD_SLICE=system.slice"),
     *("_SYSTEMD_SLICE=update.slice", r"_SYSTEMD_SLICE=system-systemd\x2dcryptsetup.slice"),
 )
+_VENDOR_SERVICES = Path("/usr/lib/strake/brand-services")
+_VENDOR_PROGRAMS = Path("/usr/lib/strake/support.d")
+_MAX_VENDOR_ENTRIES = 1000
 _MAX_ENTRIES = 10_000
 _TIMEOUT_S = 120
 _README = """\
@@ -135,6 +138,19 @@ def _collect() -> Iterator[tuple[str, str]]:
         options = (f"--boot={boot}", f"--lines={_MAX_ENTRIES}", f"--output-fields={_FIELDS}")
         text = _output(file, ["journalctl", "--output=json", *options, *_MATCHES])
         yield file, "".join(journal_lines(text.split("\n"))) or "No entries.\n"
+    yield from vendor_parts(_VENDOR_SERVICES, _VENDOR_PROGRAMS)
+
+
+def vendor_parts(services: Path, programs: Path) -> Iterator[tuple[str, str]]:
+    """Yield the logs of the services that the brand has added, and the output of its programs."""
+    for unit in services.read_text().split() if services.exists() else ():
+        options = (f"--unit={unit.replace('@.', '@*.')}", f"--lines={_MAX_VENDOR_ENTRIES}")
+        # systemd's messages about a unit may quote it. The main journal has them without that.
+        argv = ["journalctl", "--quiet", "--output=short-iso", "--exclude-identifier=systemd"]
+        if text := _output(f"vendor/{unit}.txt", [*argv, *options]):
+            yield f"vendor/{unit}.txt", text
+    for program in sorted(programs.glob("*")):
+        yield f"vendor/{program.name}.txt", _output(f"vendor/{program.name}.txt", [str(program)])
 
 
 def _output(file: str, argv: Sequence[str]) -> str:

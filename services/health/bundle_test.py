@@ -116,3 +116,17 @@ def test_the_cause_of_a_failure_stays(source, message):
 def test_the_values_of_the_running_kernels_arguments_are_hidden():
     text = "==> /proc/cmdline <==\nro join=hush\n\nID=a\n"
     assert secrets.redact(text) == text.replace("hush", "***")
+
+
+def test_a_vendors_services_and_programs_are_collected(tmp_path, monkeypatch):
+    (tmp_path / "services").write_text("gate@.service\n")
+    (tmp_path / "programs").mkdir()
+    for path in (tmp_path / "journalctl", tmp_path / "programs/sensors"):
+        path.write_text('#!/bin/sh\necho ran "$4"\n')
+        path.chmod(0o755)
+    run = bundle.proc.run
+    monkeypatch.setattr(bundle.proc, "run", lambda a, **k: run([tmp_path / a[0], *a[1:]], **k))
+    assert dict(bundle.vendor_parts(tmp_path / "services", tmp_path / "programs")) == {
+        "vendor/gate@.service.txt": "ran --unit=gate@*.service\n",
+        "vendor/sensors.txt": "ran \n",
+    }

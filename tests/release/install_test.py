@@ -24,23 +24,29 @@ CONTROL = {
     "Version": "1",
     "Architecture": "all",
     "Maintainer": "Acme <support@acme.example.org>",
+    "Pre-Depends": "indexer-common",
     "Description": "Lists its plug-ins, and records the host name",
 }
+COMMON = {**CONTROL, "Package": "indexer-common", "Pre-Depends": "adduser"}
 SCRIPTS = {
+    "preinst": "#!/bin/sh\ngetent group indexer\n",
     "triggers": f"interest-noawait /{PLUGINS}\n",
     "postinst": f"#!/bin/sh\nls /{PLUGINS} >/{PLUGINS}.index\nhostname -f >/etc/indexer.conf\n",
 }
 
 
 def test_scripts_see_the_overlay_and_leave_no_host_name_unnoticed(tmp_path: Path) -> None:
-    brand = replace(
-        create(tmp_path, "acme"), packages=("locales", "postfix", "packages/indexer.deb")
-    )
+    own = ("packages/indexer.deb", "packages/common.deb")
+    brand = replace(create(tmp_path, "acme"), packages=("locales", "postfix", "rar", *own))
     folders = [directory(f"./{path}") for path in ("usr", "usr/share", PLUGINS)]
     for name, data in {
         "packages/indexer.deb": deb(
             CONTROL, [*folders, Member(f"./{PLUGINS}/a", b"")], scripts=SCRIPTS
         ),
+        "packages/common.deb": deb(
+            COMMON, [], scripts={"postinst": "#!/bin/sh\naddgroup --system indexer\n"}
+        ),
+        "packages/debconf.txt": b"postfix postfix/relayhost string mail.example.org\r\n",
         f"overlay/{PLUGINS}/b": b"",
         "overlay/etc/locale.gen": b"de_DE.UTF-8 UTF-8\n",
         "overlay/etc/mailname": b"acme.example.org\n",
@@ -58,4 +64,6 @@ def test_scripts_see_the_overlay_and_leave_no_host_name_unnoticed(tmp_path: Path
     postfix = content(layer.nodes, "etc/postfix/main.cf")
     assert b"\nmyhostname" not in postfix
     assert b"\nmyorigin = acme.example.org\n" in postfix
+    assert b"\nrelayhost = mail.example.org\n" in postfix
+    assert any("/non-free/" in package.pool for package in locked.packages)
     assert any("localhost: /etc/indexer.conf;" in note for note in notes), notes

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
 
-from tools.debian import deb822, fetch, origins
+from tools.debian import archive, deb822, fetch, origins
 from tools.debian.archive import SuiteIndex
 from tools.debian.deb import Deb
 from tools.debian.errors import PackageError
@@ -17,6 +17,9 @@ from tools.debian.resolve import Candidates
 from tools.debian.source_order import DebianMirror
 from tools.debian.store import blob_path
 from tools.debian.transport import Transport
+
+_OTHER_COMPONENTS = ("contrib", "non-free")
+"""Where Debian keeps ZFS, NVIDIA's drivers and other software that the base does without."""
 
 
 @dataclass(frozen=True)
@@ -53,6 +56,17 @@ class Catalogue:
         if architecture not in self._others:
             self._others[architecture] = replace(self, indices=self.fetch_indices(architecture))
         return self._others[architecture]
+
+    def offering(self, names: Iterable[str]) -> Catalogue:
+        """Return the catalogue with all components, if this one lacks one of the packages."""
+        return self if all(map(self.newest, names)) else self.with_all_components
+
+    @cached_property
+    def with_all_components(self) -> Catalogue:
+        """The catalogue with contrib and non-free. Raises DebianError."""
+        access = (self.mirror, self.transport, self.store)
+        indices = (archive.with_components(x, _OTHER_COMPONENTS, *access) for x in self.indices)
+        return replace(self, indices=tuple(indices))
 
     @cached_property
     def _others(self) -> dict[str, Catalogue]:

@@ -148,7 +148,7 @@ def resolve(
     candidates = Candidates(indices)
     sets = [replace(item, omit=candidates.expand(item.omit)) for item in wanted.sets]
     named = {name for item in sets for name in (*item.packages, *item.omit)}
-    _write_root(root, candidates.reachable(named))
+    _write_indices(root, candidates.reachable(named))
     chosen: dict[str, dict[str, Candidate]] = {}
     for item in sets:
         note(f"resolving {item.name}")
@@ -182,7 +182,7 @@ def extend(
     Raises:
         ResolveError: the packages cannot be installed. The message is apt's.
     """
-    _write_root(root, candidates.reachable(names))
+    _write_indices(root, candidates.reachable(names))
     given = (
         _installed({key: text for key, text in fields.items() if not key.endswith("depends")})
         for fields in system
@@ -256,16 +256,10 @@ def _merged(chosen: Mapping[str, Mapping[str, Candidate]]) -> tuple[LockedPackag
     return tuple(packages[name] for name in sorted(packages))
 
 
-def _write_root(root: Path, indices: Sequence[SuiteIndex]) -> None:
+def _write_indices(root: Path, indices: Sequence[SuiteIndex]) -> None:
     """Write apt's root directory, as if `apt-get update` had downloaded these indices."""
-    lists = root / "lists"
-    for directory in (
-        lists / "partial",
-        root / "cache" / "archives" / "partial",
-        root / "parts",
-    ):
-        directory.mkdir(parents=True)
-    sources, architecture = [], indices[0].architecture
+    lists, sources, architecture = root / "lists", [], indices[0].architecture
+    write_root(root, architecture, {"Dir::Bin::Methods::http": root / "method"})
     for index in indices:
         suite = index.suite
         sources.append(
@@ -279,14 +273,16 @@ def _write_root(root: Path, indices: Sequence[SuiteIndex]) -> None:
         text = f"{index.packages}\n" if index.packages else ""
         (lists / f"{stem}_{_COMPONENT}_binary-{architecture}_Packages").write_text(text, "utf-8")
     (root / "sources.list").write_text("\n".join(sources) + "\n", "utf-8")
-    (root / "cputable").write_text(_CPU_TABLE, "utf-8")
-    (root / "tupletable").write_text(_TUPLE_TABLE, "utf-8")
     (root / "method").write_text(_METHOD, "utf-8")
     (root / "method").chmod(0o755)
-    (root / "apt.conf").write_text(_config(root, architecture), "utf-8")
 
 
-def _config(root: Path, architecture: str) -> str:
+def write_root(root: Path, architecture: str, more: Mapping[str, object]) -> None:
+    """Write a root directory for apt, with `more` settings in its apt.conf, and no sources."""
+    for directory in ("lists/partial", "cache/archives/partial", "parts"):
+        (root / directory).mkdir(parents=True)
+    (root / "cputable").write_text(_CPU_TABLE, "utf-8")
+    (root / "tupletable").write_text(_TUPLE_TABLE, "utf-8")
     settings = {
         "Dir": root,
         "Dir::dpkg::cputable": root / "cputable",
@@ -305,7 +301,6 @@ def _config(root: Path, architecture: str) -> str:
         "Dir::Etc::preferencesparts": f"{root}/parts/",
         "Dir::Log": f"{root}/log",
         "Dir::Bin::dpkg": "/bin/false",
-        "Dir::Bin::Methods::http": root / "method",
         "APT::Architecture": architecture,
         "APT::Architectures": architecture,
         "APT::Install-Recommends": "false",
@@ -317,8 +312,10 @@ def _config(root: Path, architecture: str) -> str:
         "APT::Color": "false",
         "APT::Sandbox::User": "root",
         "Acquire::Languages": "none",
+        **more,
     }
-    return "".join(f'{name} "{value}";\n' for name, value in settings.items())
+    text = "".join(f'{name} "{value}";\n' for name, value in settings.items())
+    (root / "apt.conf").write_text(text, "utf-8")
 
 
 def _installed(fields: Mapping[str, str]) -> str:

@@ -32,21 +32,21 @@ def other(tmp_path_factory: pytest.TempPathFactory) -> Iterator[testkit.Key]:
 
 
 def test_returns_the_signed_text(key: testkit.Key) -> None:
-    assert verify(testkit.clear_sign(TEXT, key), key.public) == TEXT
+    assert verify(testkit.sign(TEXT, key), key.public) == TEXT
 
 
 def test_one_pinned_key_of_several_is_enough(key: testkit.Key, other: testkit.Key) -> None:
-    signed = testkit.clear_sign(TEXT, key)
+    signed = testkit.sign(TEXT, key)
     assert verify(signed, other.public, key.public) == TEXT
 
 
 def test_rejects_another_key(key: testkit.Key, other: testkit.Key) -> None:
     with pytest.raises(SignatureError, match=f"not by a key in {key.public.parent}"):
-        verify(testkit.clear_sign(TEXT, other), key.public)
+        verify(testkit.sign(TEXT, other), key.public)
 
 
 def test_rejects_a_changed_text(key: testkit.Key) -> None:
-    signed = testkit.clear_sign(TEXT, key).replace(b"today", b"never")
+    signed = testkit.sign(TEXT, key).replace(b"today", b"never")
     with pytest.raises(SignatureError, match="does not match the content"):
         verify(signed, key.public)
 
@@ -63,7 +63,7 @@ def test_rejects_unsigned_files(signed: bytes, key: testkit.Key) -> None:
 
 @pytest.mark.parametrize("before", [True, False], ids=["before", "after"])
 def test_text_outside_the_signature_is_ignored(before: bool, key: testkit.Key) -> None:
-    signed, extra = testkit.clear_sign(TEXT, key), b"Codename: evil\n"
+    signed, extra = testkit.sign(TEXT, key), b"Codename: evil\n"
     whole = extra + signed if before else signed + extra
     # Newer versions of gpgv reject such a file, which is also safe.
     with contextlib.suppress(SignatureError):

@@ -159,9 +159,9 @@ def signing_key(directory: Path, name: str = "Test") -> Iterator[Key]:
         run([programs("tests") / "gpg-connect-agent", *stop_agent], check=False)
 
 
-def clear_sign(text: str, key: Key) -> bytes:
-    """Return `text` as a clearsigned file."""
-    return run([*_gpg(key.home), "--clear-sign"], stdin=text.encode()).stdout
+def sign(text: str, key: Key, how: str = "--clear-sign") -> bytes:
+    """Return `text` as a clearsigned file, or what another option of gpg makes."""
+    return run([*_gpg(key.home), "--armor", how], stdin=text.encode()).stdout
 
 
 def _gpg(home: Path) -> list[str | Path]:
@@ -233,6 +233,9 @@ class Archive:
             "Components": "main",
             "SHA256": f"\n{digest} {len(index)} main/binary-amd64/Packages.xz",
         }
+        plain = lzma.decompress(index) if index.startswith(b"\xfd7zXZ") else index
+        line = f"{hashlib.sha256(plain).hexdigest()} {len(plain)} main/binary-amd64/Packages"
+        fields["SHA256"] += f"\n{line}"  # apt checks an index after it has decompressed it.
         if data := self._index("arm64"):
             line = f"{hashlib.sha256(data).hexdigest()} {len(data)} main/binary-arm64/Packages.xz"
             fields["SHA256"] += f"\n{line}"
@@ -259,7 +262,7 @@ class Archive:
             path = self.inrelease_path.parent / "main/source/Sources.xz"
             path.parent.mkdir(exist_ok=True)
             path.write_bytes(self._source_index())
-        self.inrelease_path.write_bytes(clear_sign(self.release(index), key))
+        self.inrelease_path.write_bytes(sign(self.release(index), key))
 
     def _index(self, architecture: str) -> bytes:
         """Return an architecture's index, or nothing if it has no package of its own.

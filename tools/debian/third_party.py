@@ -1,109 +1,107 @@
-"""Download and verify the package index of an apt archive that is not Debian's.
+"""Have apt download and verify the package index of an archive that is not Debian's.
 
-It is verified like Debian's (see `archive`), but against the one key that a brand names for it. The
-tools that make such archives differ in layout, so this also reads what Debian does not use: flat
-archives, indices that are compressed with gzip or not at all, and Release files without a codename.
+So a brand can use every archive that works on Debian with the same line in sources.list(5).
 """
 
 from __future__ import annotations
 
-import gzip
 import hashlib
-import lzma
+import os
 import posixpath
-import zlib
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from datetime import datetime
+import shlex
+import ssl
+import tempfile
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from tools.debian import deb822, release, signature
+from services.lib.proc import run
+from tools.debian import deb822, resolve, settings
 from tools.debian.archive import SuiteIndex
+from tools.debian.catalogue import Catalogue
 from tools.debian.errors import MirrorError, SignatureError
 from tools.debian.lock import VENDOR, LockedSuite
 from tools.debian.package_list import Suite
-from tools.debian.transport import Transport
 
-_INRELEASE_LIMIT = 8 << 20
-_DECOMPRESSORS: Mapping[str, Callable[[bytes], bytes]] = {
-    ".xz": lzma.decompress,
-    ".gz": gzip.decompress,
-    "": bytes,
-}
+_METHODS = ("copy", "file", "gpgv", "http", "https", "store")
+_TIMEOUT_S = 900
 
 
 def fetch_index(
-    *,
-    name: str,
-    url: str,
-    suite: str,
-    components: Sequence[str],
-    key: Path,
-    architecture: str,
-    transport: Transport,
-    gpgv: Sequence[str],
-    now: datetime,
+    catalogue: Catalogue, *, name: str, url: str, suite: str, components: Sequence[str], key: Path
 ) -> SuiteIndex:
-    """Return an archive's packages for an architecture, as a suite that is called `name`.
+    """Return an archive's packages for the catalogue's architecture, as the suite `name`.
 
-    A `suite` that ends with a slash, such as `./`, names a flat archive, as in sources.list(5). A
-    flat archive has InRelease and one Packages file in that directory, and no components.
+    A `suite` that ends with a slash, such as `./`, names a flat archive, which has no components.
 
     Raises:
-        SignatureError: InRelease is not signed by the key or has expired, or an index does not
-            match its signed hash.
-        MirrorError: the archive is unreachable, or lacks a file.
+        MirrorError: apt has refused the archive, or could not reach it.
     """
-    is_flat = suite.endswith("/")
-    folder = posixpath.normpath(f"/{suite.lstrip('/')}" if is_flat else f"/dists/{suite}")
-    base = url + folder.rstrip("/")
-    signed = transport.read(f"{base}/InRelease", _INRELEASE_LIMIT)
-    fields = deb822.parse(signature.verify(signed, [key], f"{base}/InRelease", gpgv))
-    # Debian's parser needs a codename, which this archive may lack, so `name` is used as one.
-    verified = release.parse(deb822.dump(fields | {"codename": name}))
-    release.check(verified, name, now)
-    if is_flat:
-        texts = list(_indices(base, "Packages", verified, transport))
-    else:
-        stems = (
-            f"{component}/binary-{arch}/Packages"
-            for component in components
-            for arch in (architecture, "all")
-        )
-        texts = [text for stem in stems for text in _indices(base, stem, verified, transport)]
-    if not texts:
-        raise MirrorError(f"{base} has no packages for {architecture} in {', '.join(components)}")
-    stanzas = (stanza for text in texts for stanza in deb822.stanzas(text))
-    packages = [
-        _normalized(stanza)
-        for stanza in stanzas
-        if stanza.get("architecture") in (architecture, "all")
-    ]
-    locked = LockedSuite(name, hashlib.sha256(signed).hexdigest(), verified.epoch)
+    architecture = catalogue.architecture
+    with tempfile.TemporaryDirectory(prefix="strake-apt-") as directory:
+        root = Path(directory)
+        resolve.write_root(root, architecture, _programs(root, catalogue))
+        # apt tells the two formats of a key by the file's name.
+        data = key.read_bytes()
+        keyring = root / ("key.asc" if b"-----BEGIN PGP" in data else "key.gpg")
+        keyring.write_bytes(data.removeprefix(b"\xef\xbb\xbf"))
+        parts = "" if suite.endswith("/") else " ".join(components)
+        (root / "sources.list").write_text(f"deb [signed-by={keyring}] {url} {suite} {parts}\n")
+        env = {"APT_CONFIG": str(root / "apt.conf"), **_network(catalogue.store)}
+        update = [*catalogue.apt_get, "update", "--error-on=any"]
+        done = run(update, env=env, check=False, timeout=_TIMEOUT_S)
+        indices = sorted((root / "lists").glob("*_Packages"))
+        if done.returncode or not indices:
+            lines = done.stderr.decode(errors="replace").splitlines()
+            reasons = " ".join(line[3:] for line in lines if line.startswith(("E: ", "W: ", "N: ")))
+            raise MirrorError(reasons or f"it has no packages for {architecture}")
+        signed = next((root / "lists").glob("*Release")).read_bytes()
+        packages = [
+            _normalized(stanza)
+            for index in indices
+            for stanza in deb822.stanzas(index.read_text("utf-8", "replace"))
+            if stanza.get("architecture") in (architecture, "all")
+        ]
+    locked = LockedSuite(name, hashlib.sha256(signed).hexdigest(), catalogue.indices[0].locked.date)
     release_text = f"Suite: {name}\nCodename: {name}\nComponents: main\n"
     return SuiteIndex(
         Suite(name, VENDOR), locked, release_text, "\n\n".join(packages), architecture
     )
 
 
-def _indices(
-    base: str, stem: str, verified: release.SuiteRelease, transport: Transport
-) -> Iterator[str]:
-    """Yield the text of one index, or nothing if the Release file does not list it.
+def sha256_of(catalogue: Catalogue, url: str, fields: Mapping[str, str]) -> str:
+    """Return the hash of a package, which is downloaded if its index has only SHA-512.
 
-    `stem` is the index's path without a suffix. Of its xz, gzip and plain forms, the first that is
-    listed is downloaded.
+    Raises:
+        DebianError: the download failed, or is not the file that was signed.
     """
-    for suffix, decompress in _DECOMPRESSORS.items():
-        if (file := verified.files.get(stem + suffix)) is None:
-            continue
-        data = transport.read(f"{base}/{file.path}", file.size)
-        if hashlib.sha256(data).hexdigest() != file.sha256:
-            raise SignatureError(f"{base}/{file.path} is not the file that was signed")
-        try:
-            yield decompress(data).decode("utf-8", "replace")
-        except (OSError, EOFError, lzma.LZMAError, zlib.error) as error:
-            raise MirrorError(f"{base}/{file.path} cannot be read: {error}") from error
-        return
+    if "sha256" in fields:
+        return fields["sha256"]
+    data = catalogue.transport.read(url, int(fields["size"]))
+    if hashlib.sha512(data).hexdigest() != fields.get("sha512"):
+        raise SignatureError(f"{url} does not match a strong hash in the signed index")
+    return hashlib.sha256(data).hexdigest()
+
+
+def _programs(root: Path, catalogue: Catalogue) -> dict[str, object]:
+    """Return the settings with which apt starts its helpers in the way that it was started."""
+    *loader, apt_get = catalogue.apt_get
+    methods = Path(apt_get).parents[1] / "lib/apt/methods"
+    commands = {f"Dir::Bin::Methods::{name}": (*loader, str(methods / name)) for name in _METHODS}
+    commands["APT::Key::GPGVCommand"] = tuple(catalogue.gpgv)
+    found: dict[str, object] = {}
+    for setting, command in commands.items():
+        script = found[setting] = root / setting.rpartition(":")[2]
+        script.write_text(f'#!/bin/sh\nexec {shlex.join(command)} "$@"\n')
+        script.chmod(0o755)
+    return found
+
+
+def _network(store: Path) -> dict[str, str]:
+    network, default = settings.network(store, os.environ), ssl.get_default_verify_paths()
+    variables = {f"{scheme}_proxy": url for scheme, url in (network.proxies or {}).items()}
+    variables["SSL_CERT_FILE"] = network.cafile or default.cafile
+    variables["SSL_CERT_DIR"] = network.capath or default.capath
+    return {name: value for name, value in variables.items() if value}
 
 
 def _normalized(stanza: Mapping[str, str]) -> str:

@@ -41,6 +41,7 @@ The outputs:
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -125,6 +126,7 @@ def build(step: guest.Step) -> None:
     _add_policy(tree, step)
     units.enable(tree, units.SYSTEM)
     units.enable(tree, units.USER)
+    _list_brand_services(tree, ("brand", *(packages.report.packages if packages else ())))
     if packages or state:
         apply.overlay(tree, list(state_files.nodes(state.values(), tree)))
     if packages:
@@ -242,6 +244,14 @@ def _add_brand(
         data = brand.default_config.read_bytes()
         apply.overlay(tree, [file(DEFAULT_CONFIG, data, "brand", 0o600)])
     return overlays.state(own, packages.state if packages else {})
+
+
+def _list_brand_services(tree: dict[str, Node], origins: tuple[str, ...]) -> None:
+    """Name the services that the brand adds. A support bundle has their logs."""
+    pattern = re.compile(r"(?:etc|usr/lib)/systemd/system/([^/]+\.service)")
+    own = (pattern.fullmatch(path) for path, node in tree.items() if node.origin in origins)
+    if text := "".join(sorted({f"{found[1]}\n" for found in own if found})):
+        apply.overlay(tree, [file("usr/lib/strake/brand-services", text.encode(), "brand.toml")])
 
 
 def _add_images(tree: dict[str, Node], step: guest.Step, brand: Brand) -> None:

@@ -20,10 +20,7 @@ def with_dependencies(roots: Iterable[str], controls: Controls) -> list[str]:
     Names that `controls` lacks are left out. In a cycle, the package that the search reaches first
     comes last: if `a` and `b` depend on each other, the root `a` gives `[b, a]`.
     """
-    providers: dict[str, list[str]] = {name: [name] for name in controls}
-    for name in sorted(controls):
-        for provided in closure.names(controls[name].get("provides", "")):
-            providers.setdefault(provided, []).append(name)
+    providers = _providers(controls)
     entered: set[str] = set()
     order: list[str] = []
 
@@ -42,3 +39,25 @@ def with_dependencies(roots: Iterable[str], controls: Controls) -> list[str]:
     for root in sorted(controls.keys() & set(roots)):
         visit(root)
     return order
+
+
+def batches(order: Iterable[str], controls: Controls) -> list[list[str]]:
+    """Split an order, so that each package's pre-dependencies are in earlier batches.
+
+    dpkg configures a batch before it unpacks the next (Debian Policy 7.2).
+    """
+    providers, found = _providers(controls), [list[str]()]
+    for name in order:
+        needed = closure.names(controls[name].get("pre-depends", ""))
+        if any(provider in found[-1] for each in needed for provider in providers.get(each, ())):
+            found.append([])
+        found[-1].append(name)
+    return found
+
+
+def _providers(controls: Controls) -> dict[str, list[str]]:
+    providers = {name: [name] for name in controls}
+    for name in sorted(controls):
+        for provided in closure.names(controls[name].get("provides", "")):
+            providers.setdefault(provided, []).append(name)
+    return providers

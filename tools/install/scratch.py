@@ -17,7 +17,7 @@ import re
 import shutil
 import stat
 import sys
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -135,15 +135,18 @@ class ScratchRoot:
         self,
         debs: Mapping[str, Path],
         *,
+        batches: Sequence[Sequence[str]],
+        answers: Sequence[str],
         ids: InstallLock,
         skip: Sequence[str],
         emulator: Emulator | None,
-        log: Callable[[str], None],
     ) -> None:
         """Install packages. Raises ImageError.
 
         Args:
-            debs: the files by package name, in the order in which dpkg unpacks them.
+            debs: the files by package name.
+            batches: the names in the order in which dpkg unpacks them. See `choice.batches`.
+            answers: the lines for debconf-set-selections(1).
             ids: the locked UIDs and GIDs. If a script creates a system account with adduser, the
                 account gets its locked ID. System accounts are those with an ID below 1000.
             skip: the programs that are replaced by one that does nothing, while dpkg runs.
@@ -153,7 +156,8 @@ class ScratchRoot:
         for name, path in debs.items():
             link_or_copy(path, self._exchange / f"debs/{name}.deb")
         lists = {
-            "order": [f"/{_EXCHANGE}/debs/{name}.deb" for name in debs],
+            "order": [" ".join(f"/{_EXCHANGE}/debs/{x}.deb" for x in batch) for batch in batches],
+            "answers": answers,
             "names": list(debs),
             "skip": skip,
             "uids": [f"{name}:{uid}" for name, uid in ids.users.items() if uid < 1000],
@@ -163,7 +167,7 @@ class ScratchRoot:
         }
         for name, lines in lists.items():
             (self._exchange / name).write_text("".join(f"{line}\n" for line in lines))
-        self._run(self._config(emulator), log)
+        self._run(self._config(emulator))
 
     def files(self) -> dict[str, Node]:
         """Return the tree after the installation. A file's origin is its package, if it has one."""
@@ -235,7 +239,7 @@ class ScratchRoot:
             config["binfmt"] = ":".join((*match, f"/{_EXCHANGE}/qemu", flags))
         return config
 
-    def _run(self, config: Mapping[str, object], log: Callable[[str], None]) -> None:
+    def _run(self, config: Mapping[str, object]) -> None:
         """Run the script `install` in the sandbox, and raise ImageError if it fails.
 
         The error quotes dpkg's first failure: the last lines of output of the package that failed,
@@ -246,7 +250,6 @@ class ScratchRoot:
         failure: list[str] = []
 
         def on_line(line: str) -> None:
-            log(line)
             if failure and failure[-1].startswith("dpkg: error") and line.startswith(" "):
                 failure.append(line)
             if line.startswith(("Setting up ", "Preparing to unpack ")):

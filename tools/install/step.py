@@ -32,6 +32,7 @@ from pathlib import Path
 from services.lib.errors import StrakeError
 from services.lib.files import remove_tree
 from services.lib.text import textfile
+from services.lib.text.plural import counted
 from tools import install_lock
 from tools.debian import fetch, local_files, lock
 from tools.debian.deb import Deb
@@ -44,6 +45,8 @@ from tools.install.scratch import Emulator, ScratchRoot
 from tools.sandbox.step import StepSpec, reporter
 
 IMAGE, BRAND, TOOLS, EMULATOR = "image", "brand", "brand-tools", "brand-emulator"
+DEBCONF = "packages/debconf.txt"
+"""The brand's answers to the questions of its packages."""
 OTHER_HOST = "host-of-the-build"
 """The host name with `vary`. Otherwise it is localhost."""
 _DIRECTORIES = (
@@ -55,6 +58,12 @@ _LINKS = {"var/run": "/run", "var/lock": "/run/lock", "var/spool/mail": "../mail
 _NO_STUB_RESOLVER = file(
     "usr/lib/systemd/resolved.conf.d/50-dns-server.conf",
     b"# The image has a DNS server that needs port 53.\n[Resolve]\nDNSStubListener=no\n",
+    installed.SCRIPTS,
+)
+_DNSMASQ_UPSTREAM = file(
+    "usr/lib/tmpfiles.d/dnsmasq-upstream.conf",
+    b"# dnsmasq forwards queries to the servers that systemd-resolved knows.\n"
+    b"L /run/dnsmasq/resolv.conf - - - - /run/systemd/resolve/resolv.conf\n",
     installed.SCRIPTS,
 )
 _TOMORROW = "AHEAD-24"
@@ -157,12 +166,15 @@ def _install(
         {path: node for path, node in inputs.files.items() if path not in settings.reads},
         inputs.paths,
     )
+    order, answers = [x for x in needed if x in shipped], spec.inputs["package-files"] / DEBCONF
+    log(f"install {counted(len(order), 'package')}")
     root.install(
-        {name: packages.paths[name] for name in needed if name in shipped},
+        {name: packages.paths[name] for name in order},
+        batches=choice.batches(order, controls),
+        answers=textfile.read(answers).splitlines() if answers.exists() else (),
         ids=ids,
         skip=settings.skip,
         emulator=_emulator(packages, work),
-        log=log,
     )
     after = root.files()
     result = layer.difference(before, after, settings, packages.own)
@@ -171,6 +183,8 @@ def _install(
     apply.overlay(nodes, [licences.archive(installed.NOTICES, notices)])
     if not set(settings.needs_port_53).isdisjoint(shipped):
         apply.overlay(nodes, [_NO_STUB_RESOLVER])
+    if "dnsmasq" in shipped:
+        apply.overlay(nodes, [_DNSMASQ_UPSTREAM])
     for rule in settings.first_boot:
         if rule.name in shipped:
             first_boot.leave_out(nodes, rule)

@@ -1,18 +1,22 @@
 """Tests of `lock` against fake archives, with the real apt and gpgv."""
 
+import hashlib
 import shutil
+import threading
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import partial
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
 from release.branding.brand import create, find_inconsistencies, lock_packages
 from release.branding.brand.packages import unlocked
 from release.branding.brand.resolution import BrandPackagesError, resolve_packages
-from tests.harness.programs import programs
-from tools.debian import commands, fetch, local_files, testkit
+from tests.harness.programs import package_tree, programs
+from tools.debian import commands, deb822, fetch, local_files, signature, testkit, toolstree
 from tools.debian import lock as locks
-from tools.debian.errors import PackageError
+from tools.debian.errors import PackageError, SignatureError
 from tools.package_settings import AptArchive, Removed
 
 BASE = """
@@ -57,9 +61,9 @@ class Vendor:
     def resolve(self, *packages, **changes):
         brand = replace(self.brand, packages=packages, **changes)
         base = locks.load(commands.lock_path(self.root))
-        return resolve_packages(
-            self.root, brand, base, commands.open_catalogue(self.root, self.store)
-        )
+        apt_get = toolstree.program(package_tree("resolve"), "usr/bin/apt-get")
+        catalogue = replace(commands.open_catalogue(self.root, self.store), apt_get=apt_get)
+        return resolve_packages(self.root, brand, base, catalogue)
 
     def names(self, *packages, **changes):
         return [package.name for package in self.resolve(*packages, **changes).lock.packages]
@@ -72,11 +76,7 @@ class Vendor:
     def archive(self, key):
         self.own.publish(key)
         shutil.copy(self.key.public, self.brand.directory / "packages/acme.asc")
-        return (
-            AptArchive(
-                "acme", f"file://{self.own.root}/debian", "stable", ("main",), "packages/acme.asc"
-            ),
-        )
+        return (AptArchive("acme", f"{self.url}/debian", "stable", ("main",), "packages/acme.asc"),)
 
 
 @pytest.fixture(scope="module")
@@ -91,7 +91,12 @@ def vendor(tmp_path, key, monkeypatch):
     monkeypatch.setenv("PATH", str(programs("resolve")))
     monkeypatch.setenv("STRAKE_DEBIAN_MIRROR", str(made.debian.root))
     commands.lock(made.root, made.store)
-    return made
+    handler = partial(SimpleHTTPRequestHandler, directory=made.own.root)
+    with ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
+        made.url = f"http://127.0.0.1:{server.server_port}"
+        yield made
+        server.shutdown()
 
 
 def test_the_bases_omissions_do_not_apply_and_essential_packages_come_along(vendor):
@@ -151,11 +156,32 @@ def test_an_archive_supplies_packages_but_cannot_change_the_base(vendor, key, tm
     assert fetch.ensure([agent], tmp_path / "empty")["agent"].is_file()
 
 
+@pytest.mark.parametrize("is_binary", [True, False])
+def test_an_archive_with_a_detached_signature_and_only_sha512(vendor, key, is_binary):
+    wanted = vendor.own.add("agent")
+    (archive,) = vendor.archive(key)
+    top, stanza = vendor.own.root / "debian", vendor.own.stanzas[0]
+    del stanza["SHA256"]
+    stanza["SHA512"] = hashlib.sha512((top / stanza["Filename"]).read_bytes()).hexdigest()
+    (top / "Packages").write_bytes(index := deb822.dump(stanza).encode())
+    listed = f"SHA512:\n {hashlib.sha512(index).hexdigest()} {len(index)} Packages\n"
+    (top / "Release").write_text(text := f"Date: Fri, 01 Jan 2021 00:00:00 UTC\n{listed}")
+    (top / "Release.gpg").write_bytes(testkit.sign(text, key, "--detach-sign"))
+    public = key.public.read_bytes().replace(b"\n", b"\r\n")
+    key_file = vendor.brand.directory / archive.key
+    key_file.write_bytes(signature.dearmour(key.public) if is_binary else public)
+    flat = (replace(archive, suite="./"),)
+    assert vendor.resolve("agent", archives=flat).lock.packages[0].sha256 == wanted.sha256
+    (top / stanza["Filename"]).write_bytes(bytes(wanted.size))
+    with pytest.raises(SignatureError, match="does not match"):
+        vendor.resolve("agent", archives=flat)
+
+
 def test_an_archive_with_another_key_is_refused(vendor, tmp_path):
     vendor.own.add("agent")
     with testkit.signing_key(tmp_path / "other", "Other") as other:
         archives = vendor.archive(other)
-    with pytest.raises(BrandPackagesError, match=r"the apt archive acme: .* not by a key"):
+    with pytest.raises(BrandPackagesError, match=r"the apt archive acme: .*NO_PUBKEY"):
         vendor.resolve("agent", archives=archives)
 
 

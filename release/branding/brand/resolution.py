@@ -14,7 +14,6 @@ systemd-timesyncd. A conflict with any other package of the base is an error.
 
 from __future__ import annotations
 
-import datetime
 import hashlib
 import json
 import tempfile
@@ -34,7 +33,7 @@ from tools.debian.errors import DebianError, ResolveError
 from tools.debian.lock import NATIVE, VENDOR, Lock, LockedPackage
 from tools.debian.package_list import PackageSet
 from tools.install import rules
-from tools.install.step import BRAND, EMULATOR, IMAGE, TOOLS
+from tools.install.step import BRAND, DEBCONF, EMULATOR, IMAGE, TOOLS
 
 
 class BrandPackagesError(ReleaseError):
@@ -64,8 +63,13 @@ def resolve_packages(
     # `own` are the brand's .deb files, which always keep their versions.
     own = _local_packages(brand, catalogue)
     kept = {package.name: package for package in held if _can_be_kept(package, brand)} | own
-    solver = _Solver(root, brand, base, catalogue)
-    resolved = solver.solve(own, kept)
+    archives = tuple(_archive_indices(brand, catalogue))
+    try:
+        solver = _Solver(root, brand, base, catalogue, archives)
+        resolved = solver.solve(own, kept)
+    except BrandPackagesError:  # As on Debian, contrib and non-free are used only on request.
+        solver = _Solver(root, brand, base, catalogue.with_all_components, archives)
+        resolved = solver.solve(own, kept)
     # The metal flavor adds packages to the base, and the brand may need one of those too. An image
     # cannot have two versions of one package. So if the brand got another version than the metal
     # flavor has, resolve again, with every shared package held at the metal flavor's version.
@@ -98,6 +102,7 @@ def digests(root: Path, brand: Brand) -> dict[str, str]:
     omitted = set(image.omit) - set(names)
     paths = [name for name in brand.packages if package_settings.is_file(name)]
     paths += [archive.key for archive in brand.archives]
+    paths += [DEBCONF] if (brand.directory / DEBCONF).exists() else []
     other_settings = [
         {path: _digest(brand.directory / path) for path in sorted(paths)},
         [[apt.name, apt.url, apt.suite, apt.components] for apt in brand.archives],
@@ -146,10 +151,17 @@ def _local_packages(brand: Brand, catalogue: Catalogue) -> dict[str, LockedPacka
 class _Solver:
     """The base and the indices against which one brand is resolved."""
 
-    def __init__(self, root: Path, brand: Brand, base: Lock, catalogue: Catalogue) -> None:
+    def __init__(
+        self,
+        root: Path,
+        brand: Brand,
+        base: Lock,
+        catalogue: Catalogue,
+        archives: Iterable[SuiteIndex],
+    ) -> None:
         self._root, self._brand, self._base, self._catalogue = root, brand, base, catalogue
         self._image = {package.name: package for package in base.subset(IMAGE)}
-        self._indices = (*catalogue.indices, *_archive_indices(brand, catalogue))
+        self._indices = (*catalogue.indices, *archives)
         has_rules = (root / rules.DIRECTORY / rules.FILE).exists()
         self._rules = rules.load(root / rules.DIRECTORY) if has_rules else rules.InstallRules()
 
@@ -214,14 +226,16 @@ class _Solver:
 
     def _entry(self, candidate: resolve.Candidate) -> LockedPackage:
         """Return a lock entry. One from a brand's archive gets its URL, and a made-up pool path."""
-        package = candidate.locked(())
         if candidate.archive != VENDOR:
-            return package
+            return candidate.locked(())
         (archive,) = (apt for apt in self._brand.archives if apt.name == candidate.suite)
+        url = f"{archive.url}/{quote(candidate.fields['filename'])}"
+        sha256 = third_party.sha256_of(self._catalogue, url, candidate.fields)
+        package = replace(candidate, fields={**candidate.fields, "sha256": sha256}).locked(())
         return replace(
             package,
             pool=f"{VENDOR}/{archive.name}/{package.name}/{package.name}_{package.arch}.deb",
-            url=f"{archive.url}/{quote(candidate.fields['filename'])}",
+            url=url,
         )
 
     def _check_names(self, names: Iterable[str], own: Iterable[str], catalogue: Catalogue) -> None:
@@ -271,15 +285,12 @@ def _archive_indices(brand: Brand, catalogue: Catalogue) -> Iterable[SuiteIndex]
     for archive in brand.archives:
         try:
             yield third_party.fetch_index(
+                catalogue,
                 name=archive.name,
                 url=archive.url,
                 suite=archive.suite,
                 components=archive.components,
                 key=brand.directory / archive.key,
-                architecture=catalogue.architecture,
-                transport=catalogue.transport,
-                gpgv=catalogue.gpgv,
-                now=datetime.datetime.now(datetime.UTC),
             )
         except DebianError as error:
             raise BrandPackagesError(

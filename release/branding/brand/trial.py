@@ -26,7 +26,7 @@ from services.lib import files
 from services.lib.release import architectures
 from services.lib.text import textfile
 from services.lib.text.plural import counted
-from tools import install_lock
+from tools import install_lock, package_settings
 from tools.brand import Brand
 from tools.debian import commands, local_files
 from tools.debian import lock as locks
@@ -162,7 +162,6 @@ class Trial:
                 for package in packages:
                     if package.local_path:
                         copy = spec.inputs[local_files.INPUT] / package.local_path
-                        copy.parent.mkdir(exist_ok=True)
                         files.link_or_copy(self.brand.directory / package.local_path, copy)
                 step.build(spec, self.store, lambda _: None)
                 spec.out.replace(result)
@@ -193,7 +192,9 @@ class Trial:
                 shutil.copytree(source, copy)
             else:
                 shutil.copy(source, copy)
-        inputs[local_files.INPUT].mkdir()
+        (inputs[local_files.INPUT] / package_settings.DIRECTORY).mkdir(parents=True)
+        if (answers := self.brand.directory / step.DEBCONF).exists():
+            shutil.copy(answers, inputs[local_files.INPUT] / step.DEBCONF)
         text = install_lock.dump(replace(ids, privileged=()))
         (inputs[local_files.INPUT] / install_lock.FILE).write_text(text)
         shipped = own.subset(step.BRAND)

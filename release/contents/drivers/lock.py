@@ -13,7 +13,7 @@ from pathlib import Path
 from release.errors import ReleaseError
 from tools import module_settings
 from tools.brand import Brand
-from tools.debian import archive, commands, package_list, source_lock, sources
+from tools.debian import commands, package_list, source_lock, sources
 from tools.debian import lock as locks
 from tools.debian.catalogue import Catalogue
 from tools.debian.errors import LockError, ResolveError
@@ -25,8 +25,6 @@ BASE_SET = "dkms"
 
 _TOOLS, _SHIPPED = "module-tools", "modules"
 """The set of all packages in the lock, and that of the DKMS packages, whose code is shipped."""
-_OTHER_COMPONENTS = ("contrib", "non-free")
-"""Where Debian keeps ZFS and NVIDIA's drivers. The image has nothing from there."""
 _EMPTY = Lock(0, (), (), {})
 
 
@@ -71,7 +69,7 @@ def update(
         for name in (path.name, sources.FILE, source_lock.NOTICES):
             path.with_name(name).unlink(missing_ok=True)
         return _EMPTY, []
-    catalogue = offering(commands.open_catalogue(root, store), _names(brand))
+    catalogue = commands.open_catalogue(root, store).offering(_names(brand))
     before, after = (
         load(brand),
         resolve(root, brand, locks.load(commands.lock_path(root)), catalogue, held(catalogue)),
@@ -98,7 +96,7 @@ def resolve(
     kept = {**{each.name: each for each in held}, **fixed}
     try:
         resolved = commands.resolve_lock(
-            replace(listed, sets=(tools, own)), offering(catalogue, names), kept.values()
+            replace(listed, sets=(tools, own)), catalogue.offering(names), kept.values()
         )
     except ResolveError as error:
         raise ModulePackagesError(
@@ -121,12 +119,3 @@ def _names(brand: Brand) -> tuple[str, ...]:
 def _digests(brand: Brand) -> dict[str, str]:
     sets = {_TOOLS: _names(brand), _SHIPPED: module_settings.debian_packages(brand.kernel_modules)}
     return {name: PackageSet(name, names, (), BASE_SET).digest for name, names in sets.items()}
-
-
-def offering(catalogue: Catalogue, names: Iterable[str]) -> Catalogue:
-    """Return a catalogue with Debian's other components, if this one lacks one of the packages."""
-    if all(catalogue.newest(name) for name in names):
-        return catalogue
-    access = (catalogue.mirror, catalogue.transport, catalogue.store)
-    indices = (archive.with_components(x, _OTHER_COMPONENTS, *access) for x in catalogue.indices)
-    return replace(catalogue, indices=tuple(indices))

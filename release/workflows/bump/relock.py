@@ -346,11 +346,7 @@ def _relock(
 def write(relocked: Relocked, catalogue: Catalogue) -> source_lock.Gaps:
     """Write a lock, with its source lock and notices. Raises DebianError and OSError."""
     catalogue = catalogue.for_architecture(relocked.architecture)
-    if relocked.path.match(str(module_lock.FILE)):
-        # A driver may come from another component of Debian's archive than the usual ones.
-        catalogue = module_lock.offering(
-            catalogue, (package.name for package in relocked.after.packages)
-        )
+    catalogue = catalogue.offering(each.name for each in relocked.after.packages if each.is_debian)
     relocked.path.parent.mkdir(exist_ok=True)
     files.write(relocked.path, locks.dump(relocked.after).encode())
     return source_lock.update(relocked.path.parent, relocked.after.packages, catalogue)

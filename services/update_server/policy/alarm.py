@@ -37,7 +37,7 @@ def _newest(state: GroupState) -> str:
     """Return the newest version that the group's machines should get, or ""."""
     group, catalog = state.group, state.catalog
     versions = {catalog.head(group.channel, group.policy.max_version), *group.earlier}
-    versions.add(state.rollout and state.rollout.version)
+    versions.add(state.rollout.version if state.rollout else None)
     allowed = (v for v in versions if v and not _fault(state, v) and not max_version_wait(group, v))
     return max(allowed, key=version_key, default="")
 

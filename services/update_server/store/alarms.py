@@ -37,7 +37,7 @@ async def confirmed(
             query = query.where(_has_waited(state, now))
         if total := await conn.scalar(query.with_only_columns(sa.func.count())):
             first = await conn.execute(query.order_by(_machine.alias, _machine.id).limit(MAX_NAMED))
-            named = tuple(NamedMachine(*row) for row in first)
+            named = tuple(NamedMachine(row.id, row.alias, row.version) for row in first)
             text = f"{alarm.text} {counted(total, 'machine')}: {names_of(named, total)}"
             found.append(replace(alarm, text=text, machines=total, named=named))
     return tuple(found)
