@@ -38,6 +38,7 @@ from services.etcd.raft.model import Message
 from services.etcd.state.backend import Settings, SnapshotStream
 from services.etcd.state.results import wait_for_callback
 from services.etcd.state.state_machine import StateMachine
+from services.etcd.state.sweeping import free_compacted
 from services.etcd.storage.errors import StorageFailed
 from services.etcd.storage.layout import DataDir
 from services.etcd.storage.snapshots import SnapshotStore
@@ -372,9 +373,7 @@ class Node:
     # --- maintenance
 
     async def defragment(self) -> None:
-        store = self.machine.store
-        while store.sweeping and store.sweep():
-            await asyncio.sleep(0)
+        await free_compacted(self.machine.store)
         heap.release_free_memory()
 
     async def snapshot(self) -> SnapshotStream:

@@ -7,6 +7,7 @@ binds it to the leader's term.
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import time
 from collections import deque
@@ -80,7 +81,7 @@ class PeriodicTasks:
 
     def tick(self) -> None:
         """Run each task once."""
-        if self._machine.store.sweeping:
+        if self._machine.store.sweeping and not self._compaction_began:
             self._sweep()
         if self._replica.frozen or not self._replica.leader:
             return
@@ -111,7 +112,9 @@ class PeriodicTasks:
         pause = 1000 * (now - started)
         observe("etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds", pause)
         observe("etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds", pause)
-        if not store.sweeping:
+        if store.sweeping:  # It takes at most half of the member's time.
+            asyncio.get_running_loop().call_later(_SWEEP_SECONDS, self._sweep)
+        else:
             took = 1000 * (now - self._compaction_began)
             observe("etcd_debugging_mvcc_db_compaction_total_duration_milliseconds", took)
             self.compacted_at, self._compaction_began = time.time(), 0.0

@@ -56,6 +56,7 @@ class Sweeper:
         last: dict[bytes, tuple[int, bytes]] = {}
         for main, record in zip(chunk.main_revisions, chunk.records, strict=True):
             last[key_of(record)] = main, record
+        subs = dict(zip(map(id, chunk.records), chunk.sub_revisions, strict=True))
         for key, (main, record) in last.items():
             entry = self._keyspace.index.entries[key]
             if isinstance(entry, bytes):
@@ -63,4 +64,4 @@ class Sweeper:
             offset = next(i for i, version in enumerate(entry) if version is record)
             removable = offset + (isinstance(record, Tombstone) and main < target)
             if removable:
-                self._keyspace.remove(key, removable)
+                self._keyspace.remove(key, removable, subs)

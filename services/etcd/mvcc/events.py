@@ -5,8 +5,12 @@ Each event and batch is encoded only once, and the bytes are shared by all watch
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from services.etcd.mvcc.record import varint
 from services.etcd.mvcc.tombstone import Tombstone
+
+_PARTS_PER_PAUSE = 3000
 
 
 class Event:
@@ -64,22 +68,24 @@ class Batch:
         self._encoded: bytes | None = None
         self._encoded_with_prev_kv: bytes | None = None
 
-    def encode(self, prev_kv: bool) -> bytes:
+    def encode(self, prev_kv: bool, pause: Callable[[], None] | None = None) -> bytes:
         """Encode the events as the repeated field 11 of etcdserverpb.WatchResponse.
 
-        The events include their previous records if `prev_kv` is set.
+        The events include their previous records if `prev_kv` is set. See `Keyspace.pause`.
         """
         if prev_kv:
             if self._encoded_with_prev_kv is None:
-                self._encoded_with_prev_kv = self._join(True)
+                self._encoded_with_prev_kv = self._join(True, pause)
             return self._encoded_with_prev_kv
         if self._encoded is None:
-            self._encoded = self._join(False)
+            self._encoded = self._join(False, pause)
         return self._encoded
 
-    def _join(self, prev_kv: bool) -> bytes:
+    def _join(self, prev_kv: bool, pause: Callable[[], None] | None) -> bytes:
         parts: list[bytes] = []
         for event in self.events:
             body = event.encode(prev_kv)
             parts += (b"\x5a", varint(len(body)), body)
+            if pause is not None and not len(parts) % _PARTS_PER_PAUSE:
+                pause()
         return b"".join(parts)

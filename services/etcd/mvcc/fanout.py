@@ -8,9 +8,13 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Callable
+from itertools import chain
 
+from services.etcd.mvcc.chunks import in_batches
 from services.etcd.mvcc.events import Batch, Event
 from services.etcd.mvcc.watcher_groups import WatcherGroup, WatcherSet
+
+_EVENTS_PER_PAUSE = 1000
 
 
 class _RangeEvents:
@@ -24,7 +28,7 @@ class _RangeEvents:
         self.events: list[Event] = []
         self.main_revisions: list[int] = []
 
-    def deliver(self, revision: int) -> WatcherSet:
+    def deliver(self, revision: int, pause: Callable[[], None]) -> WatcherSet:
         """Deliver the matching events to each watcher. Return the watchers whose sink is full."""
         batches: dict[tuple[int, bool, bool], Batch] = {}
         blocked: WatcherSet = {}
@@ -33,10 +37,12 @@ class _RangeEvents:
             batch_key = first, watcher.no_put, watcher.no_delete
             batch = batches.get(batch_key)
             if batch is None:
-                matching = tuple(filter(watcher.matches_filters, self.events[first:]))
+                parts = in_batches(self.events[first:], pause)
+                matching = tuple(filter(watcher.matches_filters, chain.from_iterable(parts)))
                 batch = batches[batch_key] = Batch(revision, matching)
             if batch.events and not watcher.sink(watcher, batch):
                 blocked[watcher] = None
+            pause()
         return blocked
 
 
@@ -47,10 +53,15 @@ PreviousLookup = Callable[[bytes, int], bytes | None]
 class Fanout:
     """A collector of events for a `WatcherGroup`, which must not change until `deliver` returns."""
 
-    __slots__ = ("_group", "_lookup_previous", "_ranges")
+    __slots__ = ("_added", "_group", "_lookup_previous", "_pause", "_ranges")
 
-    def __init__(self, group: WatcherGroup, lookup_previous: PreviousLookup | None = None) -> None:
-        self._group = group
+    def __init__(
+        self,
+        group: WatcherGroup,
+        pause: Callable[[], None],
+        lookup_previous: PreviousLookup | None = None,
+    ) -> None:
+        self._group, self._pause, self._added = group, pause, 0
         self._lookup_previous = lookup_previous
         """Looks up the previous record for `prev_kv` watchers when `add` is not given it."""
         self._ranges: dict[int, _RangeEvents] = {}
@@ -58,6 +69,9 @@ class Fanout:
     def add(self, key: bytes, record: bytes, main: int, previous: bytes | None = None) -> None:
         """Add an event. Events must be added in revision order."""
         event = Event(key, record, previous)
+        self._added += 1
+        if not self._added % _EVENTS_PER_PAUSE:
+            self._pause()
         for members in self._group.watchers_of(key):
             range_events = self._ranges.get(id(members))
             if range_events is None:
@@ -78,5 +92,5 @@ class Fanout:
         """
         blocked: WatcherSet = {}
         for range_events in self._ranges.values():
-            blocked.update(range_events.deliver(revision))
+            blocked.update(range_events.deliver(revision, self._pause))
         return blocked

@@ -115,14 +115,17 @@ class Keyspace:
         self.compacted = revision
         self.churn.forget(revision)
 
-    def remove(self, key: bytes, count: int) -> None:
-        """Free the oldest `count` versions of a key that has several versions or a tombstone."""
+    def remove(self, key: bytes, count: int, subs: dict[int, int]) -> None:
+        """Free the oldest `count` versions of a key that has several versions or a tombstone.
+
+        `subs` has the sub revisions that the caller knows, by the `id` of the record.
+        """
         entry = self.index.entries[key]
         if isinstance(entry, bytes):
             raise ValueError("the only version of a key cannot be removed")
         self.removed += count
         for version in entry[:count]:
-            self.log.drop(mod_revision(version), version)
+            self.log.drop(mod_revision(version), version, subs.get(id(version)))
             self.size -= VERSION_OVERHEAD + len(version)
         remaining = trimmed(entry, count)
         if remaining is None:

@@ -109,7 +109,7 @@ def evaluate(keyspace: Keyspace, query: RangeQuery, at: int, current: int) -> Ra
         key = _SORT_KEYS.get(query.sort_target)
         # An unknown sort order leaves the records unsorted.
         if key is not None and query.sort_order in _ORDERS:
-            records = sort_like_upstream(records, key, descending)
+            records = _sorted(records, key, descending, keyspace.pause)
         elif descending:
             records.reverse()
     more = 0 < query.limit < len(records)
@@ -119,6 +119,17 @@ def evaluate(keyspace: Keyspace, query: RangeQuery, at: int, current: int) -> Ra
         parts = in_batches(records, keyspace.pause)
         records = [without_value(record) for part in parts for record in part]
     return RangeResult(records, total, more, current)
+
+
+def _sorted(
+    records: list[bytes],
+    key: Callable[[bytes], int | bytes],
+    descending: bool,
+    pause: Callable[[], None],
+) -> list[bytes]:
+    keys = [key(record) for part in in_batches(records, pause) for record in part]
+    order = sort_like_upstream(range(len(keys)), keys.__getitem__, descending)
+    return [records[at] for at in order]
 
 
 def _passes_filters(record: bytes, query: RangeQuery) -> bool:

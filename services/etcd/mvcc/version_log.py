@@ -16,6 +16,8 @@ from typing import NamedTuple
 BLOCK_VERSIONS = 1024
 _MAX_OFFSET = (1 << 32) - 1
 _MAX_SUB = 1 << 62
+_SEARCHED = 128
+"""The most versions of one transaction that are searched one by one."""
 
 Position = tuple[int, int]
 
@@ -88,13 +90,15 @@ class LogBlock:
 class VersionLog:
     """A sequence of versions, ordered by position."""
 
-    __slots__ = ("_blocks", "_first_positions", "_tail", "_tail_capacity")
+    __slots__ = ("_blocks", "_first_positions", "_subs", "_tail", "_tail_capacity")
 
     def __init__(self) -> None:
         self._blocks: list[LogBlock] = []
         self._first_positions: list[Position] = []
         self._tail = LogBlock(0)
         self._tail_capacity = 0
+        self._subs: dict[int, dict[bytes, int]] = {}
+        """The sub revision of each record, for the large transactions that `drop` has searched."""
 
     def __len__(self) -> int:
         return sum(block.live for block in self._blocks)
@@ -161,26 +165,41 @@ class VersionLog:
                 return None
         return None
 
-    def drop(self, main: int, record: bytes) -> None:
-        """Remove one version. Raises ValueError if it is not in the log."""
-        block_index = bisect_right(self._first_positions, (main, _MAX_SUB)) - 1
+    def drop(self, main: int, record: bytes, sub: int | None = None) -> None:
+        """Remove one version. Raises ValueError if it is not in the log.
+
+        A caller that knows the sub revision saves a search of the transaction.
+        """
+        if main in self._subs:
+            sub = self._subs[main].pop(record, None)
+            if not self._subs[main]:
+                del self._subs[main]
+        position = (main, _MAX_SUB if sub is None else sub)
+        block_index = bisect_right(self._first_positions, position) - 1
         if block_index < 0:
             raise ValueError(f"the log has no version at revision {main}")
-        while True:
-            block = self._blocks[block_index]
-            start, stop = block.bounds(main)
-            try:
-                at = block.records.index(record, start, stop)
-                break
-            except ValueError:
-                # A large transaction can span several blocks, so try the previous block.
-                if block_index == 0 or start > 0:
-                    raise
-                block_index -= 1
-        block.records[at] = None
+        block = self._blocks[block_index]
+        start, stop = block.bounds(main)
+        if sub is not None:
+            start = block.seek(position)
+        elif stop - start > _SEARCHED or self._first_positions[block_index] > (main, 0):
+            self._index_transaction(main, record)
+            self.drop(main, record)
+            return
+        block.records[block.records.index(record, start, stop)] = None
         block.live -= 1
         if block is not self._tail and block.live <= BLOCK_VERSIONS // 2:
             self._shrink(block_index)
+
+    def _index_transaction(self, main: int, wanted: bytes) -> None:
+        subs: dict[bytes, int] = {}
+        position = (main, 0)
+        while chunk := self.read(position, main):
+            subs.update(zip(chunk.records, chunk.sub_revisions, strict=True))
+            position = chunk.next_position()
+        if wanted not in subs:
+            raise ValueError(f"the log has no such version at revision {main}")
+        self._subs[main] = subs
 
     def _shrink(self, block_index: int) -> None:
         """Reclaim a block's holes by removing it, merging it with a neighbour or rewriting it."""

@@ -26,6 +26,7 @@ def rows_of(log: VersionLog, start: Position, last: int, limit: int) -> list[Row
 @pytest.mark.parametrize("block", [1, 4, 32])
 def test_reading_and_dropping(seed: int, block: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(version_log, "BLOCK_VERSIONS", block)
+    monkeypatch.setattr(version_log, "_SEARCHED", 2 + seed * 4)
     rng = random.Random(seed)
     log, rows, main = VersionLog(), list[Row](), 1
     for _ in range(60):
@@ -35,7 +36,7 @@ def test_reading_and_dropping(seed: int, block: int, monkeypatch: pytest.MonkeyP
             rows.append(row)
             log.append(*row)
         for row in rng.sample(rows, rng.randrange(min(len(rows), 12))):
-            log.drop(row[0], row[2])
+            log.drop(row[0], row[2], rng.choice((None, row[1])))
             rows.remove(row)
         start = rng.choice(rows)[:2] if rows else (0, 0)
         last = rng.choice((main, main - 1, start[0], 2**62))

@@ -42,6 +42,7 @@ class WatchHub:
         self._synced = WatcherGroup()
         self._lagging: WatcherSet = {}
         self._stalled: WatcherSet = {}
+        self._serves_oldest = False
         self.on_lagging: Callable[[], None] = _noop
         """Called when loading a dump leaves watchers lagging. The host should call `catch_up`."""
         self.streams = 0
@@ -128,7 +129,7 @@ class WatchHub:
         if len(changes) == 1:
             self._commit_one(revision, changes[0])
             return
-        fanout = Fanout(self._synced)
+        fanout = Fanout(self._synced, self._store.keyspace.pause)
         for key, record, previous in changes:
             fanout.add(key, record, revision, previous)
         for watcher in fanout.deliver(revision):
@@ -171,7 +172,11 @@ class WatchHub:
         """
         if not self._lagging:
             return False
-        first = next(iter(self._lagging))
+        # Serving the oldest collects all others in one pass. Every other turn goes to the newest,
+        # so that a watcher that is only just behind does not wait for that.
+        self._serves_oldest = not self._serves_oldest
+        choose = min if self._serves_oldest else max
+        first = choose(self._lagging, key=_next_revision)
         if first.next_revision < self._store.compacted:
             self._cancel_compacted(first)
         elif first.next_revision > self._store.revision:
@@ -195,7 +200,7 @@ class WatchHub:
         for watcher in self._lagging:
             if start <= watcher.next_revision <= last:
                 recipients.add(watcher)
-        fanout = Fanout(recipients, self._lookup_previous)
+        fanout = Fanout(recipients, self._store.keyspace.pause, self._lookup_previous)
         for main, record in rows:
             fanout.add(key_of(record), record, main)
         blocked = fanout.deliver(self._store.revision)
@@ -204,11 +209,9 @@ class WatchHub:
                 self._stall(watcher, watcher.next_revision)
                 continue
             watcher.next_revision = last + 1
-            del self._lagging[watcher]
             if last >= self._store.revision:
+                del self._lagging[watcher]
                 self._sync(watcher)
-            else:
-                self._lagging[watcher] = None
 
     def read_history(self, start: int, limit: int) -> tuple[list[tuple[int, bytes]], int]:
         """Read complete transactions from revision `start` on.
@@ -223,6 +226,7 @@ class WatchHub:
             rows += zip(chunk.main_revisions, chunk.records, strict=True)
             size += sum(map(len, chunk.records))
             position = chunk.next_position()
+            self._store.keyspace.pause()
             if len(rows) < limit and size < READ_BYTES:
                 continue
             rest = log.read(position, newest, 1)
@@ -240,6 +244,10 @@ class WatchHub:
             return None
         entry = self._store.keyspace.index.entries.get(key)
         return None if entry is None else at_revision(entry, main - 1)
+
+
+def _next_revision(watcher: Watcher) -> int:
+    return watcher.next_revision
 
 
 def _noop() -> None:

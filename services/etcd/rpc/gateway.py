@@ -47,6 +47,7 @@ _JSON_DECODER = json.JSONDecoder(parse_constant=_reject_constant)
 _SPACE = " \t\r\n"
 _METADATA = "grpc-metadata-"
 
+_CONVERTED_AT_ONCE = 128 << 10
 _HTTP_STATUS = {
     Status.CANCELLED: 408,
     Status.INVALID_ARGUMENT: 400,
@@ -110,7 +111,7 @@ async def _unary(rpc: Rpc, call: GatewayCall, timeout: float | None) -> HttpResp
         return error_response(GrpcError(Status.DEADLINE_EXCEEDED, DEADLINE_MESSAGE))
     except GrpcError as error:
         return error_response(error)
-    return HttpResponse(200, _RESPONSE_HEADERS, _as_json(rpc, response))
+    return HttpResponse(200, _RESPONSE_HEADERS, await _as_json(rpc, response))
 
 
 async def _streamed(rpc: Rpc, call: GatewayCall) -> AsyncIterator[bytes]:
@@ -119,7 +120,7 @@ async def _streamed(rpc: Rpc, call: GatewayCall) -> AsyncIterator[bytes]:
     task.add_done_callback(call.task_done)
     try:
         async for response in call.responses():
-            yield b'{"result":%b}\n' % _as_json(rpc, response)
+            yield b'{"result":%b}\n' % await _as_json(rpc, response)
     except GrpcError as error:
         yield _dump({"error": _stream_error(error)}) + b"\n"
     finally:
@@ -298,8 +299,13 @@ def _metadata(headers: Headers) -> Metadata:
     return (*found, ("grpcgateway-accept", "application/json"))
 
 
-def _as_json(rpc: Rpc, response: bytes) -> bytes:
-    return to_json(parser(rpc.response, deep=False)(response))
+async def _as_json(rpc: Rpc, response: bytes) -> bytes:
+    """Convert a response. A large one takes seconds, in which the member must go on serving."""
+
+    def convert() -> bytes:
+        return to_json(parser(rpc.response, deep=False)(response))
+
+    return await asyncio.to_thread(convert) if len(response) > _CONVERTED_AT_ONCE else convert()
 
 
 def _dump(value: dict[str, Any]) -> bytes:

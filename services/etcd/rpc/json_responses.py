@@ -49,7 +49,10 @@ def _add_value(out: list[bytes], field: Field, data: bytes, at: int) -> int:
         return at
     end = at + number
     if field.type_name == "message":
-        _add_object(out, field.schema, data, at, end)
+        # A list of millions of pieces would take long to join, without letting other threads run.
+        inner: list[bytes] = []
+        _add_object(inner, field.schema, data, at, end)
+        out.append(b"".join(inner))
     elif field.type_name == "bytes":
         out.append(b'"%b"' % b2a_base64(data[at:end], newline=False))
     elif field.type_name == "string":

@@ -7,7 +7,6 @@ in a batch share one read barrier.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterable
 from functools import partial
 from typing import Protocol
@@ -18,6 +17,7 @@ from services.etcd.rpc.batched import Call, guard, has_space, propose, resume
 from services.etcd.rpc.range_responses import RangeCall, RangeResponder
 from services.etcd.rpc.service_base import KV_OVERHEAD, Caller, ServiceBase
 from services.etcd.state.state_machine import RequestField
+from services.etcd.state.sweeping import free_compacted
 from services.etcd.state.transactions import is_read_only, is_serializable, max_growth
 from services.etcd.state.txn_request import Txn
 from services.etcd.state.validation import check_key, check_put, check_txn
@@ -134,6 +134,5 @@ class KvService:
         await base.check_authenticated(call)
         await base.propose_and_wait(call, RequestField.COMPACTION, request.SerializeToString())
         if request.physical:
-            while base.machine.store.sweep():
-                await asyncio.sleep(0)
+            await free_compacted(base.machine.store)
         return base.header_now()

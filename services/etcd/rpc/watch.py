@@ -213,10 +213,12 @@ class WatchStream:
         watch.idle = False
         self._hub.events_sent += len(batch.events)
         prefix = self._base.header(batch.revision) + varint_field(2, watch.watch_id)
-        body = batch.encode(watcher.prev_kv)
+        pause = self._base.machine.store.keyspace.pause
+        body = batch.encode(watcher.prev_kv, pause)
         if watch.fragment and len(prefix) + len(body) >= self._max_size and len(batch.events) > 1:
             for fragment in fragments(prefix, batch, watcher.prev_kv, self._max_size):
                 self._write(fragment)
+                pause()
         else:
             self._write(prefix + body)
         return True

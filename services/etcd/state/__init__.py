@@ -32,6 +32,7 @@ The parts, from top to bottom:
     state_file                        the snapshot format
     requests                          parsing with upstream's rules
     lease_ids, reserved               lease IDs that name their owner, and the keys that v2 uses
+    sweeping                          waits until compaction has freed the memory
     observer                          the callback interface for recording metrics
     results                           the result of applying a Raft entry, and the callback types
                                       that wait for results
