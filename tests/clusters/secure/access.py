@@ -105,10 +105,12 @@ def variables(cluster: SecureCluster) -> None:
     fail(first, f"{_CURL} {_MACHINE_TLS} {url}", reason=_DENIED)
     fail(first, f"{_ETCDCTL} get --prefix {PREFIX}variables/", reason=_DENIED)
     fail(host, f"{_CURL} --unix-socket /run/fleet.sock http://fleet/{path}", reason=_DENIED)
-    search = f"grep -rs -D skip {_MARKER} /run/fleet /run/systemd/system || true"
+    pattern = _MARKER.replace("-", ".")  # The journal has the commands of this test.
+    search = f"grep -rs -D skip {pattern} /run/fleet /run/systemd/system || true"
     shown += succeed(first, search) + succeed(host, f"runuser -u core -- {search}")
     shown += succeed(host, "cat /proc/[0-9]*/cmdline; systemctl show app; journalctl -a")
-    expect(_MARKER not in shown, "a value is visible")
+    leaks = [line for line in shown.splitlines() if _MARKER in line]
+    expect(not leaks, f"a value is visible: {leaks}")
 
     cluster.admin("fleetctl destroy app")
     retry(host, "test ! -e /run/fleet/variables/app.service")
