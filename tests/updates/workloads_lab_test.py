@@ -21,7 +21,9 @@ AS_CORE = "systemd-run --quiet --user --machine=core@ --wait --pipe -p KillMode=
 UNITS = {
     "good": SLEEP,
     "late": f"[Unit]\nAfter=multi-user.target\n{SLEEP}",
-    "after-good-mark": f"[Unit]\nAfter=boot-complete.target\nWants=boot-complete.target\n{SLEEP}",
+    "late-fails": f"[Unit]\nAfter=multi-user.target\n{BREAKS}",
+    "after-good-mark": "[Unit]\nAfter=multi-user.target boot-complete.target\n"
+    f"Wants=boot-complete.target\n{SLEEP}",
     "fails": BREAKS,
     "loops": f"{BREAKS}Restart=always\nRestartSec=2\n",
     "exits": f"[Service]\nExecStart=sh -c 'test -e {NEW} || exec sleep 9000'\n",
@@ -65,7 +67,21 @@ Network=none
 END
 echo 't-ignored  # It is known to be fragile.' >/etc/strake/health.ignore
 ln -s /dev/null strake-fall-back.service
+socket() {{
+    printf '[Socket]\\nListenStream=/run/s-%s\\n[Install]\\nWantedBy=sockets.target' $1 >s-$1.socket
+    printf '[Service]\\nExecStart=sh -c "%s"' "$2" >s-$1.service
+    systemctl enable --now s-$1.socket
+}}
+socket good 'sleep 9000'
+socket idles 'test -e {NEW} || sleep 9000'
+socket fails 'test ! -e {NEW} && sleep 9000'
+socket unused false
+printf '{SLEEP}[Install]\\nWantedBy=getty.target' >left-behind.service
+mkdir -p /srv/a-b /srv/dropped
+printf 'tmpfs /srv/%s tmpfs nofail\\n' a-b dropped >>/etc/fstab
 systemctl daemon-reload
+systemctl enable --now left-behind
+systemctl start s-good s-idles s-fails /var/srv/a-b /var/srv/dropped
 systemctl enable $(ls t-*.service | grep -v ^t-helper)
 systemctl start $(ls t-*.service | grep -v ^t-helper) t-quadlet
 systemctl stop t-was-stopped
@@ -85,6 +101,15 @@ podman save --quiet shell >/var/tmp/shell.tar
 run() {{ {AS_CORE} podman run --detach --network=none --stop-timeout=1 -v /etc:/host:ro "$@"; }}
 run --name u-good --restart=unless-stopped shell sleep 9000
 run --name u-crashes --restart=always shell sh -c '{CRASHES}'
+"""
+GENERATOR = "/etc/systemd/system-generators/systemd-fstab-generator"
+BREAK = f"""
+touch {NEW}
+rm /etc/systemd/system/t-removed.service
+sed -i /dropped/d /etc/fstab
+mkdir -p $(dirname {GENERATOR})
+ln -s /dev/null {GENERATOR}
+ln -s /dev/null /etc/systemd/system/getty.target
 """
 
 
@@ -109,7 +134,7 @@ def test_only_what_ran_and_was_broken_by_the_release_counts(system):
         succeed(system, f"cat >/etc/systemd/system/t-{name}.service", text + INSTALL)
     succeed(system, "cat >/etc/systemd/system/t-trial.service", AS_A_TRIAL)
     succeed(system, f"{SET_UP}\nsystemctl start strake-workloads-record; sleep 35")
-    succeed(system, f"touch {NEW}; rm /etc/systemd/system/t-removed.service")
+    succeed(system, BREAK)
     system.reboot()
     retry(system, "systemctl is-active t-stopped-in-trial && systemctl stop t-stopped-in-trial")
     causes = {entry["name"]: entry["cause"] for entry in failure(system)["causes"]}
@@ -117,6 +142,10 @@ def test_only_what_ran_and_was_broken_by_the_release_counts(system):
         assert causes.pop(name) in ("keeps restarting", "has exited with status 1")
     assert causes == {
         "t-fails.service": "has failed",
+        "t-late-fails.service": "has failed",
+        "s-fails.service": "has failed",
+        "left-behind.service": "was not started",
+        "var-srv-a\\x2db.mount": "was not loaded from /etc/fstab",
         "t-loops.service": "keeps restarting",
         "t-exits.service": "has exited",
         "t-needs-helper.service": "was not started, because a unit that it needs has failed",
@@ -126,8 +155,10 @@ def test_only_what_ran_and_was_broken_by_the_release_counts(system):
     }
     assert "u-good" in output(system, f"{AS_CORE} podman ps")
     assert output(system, "systemctl is-active t-converts") == "active"
+    assert output(system, "systemctl is-active s-good s-unused").split() == ["active", "inactive"]
     assert "it is me" in output(system, f"cat {DIRECTORY}/*.log")
 
+    succeed(system, f"rm {GENERATOR} /etc/systemd/system/getty.target")
     version = output(system, ". /usr/lib/os-release; echo $VERSION_ID")
     succeed(system, f'rm {NEW}; sed -i \'s/"1.0.0"/"{version}"/\' {DIRECTORY}/record.json')
     system.reboot()

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import datetime
+import json
 import os
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -77,6 +78,10 @@ class EngineView:
 
     def _was_stopped(self, found: Inspection) -> bool:
         state = found["State"]
+        # With this policy, a stop before the reboot, as by a drain hook, lasts only until the boot.
+        is_always = found["HostConfig"]["RestartPolicy"]["Name"] == "always"
+        if is_always and not self._time(found, "FinishedAt"):
+            return False
         if self.kind is Kind.PODMAN:
             return bool(state.get("StoppedByUser"))
         # Docker Engine has no such field, but would be restarting any other container.
@@ -86,6 +91,19 @@ class EngineView:
         """Return a time of the container's state in seconds since the boot, or 0 if it is older."""
         time = datetime.datetime.fromisoformat(found["State"][key])
         return max(time.timestamp() - self.boot_time, 0)
+
+
+def inspect_all(run: Callable[..., str]) -> list[Inspection]:
+    """Inspect all containers. `run` runs the engine's command, and returns its output."""
+    listing = ("ps", "--all", "--quiet", "--no-trunc")
+    if not (ids := run(*listing).split()):
+        return []
+    # This fails, but prints the others, if a container of `run --rm` has ended meanwhile.
+    found: list[Inspection] = json.loads(run("container", "inspect", *ids, check=False))
+    missing = set(ids) - {inspection["Id"] for inspection in found}
+    if missing and (left := missing.intersection(run(*listing).split())):
+        found += json.loads(run("container", "inspect", *left))
+    return found
 
 
 def by_name(inspections: Iterable[Inspection]) -> dict[str, Inspection]:

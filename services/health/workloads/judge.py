@@ -51,6 +51,7 @@ class Observation:
         started: when its latest attempt began, or 0 if there was none.
         running_since: since when it is `RUNNING`, or None if it cannot crash, like a mount.
         restarts: how often systemd or the engine has restarted it.
+        is_unreadable: whether it is `DOWN` only because its manager or engine did not respond.
     """
 
     phase: Phase
@@ -58,6 +59,7 @@ class Observation:
     started: float = 0
     running_since: float | None = None
     restarts: int = 0
+    is_unreadable: bool = False
 
     def has_run_for(self, seconds: float, now: float) -> bool:
         is_long_enough = self.running_since is None or now - self.running_since >= seconds

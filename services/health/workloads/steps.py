@@ -31,17 +31,27 @@ class WorkloadHost(Protocol):
         """Return the seconds since the boot."""
 
     def sleep(self, seconds: float) -> None: ...
-    def survey(self) -> Mapping[Workload, Observation]:
-        """Observe all workloads that the machine has."""
+    def survey(self, known: Collection[Workload]) -> Mapping[Workload, Observation]:
+        """Observe all workloads. Where they cannot be listed, observe the `known` ones."""
 
     def observe(self, workloads: Collection[Workload]) -> Mapping[Workload, Observation]: ...
+    def start_socket_daemons(self, workloads: Collection[Workload]) -> None:
+        """Start those that wait for their first client, so that they can be judged."""
+
     def last_lines(self, workload: Workload) -> str: ...
 
 
 def record(host: WorkloadHost, files: WorkloadFiles) -> Record:
     """Write down what runs steadily. Raises OSError."""
-    observations, now = host.survey(), host.now()
-    steady = tuple(key for key, seen in observations.items() if judge.is_steady(seen, now))
+    # A manager or an engine that does not respond now must not erase what it ran earlier.
+    earlier = files.record()
+    known = earlier.workloads if earlier and earlier.version == host.version else ()
+    observations, now = host.survey(known), host.now()
+    steady = tuple(
+        key
+        for key, seen in observations.items()
+        if judge.is_steady(seen, now) or (seen.is_unreadable and key in known)
+    )
     files.save_findings(replace(files.findings(), failure=None))
     files.save_record(found := Record(host.version, steady))
     return found
@@ -92,6 +102,7 @@ def _wait_for(
     wait = Wait(deadline=host.now() + judge.GRACE_S)
     while True:
         began = host.now()
+        host.start_socket_daemons(workloads)
         observations = host.observe(workloads)
         wait = judge.judge(wait, observations, host.now(), steady_s)
         if wait.failed is not None:

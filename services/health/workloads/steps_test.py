@@ -37,6 +37,14 @@ def test_a_service_that_gives_up_after_a_minute_on_the_old_release_blames_no_rel
     assert world.files.findings().failure.blame is Blame.ELSEWHERE
 
 
+def test_an_engine_that_does_not_respond_at_the_shutdown_keeps_its_earlier_record(tmp_path):
+    world = World(0, tmp_path, Counter())
+    ran = steps.record(world, world.files).workloads
+    unreadable = Observation(Phase.DOWN, "cannot be checked", is_unreadable=True)
+    world.survey = lambda known: dict.fromkeys((*known, Workload(Kind.PODMAN, "new")), unreadable)
+    assert ran and steps.record(world, world.files).workloads == ran
+
+
 def test_going_back_expects_nothing(tmp_path):
     world = World(0, tmp_path, Counter())
     steps.record(world, world.files)

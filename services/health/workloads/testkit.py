@@ -104,7 +104,7 @@ class World:
         is_removed = workload in self.removes.get(self.version, ())
         return not is_removed and not self.services[workload].is_stopped
 
-    def survey(self):
+    def survey(self, known):
         return self.observe(self.services)
 
     def observe(self, workloads):
@@ -126,6 +126,9 @@ class World:
         if self.uptime < ready:
             return Observation(Phase.STARTING, started=5)
         return Observation(Phase.RUNNING, started=5, running_since=ready)
+
+    def start_socket_daemons(self, workloads):
+        pass
 
     def last_lines(self, workload):
         return "its last line\n"

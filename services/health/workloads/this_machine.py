@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import pwd
 import shutil
@@ -46,6 +45,7 @@ class ThisMachine:
         self.is_boot_counted = any(any(_ROOT.glob(pattern)) for pattern in _BOOT_COUNT)
         self._probe_error: str | None = None
         self._next_probe = 0.0
+        self._visited_managers: set[str] = set()
         self._boot_time = time.time() - self.now()
 
     def now(self) -> float:
@@ -54,8 +54,8 @@ class ThisMachine:
     def sleep(self, seconds: float) -> None:
         time.sleep(seconds)
 
-    def survey(self) -> Mapping[Workload, Observation]:
-        """Observe all workloads. A manager or an engine that does not answer has none."""
+    def survey(self, known: Collection[Workload]) -> Mapping[Workload, Observation]:
+        """Observe all workloads. Where they cannot be listed, observe the `known` ones."""
         found: list[Workload] = []
         for kind, user in _runners():
             try:
@@ -65,26 +65,36 @@ class ThisMachine:
                     starts_at_boot = _of_starter(kind, user, "UnitFileState") == "enabled"
                     found += self._engine(kind, user).listed(starts_at_boot=starts_at_boot)
             except _UNREADABLE as error:
-                print(f"<4>not recorded: {_describe(kind, user)}: {error}", flush=True)
+                print(f"<4>{_describe(kind, user)}: {error}", flush=True)
+                found += (key for key in known if (key.kind, key.user) == (kind, user))
         return self.observe(found)
 
     def observe(self, workloads: Collection[Workload]) -> Mapping[Workload, Observation]:
         """Observe workloads. Those of a manager or an engine that does not answer are down."""
-        patterns, users = _ignored(), ("", *user_units.lingering(_ROOT))
         observations = dict.fromkeys(workloads, _NOT_EXPECTED)
-        groups: dict[tuple[Kind, str], list[Workload]] = {}
-        for workload in workloads:
-            is_ignored = any(fnmatchcase(workload.name, pattern) for pattern in patterns)
-            if workload.user in users and not is_ignored:
-                groups.setdefault((workload.kind, workload.user), []).append(workload)
-        for (kind, user), group in groups.items():
+        for (kind, user), group in _groups(workloads).items():
             try:
                 observations |= self._observe_group(kind, user, group)
             except _UNREADABLE as error:
                 cause = f"cannot be checked, because {_describe(kind, user)} cannot be listed"
                 print(f"<4>{_describe(kind, user)}: {error}", flush=True)
-                observations |= dict.fromkeys(group, Observation(Phase.DOWN, cause))
+                unreadable = Observation(Phase.DOWN, cause, is_unreadable=True)
+                observations |= dict.fromkeys(group, unreadable)
         return observations
+
+    def start_socket_daemons(self, workloads: Collection[Workload]) -> None:
+        """Do what a first client would do, once for each manager."""
+        for (kind, user), group in _groups(workloads).items():
+            if kind is not Kind.UNIT or user in self._visited_managers:
+                continue
+            with suppress(*_UNREADABLE):  # `observe` reports a manager that does not respond.
+                manager = _manager(user)
+                if manager.state("sockets.target") != "active":
+                    continue
+                for daemon in units.waiting_for_client(group, manager):
+                    argv = (*_systemctl(user), "start", "--no-block", "--", daemon.name)
+                    proc.run(argv, check=False, timeout=_TIMEOUT_S)
+                self._visited_managers.add(user)
 
     def last_lines(self, workload: Workload) -> str:
         """Return the end of a workload's log."""
@@ -95,13 +105,12 @@ class ThisMachine:
             argv = ["journalctl", "--boot", "--quiet", f"--lines={_LINES}", option, workload.name]
             if workload.user:
                 argv = [*_as_user(workload.user), *argv]
-        else:
-            argv = _engine_command(workload.kind, workload.user)
-            argv += ["logs", f"--tail={_LINES}", "--", workload.name]
-        lines: list[str] = []
-        with suppress(proc.ProgramError):
-            proc.run(argv, on_line=lines.append, timeout=_TIMEOUT_S, check=False)
-        return "".join(f"{line}\n" for line in lines)
+            return _output(argv)
+        engine = _engine_command(workload.kind, workload.user)
+        log = _output([*engine, "logs", f"--tail={_LINES}", "--", workload.name])
+        # A container that cannot be started logs nothing.
+        error = ("container", "inspect", "--format={{.State.Error}}", "--", workload.name)
+        return log + _output([*engine, *error])
 
     def _observe_group(
         self, kind: Kind, user: str, workloads: Collection[Workload]
@@ -132,15 +141,32 @@ class ThisMachine:
         return Observation(Phase.RUNNING)
 
     def _engine(self, kind: Kind, user: str) -> EngineView:
-        def run(*words: str) -> str:
+        def run(*words: str, check: bool = True) -> str:
             argv = (*_engine_command(kind, user), *words)
             environment = podman.system_environment()
-            return proc.run(argv, base=environment, timeout=_TIMEOUT_S).text
+            return proc.run(argv, base=environment, check=check, timeout=_TIMEOUT_S).text
 
-        ids = run("ps", "--all", "--quiet").split()
-        inspections = json.loads(run("container", "inspect", *ids)) if ids else []
+        inspections = containers.inspect_all(run)
         is_starting = bool(_of_starter(kind, user, "Job"))
         return EngineView(kind, user, containers.by_name(inspections), self._boot_time, is_starting)
+
+
+def _groups(workloads: Collection[Workload]) -> dict[tuple[Kind, str], list[Workload]]:
+    """Group workloads by what runs them, without those that the owner has left out."""
+    patterns, users = _ignored(), ("", *user_units.lingering(_ROOT))
+    groups: dict[tuple[Kind, str], list[Workload]] = {}
+    for workload in workloads:
+        is_ignored = any(fnmatchcase(workload.name, pattern) for pattern in patterns)
+        if workload.user in users and not is_ignored:
+            groups.setdefault((workload.kind, workload.user), []).append(workload)
+    return groups
+
+
+def _output(argv: list[str]) -> str:
+    lines: list[str] = []
+    with suppress(proc.ProgramError):
+        proc.run(argv, on_line=lines.append, timeout=_TIMEOUT_S, check=False)
+    return "".join(f"{line}\n" for line in lines if line)
 
 
 def _runners() -> Iterator[tuple[Kind, str]]:
@@ -164,12 +190,14 @@ def _describe(kind: Kind, user: str) -> str:
 
 
 def _manager(user: str, *properties: str) -> ServiceManager:
-    prefix = (*_as_user(user), "systemctl", "--user") if user else ("systemctl",)
-
     def ask(*words: str) -> str:
-        return proc.run((*prefix, *words), timeout=_TIMEOUT_S).text
+        return proc.run((*_systemctl(user), *words), timeout=_TIMEOUT_S).text
 
     return ServiceManager(ask, user, (*units.PROPERTIES, *properties))
+
+
+def _systemctl(user: str) -> tuple[str, ...]:
+    return (*_as_user(user), "systemctl", "--user") if user else ("systemctl",)
 
 
 def _as_user(user: str) -> tuple[str, ...]:

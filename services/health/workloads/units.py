@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Collection, Iterator
 
 from services.health import enabled_units, unit_history
-from services.health.service_manager import ServiceManager
+from services.health.service_manager import TIMEOUT_S, ServiceManager
 from services.health.workloads.judge import STEADY_S, Observation, Phase
+from services.lib import proc
 from services.lib.machine.workloads import CHECK_UNIT, RECORD_UNIT, Kind, Workload
 
 PROPERTIES = """
     Transient FragmentPath SourcePath BusName WantedBy RequiredBy UpheldBy Before
-    ActiveEnterTimestampMonotonic
+    Accept ActiveEnterTimestampMonotonic
 """.split()
 """What this module needs beyond the usual properties of a `ServiceManager`."""
 
@@ -31,6 +33,9 @@ _NO_WORKLOADS = (
 """Units of logins and of the update itself, and one whose containers are observed one by one."""
 _BOOT_TARGETS = ("default.target", "multi-user.target")
 _QUADLET_DIRECTORY = "/containers/systemd/"
+_OWNERS_UNITS = "/etc/systemd/system/"
+_FSTAB = "/etc/fstab"
+_SAME_MOMENT_S = 2
 _NOT_EXPECTED = Observation(Phase.NOT_EXPECTED)
 
 
@@ -42,7 +47,7 @@ def listed(manager: ServiceManager) -> Iterator[Workload]:
     finished = [name for name in enabled if _is_finished_boot_job(name, manager)]
     names = [
         name
-        for name in dict.fromkeys((*manager.listed, *finished))
+        for name in dict.fromkeys((*manager.listed, *finished, *_stopped_by_shutdown(manager)))
         if name.endswith(_TYPES) and not name.startswith(_NO_WORKLOADS)
     ]
     manager.load(names)
@@ -52,8 +57,35 @@ def listed(manager: ServiceManager) -> Iterator[Workload]:
         is_job = any(trigger.endswith((".timer", ".path")) for trigger in triggers)
         has_file = values["FragmentPath"] and values["Transient"] != "yes"
         if has_file and (_is_wanted(name, manager) or not is_job):
-            source = values["SourcePath"] if _QUADLET_DIRECTORY in values["SourcePath"] else ""
-            yield Workload(Kind.UNIT, name, manager.user, source)
+            yield Workload(Kind.UNIT, name, manager.user, _source(name, manager))
+
+
+def waiting_for_client(workloads: Collection[Workload], manager: ServiceManager) -> list[Workload]:
+    """Return the daemons that only their socket starts, and that have not run in this boot."""
+    manager.load(workload.name for workload in workloads)
+    return [
+        workload
+        for workload in workloads
+        if _is_socket_daemon(workload.name, manager)
+        and not manager.time(workload.name, "InactiveExit")
+    ]
+
+
+def _source(name: str, manager: ServiceManager) -> str:
+    """Return the owner's file that a unit is generated from, or the link that enables it."""
+    values = manager[name]
+    if _QUADLET_DIRECTORY in values["SourcePath"] or values["SourcePath"] == _FSTAB:
+        return values["SourcePath"]
+    if manager.user or not values["FragmentPath"].startswith(_OWNERS_UNITS):
+        return ""
+    for target in manager.related(name, "WantedBy"):
+        link = f"{_OWNERS_UNITS}{target}.wants/{name}"
+        is_active_target = target.endswith(".target") and target in manager.listed
+        # The owner may have started a target of their own by hand.
+        is_of_release = is_active_target and manager[target]["FragmentPath"].startswith("/usr/")
+        if is_of_release and os.path.exists(link):
+            return link
+    return ""
 
 
 def observe(
@@ -70,9 +102,11 @@ def _observe(workload: Workload, manager: ServiceManager, uid: int | None) -> Ob
     started, restarts = manager.time(name, "InactiveExit"), int(values.get("NRestarts") or 0)
     # A unit that is deactivating at the shutdown has run until then.
     is_stopped_by_job = values["ActiveState"] == "deactivating" and values["Job"]
-    if values["ActiveState"] in ("active", "reloading", "refreshing") or is_stopped_by_job:
+    is_active = values["ActiveState"] in ("active", "reloading", "refreshing")
+    if is_active or is_stopped_by_job or _has_stopped_since_record_began(name, manager):
         has_process = name.endswith(".service") and values["SubState"] != "exited"
-        can_crash = has_process and (restarts or not _starts_on_demand(name, manager))
+        is_brief = _starts_on_demand(name, manager) and not _is_socket_daemon(name, manager)
+        can_crash = has_process and (restarts or not is_brief)
         since = manager.time(name, "ActiveEnter") if can_crash else None
         return Observation(Phase.RUNNING, started=started, running_since=since, restarts=restarts)
     if values["ActiveState"] == "activating":
@@ -81,8 +115,31 @@ def _observe(workload: Workload, manager: ServiceManager, uid: int | None) -> Ob
         return _NOT_EXPECTED if _waits_for_check(name, manager) else Observation(Phase.STARTING)
     if _is_finished_boot_job(name, manager):
         return Observation(Phase.RUNNING, started=started)
-    cause = _why_not_loaded(workload, manager) or _why_down(name, manager, uid)
-    return Observation(Phase.DOWN, cause, started) if cause else _NOT_EXPECTED
+    cause = _why_not_loaded(workload, manager) or _why_down(workload, manager, uid)
+    if cause:
+        return Observation(Phase.DOWN, cause, started)
+    is_idle = started and _is_socket_daemon(name, manager)
+    return Observation(Phase.RUNNING, started=started) if is_idle else _NOT_EXPECTED
+
+
+def _stopped_by_shutdown(manager: ServiceManager) -> list[str]:
+    """Return units that have stopped already, such as a mount with `nofail`."""
+    if manager.state(RECORD_UNIT) != "deactivating":
+        return []
+    starters = [name for name in manager.listed if name.endswith((".target", ".socket"))]
+    manager.load(starters)
+    names = [name for unit in starters for name in manager.related(unit, "Wants", "Triggers")]
+    names = [name for name in names if "@." not in name]  # A template has no state.
+    manager.load(names)
+    return [name for name in names if _has_stopped_since_record_began(name, manager)]
+
+
+def _has_stopped_since_record_began(name: str, manager: ServiceManager) -> bool:
+    """At a shutdown, units that are not ordered before the last record stop while it is made."""
+    if manager.state(RECORD_UNIT) != "deactivating":
+        return False
+    began = manager.time(RECORD_UNIT, "ActiveExit")
+    return manager.time(name, "ActiveExit") > began - _SAME_MOMENT_S
 
 
 def _is_finished_boot_job(name: str, manager: ServiceManager) -> bool:
@@ -95,13 +152,25 @@ def _is_finished_boot_job(name: str, manager: ServiceManager) -> bool:
 
 def _why_not_loaded(workload: Workload, manager: ServiceManager) -> str:
     state = manager[workload.name]["LoadState"]
-    if state == "not-found" and workload.source and os.path.exists(workload.source):
-        return f"was not generated from {workload.source}"
+    if state == "not-found" and _is_still_configured(workload):
+        return f"was not loaded from {workload.source}"
     return "cannot be loaded" if state in ("bad-setting", "error") else ""
 
 
-def _why_down(name: str, manager: ServiceManager, uid: int | None) -> str:
+def _is_still_configured(workload: Workload) -> bool:
+    if not os.path.exists(workload.source):
+        return False
+    if workload.source != _FSTAB:
+        return True
+    path = workload.name.rpartition(".")[0].replace("-", "/")
+    point = os.fsdecode(re.sub(rb"\\x(..)", lambda x: bytes([int(x[1], 16)]), f"/{path}".encode()))
+    argv = ("findmnt", "--fstab", "--noheadings", "--mountpoint", point)
+    return proc.run(argv, check=False, timeout=TIMEOUT_S).returncode == 0
+
+
+def _why_down(workload: Workload, manager: ServiceManager, uid: int | None) -> str:
     """Return why a unit is down, or "" if it is meant to be."""
+    name = workload.name
     values = manager[name]
     if values["LoadState"] != "loaded":
         return ""
@@ -126,7 +195,19 @@ def _why_down(name: str, manager: ServiceManager, uid: int | None) -> str:
         # One that has ended without an error after running steadily has done its work.
         ran_s = manager.time(name, "ActiveExit") - manager.time(name, "ActiveEnter")
         return "has exited" if is_daemon and ran_s < STEADY_S else ""
-    return "was not started" if _is_wanted(name, manager) else ""
+    # The release may no longer start the target that the owner has enabled it for.
+    is_enabled = workload.source.startswith(_OWNERS_UNITS) and _is_still_configured(workload)
+    return "was not started" if _is_wanted(name, manager) or (is_enabled and is_daemon) else ""
+
+
+def _is_socket_daemon(name: str, manager: ServiceManager) -> bool:
+    """Return whether a socket starts this one process for all of its clients."""
+    sockets = (unit for unit in manager.related(name, "TriggeredBy") if unit.endswith(".socket"))
+    is_listening = any(
+        manager.state(socket) == "active" and manager[socket]["Accept"] == "no"
+        for socket in sockets
+    )
+    return is_listening and manager[name]["Type"] != "oneshot" and not _is_wanted(name, manager)
 
 
 def _starts_on_demand(name: str, manager: ServiceManager) -> bool:

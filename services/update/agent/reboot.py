@@ -75,13 +75,18 @@ def perform_reboot(
     _check_again(config, version)
     etcd = discovery.discover(config.values)
     lock = locks.choose(config, etcd)
-    with preparation.preparing(lock, etcd, boot.running(), version, boot_id()) as prepared:
+    with (
+        contextlib.ExitStack() as on_failure,
+        preparation.preparing(lock, etcd, boot.running(), version, boot_id()) as prepared,
+    ):
         notices.clear(notices.POSTPONED)
         # The update server is asked before the drain, and again right before the reboot.
         reboot_approval.obtain(config, status.load())
         warned = _give_notice(config, version, sleep)
         _check_again(config, version)
         workloads.finish_recording()
+        if version:  # The next try may be days later, and needs a new record.
+            on_failure.callback(workloads.start_recording)
         # fleet's running jobs get at most half of the time left before the hooks must begin.
         prepared.drain(min(DRAIN_TIMEOUT_S, _spare_time(config).total_seconds() / 2))
         _check_again(config, version)
@@ -92,6 +97,7 @@ def perform_reboot(
         prepared.confirm()  # This checks the lock and etcd's quorum again.
         _check_again(config, version)
         prepared.reboot()
+        on_failure.pop_all()
 
 
 def _give_notice(config: Settings, version: str, sleep: Callable[[float], None]) -> bool:

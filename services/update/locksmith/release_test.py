@@ -179,6 +179,15 @@ def test_the_workloads_are_recorded_before_the_drain_hooks_stop_them(machine, mo
     assert (reboot.main(), mark.exists(), seen) == (0, True, [False])
 
 
+@pytest.mark.parametrize(("hook", "calls"), [("true", []), ("false", ["start"])])
+def test_recording_goes_on_if_a_drain_hook_refuses_the_reboot(machine, monkeypatch, hook, calls):
+    machine.add_hook(hook)
+    seen = []
+    monkeypatch.setattr(workloads, "start_recording", lambda: seen.append("start"))
+    reboot.main()
+    assert seen == calls
+
+
 def test_unlock_ends_the_wait_after_a_rollback(machine, lock):
     reboot.main()
     machine.start()

@@ -175,6 +175,7 @@ def fake_machine(root: Path, patch: pytest.MonkeyPatch) -> RebootingMachine:
     patch.setattr(hooks, "HEALTH", root / "health.d")
     patch.setattr(proc, "run", machine.run)
     patch.setattr(workloads, "finish_recording", lambda: None)
+    patch.setattr(workloads, "start_recording", lambda: None)
     patch.setattr(workloads, "is_checking", lambda: False)
     for module in (reboot, reboot_schedule, release):
         patch.setattr(module, "boot_id", lambda: f"boot-{machine.boot}")
