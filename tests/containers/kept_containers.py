@@ -78,6 +78,7 @@ _BEFORE_REBOOT = {
         publish 1
         eventually 'curl -s {_REGISTRY}/v2/'
         fails user docker compose up -d; grep -q 'gear up -d' /tmp/output
+        fails user docker compose -p kept logs; grep -q 'gear logs PROJECT' /tmp/output
         fails user gear up -d; grep -q 'docker login {_REGISTRY}' /tmp/output
         echo secret | user docker login -u shop --password-stdin {_REGISTRY}
         user gear config --services | grep -qx migrate
@@ -96,6 +97,19 @@ _BEFORE_REBOOT = {
         user docker restart kept-web-1; sleep 3
         eventually 'is web active'; has_file web
         user docker logs kept-web-1
+    """,
+    "a paused container can be restarted": """
+        user docker pause kept-web-1 kept-db-1; gear ps db | grep -w unhealthy
+        gear restart kept; has_file web
+    """,
+    "a container outlasts changes of its links": """
+        has_link() { nsenter -n -t $(pid_of web) nft list ruleset | grep -q "dport $1"; }
+        web=$(id_of web)
+        for port in 5001 5002; do
+            gear link kept-web-1 -n $port:localhost:8090; gear restart web; has_link $port
+        done
+        gear link kept-web-1 -n ''; gear restart web
+        [ $(id_of web) = $web ]; fails has_link 5002
     """,
     "docker stop lasts, and docker start ends it": """
         user docker stop kept-web-1; eventually 'is web inactive'; sleep 3

@@ -21,6 +21,7 @@ _LEADING_FLAGS_WITH_VALUE = (
     "-p",
     "--project-name",
     "--env-file",
+    "--profile",
 )
 _TRANSPORTS = {"ssh": "ssh", "https": "https", "http": "https"}
 """The transport for each value of `--transport`.

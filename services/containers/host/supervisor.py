@@ -141,11 +141,14 @@ start() {
     fi
 }
 
+# podman cannot stop a paused container.
+halt() { podman stop --ignore $1 || { podman unpause $1 && podman stop $1; }; }
+
 # systemd also runs this when the container has ended without it. $MAINPID is then empty.
 stop() {
     [ -n "$MAINPID" ] || return 0
     : >$run.stopping
-    podman stop --ignore ${id:-$container}
+    halt ${id:-$container}
 }
 
 ended() {
@@ -153,13 +156,13 @@ ended() {
         rm -f $run.stopping $run.adopted $run.started $run.pid
         return
     fi
-    state=$(podman container inspect --format '{{.State.Running}} {{.State.StoppedByUser}}' $id \
+    state=$(podman container inspect --format '{{.State.Status}} {{.State.StoppedByUser}}' $id \
         2>/dev/null) || { podman container exists $id 2>/dev/null; [ $? != 1 ] || state=removed; }
     if [ -e $run.adopted ]; then
         : # `docker restart`
-    elif [ "${state% *}" = true ]; then
-        podman stop $id # conmon was killed.
-    elif [ -e $run.started ] && { [ "$state" = "false true" ] || [ "$state" = removed ]; } &&
+    elif [ "${state% *}" = running ] || [ "${state% *}" = paused ]; then
+        halt $id # conmon was killed.
+    elif [ -e $run.started ] && { [ "${state#* }" = true ] || [ "$state" = removed ]; } &&
         ! has_state stopping; then
         # Somebody has stopped or removed the container. It stays so, also after a reboot.
         rm -f $boot_links

@@ -213,7 +213,7 @@ class Host:
                     own for own in self.running if f"container={name}\n" in self.definition(own)
                 )
                 return None if self.image_of(next(owners, name)) == "sick" else ""
-            case "ps", "--format={{.Names}} {{.Status}}":
+            case "ps", "--format={{.Names}} {{.Status}}", "--all":
                 return "".join(
                     f"ctr-{name} Up ({'unhealthy' if image == 'sick' else 'healthy'})\n"
                     for name, (image, _) in self.running.items()

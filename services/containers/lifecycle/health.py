@@ -166,8 +166,10 @@ def verdicts(containers: Iterable[Container]) -> dict[str, str]:
         for container in containers
         if container.has_health_check and network.process_of(container.name)
     ]
-    listed = podman.run("ps", "--format={{.Names}} {{.Status}}").text if running else ""
+    listed = podman.run("ps", "--format={{.Names}} {{.Status}}", "--all").text if running else ""
     of_podman = dict(re.findall(r"^(\S+) .*\((\w+)\)$", listed, re.MULTILINE))
+    # As for Docker, a paused container is unhealthy, whatever its last check said.
+    of_podman |= dict.fromkeys(re.findall(r"^(\S+) Paused", listed, re.MULTILINE), "unhealthy")
     return {
         container.name: "unhealthy"
         if _port_problem(container)

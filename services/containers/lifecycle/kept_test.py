@@ -183,6 +183,13 @@ def test_up_replaces_an_unchanged_service_on_request(host, deploy):
     assert host.events == ["run migrate", "start shop-web-1"]
 
 
+def test_up_takes_profiles(host, deploy, monkeypatch):
+    monkeypatch.setenv("COMPOSE_PROFILES", "")
+    (host.root / "compose.yaml").write_text(FILE % ("[]", "profiles: [tools]"))
+    assert "migrate" not in host.gear("config -p shop --services")
+    assert "migrate" in host.gear("--profile tools config -p shop --services")
+
+
 def test_the_volume_of_a_running_container_is_held(host):
     host.gear("install web:1 db --start -v rows:/data")
     host.docker_stop("db")

@@ -14,6 +14,7 @@ SCRIPT = r"""#!/bin/sh
 set -euf
 PATH=/usr/sbin:/usr/bin:/sbin:/bin
 STATE=/run/gear-links
+DEFINITIONS=/etc/containers/gear
 TIMER=gear-links
 
 # Runs a command in the container's network namespace, which is open as descriptor 3.
@@ -169,7 +170,10 @@ field() { printf %s "$state" | grep -o "[{,]\"$1\":$2" | sed -n '1{s/^[^:]*://;s
 case $1 in
 create | started)
     state=$(tr -d ' \t\n')
-    set -- "$1" "$(field id '"[0-9a-f]*"')" "$(field pid '[0-9]\+')" "$(field gear.links '"[^"]*"')"
+    # An annotation cannot change, but the links of gear's own containers can.
+    definition=$DEFINITIONS/ctr-$(field gear.container '"[A-Za-z0-9_.-]*"').sh
+    links=$(sed -n 's/^links=//p' "$definition" 2>/dev/null || field gear.links '"[^"]*"')
+    set -- "$1" "$(field id '"[0-9a-f]*"')" "$(field pid '[0-9]\+')" "$links"
     # A container that has ended already must not make the second hook fail.
     if [ "$1" = create ]; then attach "$2" "$3" "$4"; else sh "$0" attach "$2" "$3" "$4" || true; fi
     ;;

@@ -71,7 +71,7 @@ def prepare() -> None:
     wanted = {script: SCRIPT}
     for stage, verb in (("createRuntime", "create"), ("poststart", "started")):
         hook = {"path": "/bin/sh", "args": ["sh", str(script), verb], "timeout": _TIMEOUT_S}
-        when = {"annotations": {f"^{ANNOTATION}$": "."}}
+        when = {"annotations": {f"^({ANNOTATION}|gear.container)$": "."}}
         document = {"version": "1.0.0", "hook": hook, "when": when, "stages": [stage]}
         wanted[HOOKS / f"gear-links-{verb}.json"] = json.dumps(document)
     HOOKS.mkdir(parents=True, exist_ok=True)

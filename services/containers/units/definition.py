@@ -53,8 +53,11 @@ def text(container: Container, variables: Variables | None = None) -> str:
         "secret_names": " ".join(secret.name for secret in podman_secrets),
         "owner": container.settings.network_owner,
         "after": " ".join(container.after),
+        "links": link.compact(container.links),
         "boot_links": " ".join(map(str, service.boot_links(container))),
     }
+    # Links are not among the settings, because the hook reads the present ones from this file.
+    arguments += link.podman_arguments(container.links)
     words = [*map(shlex.quote, arguments), "$ports", "$image", *map(shlex.quote, command)]
     create = "podman create " + " \\\n        ".join(words)
     hooks = shlex.join(link.hook_options(container.links))
@@ -103,7 +106,6 @@ def _options(container: Container) -> Iterator[str]:
             yield f"--publish={port.host_side}:{port.internal}{port.suffix}"
     yield from options.storage(container)
     yield from options.health(container)
-    yield from link.podman_arguments(container.links)
     yield from options.process(container)
 
 
@@ -171,5 +173,4 @@ def _after_start(container: Container) -> Iterator[str]:
 def _attach_links(container: Container) -> Iterator[str]:
     """Yield the line that sets the links after `docker start`, which does not run their hook."""
     if container.links:
-        links = shlex.quote(link.compact(container.links))
-        yield f'sh {link.HOOK_DIRECTORY}/hook.sh attach $id "$(cat $run.pid)" {links}'
+        yield f'sh {link.HOOK_DIRECTORY}/hook.sh attach $id "$(cat $run.pid)" $links'

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from argparse import ArgumentParser, Namespace
 
@@ -114,9 +115,13 @@ def _add_file(parser: ArgumentParser) -> None:
     )
     add("-p", "--project-name", "--name", dest="name", default="", help="the project's name")
     add("--env-file", action="append", default=[], metavar="FILE", help="in place of its .env")
+    add("--profile", action="append", default=[], help="also take the services of this profile")
 
 
 def _file(args: Namespace) -> str:
+    """Return the project's file, and choose the profiles with which it is read."""
+    if args.profile:
+        os.environ["COMPOSE_PROFILES"] = ",".join(args.profile)
     if args.file[1:]:
         raise UsageError(
             "gear takes one --file", "list several in COMPOSE_FILE in the project's .env"
