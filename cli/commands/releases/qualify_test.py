@@ -100,16 +100,12 @@ def _record(channel):
 
 def test_cut_refusal_interruption_resumption_promotion(tree, checks, tmp_path):
     _ok("cut", "alpha")
-    refusal = _refused("promote", FIRST, "alpha", "beta")
-    assert "not qualified for beta:\n  keys: missing\n  boot: missing\n  update: missing" in refusal
-    assert f"./strake qualify {FIRST} --channel beta" in refusal
-
     checks.ends["update"] = KeyboardInterrupt()
-    _refused("qualify", FIRST, "beta")
-    assert "for beta:\n  update: missing\n" in _refused("promote", FIRST, "alpha", "beta")
+    _refused("promote", FIRST, "beta")
+    assert json.loads(_ok("channels", "--json").stdout)["channels"].keys() == {"alpha"}
     assert "in alpha has these results: passed: boot, keys" in _ok("channels").stdout
     assert "  passed: boot, keys\n" in _ok("verify").stdout
-    assert f"./strake promote {FIRST} alpha beta" in _ok("qualify", FIRST).stderr
+    assert f"./strake promote {FIRST} beta" in _ok("qualify", FIRST).stderr
     assert checks.ran == ["keys", "boot", "update", "update"]
 
     tree.boot_problems = ("it was booted again",)
@@ -151,7 +147,7 @@ def test_the_last_shard_to_finish_reports_the_results_of_all(tree, checks, tmp_p
     _ok("cut", "alpha")
     monkeypatch.setattr(runner, "execute", run_the_other_shard_first)
     last = _ok("qualify", FIRST, "--shard", "1/2", "--output", f"{tmp_path}/one")
-    assert f"./strake promote {FIRST} alpha beta" in last.stderr
+    assert f"./strake promote {FIRST} beta" in last.stderr
     assert "missing" not in last.stdout + (tmp_path / "one/junit.xml").read_text()
 
 
@@ -189,7 +185,7 @@ def test_a_brands_own_check_gets_the_published_files(tree, tmp_path):
     shutil.rmtree(tree.root / "dist")
     _ok("qualify", second, "--only", "till")
     assert (tmp_path / "seen").read_text().startswith(f"disk {FIRST}disk {second}<")
-    assert "update: missing" in _refused("promote", second, "alpha", "beta")
+    assert "3 of 3 checks to run" in _ok("promote", second, "beta").stderr
 
 
 def _add_check(tree, name, script):
@@ -379,13 +375,12 @@ def test_an_older_keyring_warns_until_the_gate_is_on(ungated, tmp_path):
     keys = tmp_path / "keys"
     before = {name: (keys / name).read_text() for name in ("keyring.toml", "1.root.json")}
     assert "keys sign --key targets-1" in _ok("keys", "gate", "--checks", "short").stdout
-    assert "not qualified for stable" in _refused("promote", FIRST, "beta", "stable")
+    assert "sign the draft" in _refused("promote", FIRST, "beta", "stable")
     assert "sign the draft" in _refused("qualify", FIRST)
     _ok("keys", "sign", "--all")
     assert (keys / "keyring.toml").read_text().startswith(before["keyring.toml"])
     assert (keys / "1.root.json").read_text() == before["1.root.json"]
-    _ok("qualify", FIRST)
-    _ok("promote", FIRST, "beta", "stable")
+    assert "passed: keys, boot, update" in _ok("promote", FIRST, "stable").stderr
     _ok("verify")
 
 

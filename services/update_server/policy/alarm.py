@@ -23,10 +23,8 @@ _MAX_VERSIONS = 50
 def _fault(state: GroupState, version: str) -> tuple[AlarmCause, str] | None:
     """Return why no machine should run a version, or None."""
     catalog, source = state.catalog, state.catalog.source(state.group.channel)
-    if (
-        version in catalog.packages
-        and (why := catalog.offer(source, version).withdrawn) is not None
-    ):
+    why = catalog.offer(source, version).withdrawn if version in catalog.packages else None
+    if why is not None:
         return AlarmCause.WITHDRAWN, f"{version} was withdrawn ({why})"
     if (halt := state.group.halts.get(version)) and not halt.paused:
         return AlarmCause.HALTED, f"{version} is halted"

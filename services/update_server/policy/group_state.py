@@ -48,8 +48,7 @@ class GroupState:
         """Return whether a rollout may go on through its stages.
 
         The current rollout may do so while it is running or finished. A rollout that a newer one
-        has replaced may do so if the newer one is not paused, and its version is still in
-        `group.earlier`. That field lists the replaced rollouts that go on, oldest first.
+        has replaced may do so if the newer one is not paused, and it is still in `group.earlier`.
         """
         if self.rollout is None or rollout.version == self.rollout.version:
             return rollout.state in rollouts.SERVING

@@ -26,18 +26,13 @@ def add(group: Group, rollout: Rollout, note: str, now: float) -> Group:
     # operator cancels a rollout that had stopped earlier, its halt now says "cancelled".
     kept = {version for version, old in group.halts.items() if not old.paused}
     new = {version: halt for version in versions if version not in kept}
-    is_cancelled_now = halt.cancelled and rollout.halted_at == now
-    if is_cancelled_now:
+    if halt.cancelled and rollout.halted_at == now:
         new[rollout.version] = halt
     return extend(group, new) if new else group
 
 
 def extend(group: Group, new: dict[str, Halt]) -> Group:
-    """Add halts, by version.
-
-    `group.earlier` has the versions whose rollouts were replaced by a newer one, but go on for some
-    machines. A halted version is taken out of that list, which ends its rollout.
-    """
+    """Add halts, by version. That ends the replaced rollouts of those versions."""
     earlier = tuple(version for version in group.earlier if version not in new)
     return replace(group, halts=group.halts | new, earlier=earlier)
 

@@ -1,4 +1,4 @@
-"""Schema 0004 keeps what operators and rollbacks have decided, on both databases."""
+"""The migrations keep what operators and rollbacks have decided, on both databases."""
 
 import asyncio
 
@@ -14,6 +14,8 @@ from tests.harness.postgres import postgres
 
 NOW = 1_800_000_000.0
 PLAN = Plan((Stage(1), Stage(10), Stage(100)))
+TEXTS = ("label", "description", "problem", "revision", "root_digest")
+APPLICATION = {"id": "a", "signed": False, "snapshot": 0, **dict.fromkeys(TEXTS, "")}
 HALT = {"rollout": "2", "time": NOW, "note": "3 of 3 updates failed"}
 STOPPED = {"state": "stopped", "note": HALT["note"], "halted_at": NOW, "brake_failed": 3}
 GROUPS = {
@@ -37,7 +39,7 @@ async def insert_old(conn, table, values):
 
 
 async def fill(conn):
-    await conn.execute(schema.applications.insert().values(id="a"))
+    await insert_old(conn, schema.applications, APPLICATION)
     for number, (name, (of_group, of_rollout)) in enumerate(GROUPS.items()):
         group = Group("a", name, "c", rollout_id=number)
         await insert_old(conn, schema.groups, rows.dump(group) | of_group)
@@ -90,3 +92,27 @@ def test_only_the_stops_without_a_rollback_end(location):
     assert shares == [10, 1]
     assert (fleet["updated"].updated_at, fleet["installed with it"].updated_at) == (NOW - 9, None)
     assert fleet["ordered back"].left_version == "3"
+
+
+def test_an_inherited_pause_survives(location):
+    async def upgraded():
+        old = await Database.open(location, revision="0004")
+        group = Group("a", "g", "c", rollout_id=3)
+        async with old.write() as conn:
+            await insert_old(conn, schema.applications, APPLICATION)
+            await insert_old(conn, schema.groups, rows.dump(group))
+            for number, state in enumerate(("finished", "superseded", "paused"), 1):
+                rollout = rows.dump(rules.new(group, str(number), PLAN, "op", NOW))
+                facts = {"id": number, "state": state, "was_paused": number == 2}
+                await insert_old(conn, schema.rollouts, rollout | facts)
+        await old.close()
+        db = await Database.open(location)
+        async with db.write() as conn:
+            group = await groups.get(conn, "a", "g")
+            latest = await rollouts.current(conn, group)
+        await db.close()
+        return group, latest
+
+    group, latest = asyncio.run(upgraded())
+    assert (latest.version, latest.state) == ("3", "paused")
+    assert {version: halt.paused for version, halt in group.halts.items()} == {"2": True}
