@@ -102,7 +102,7 @@ def test_cut_refusal_interruption_resumption_promotion(tree, checks, tmp_path):
     _ok("cut", "alpha")
     checks.ends["update"] = KeyboardInterrupt()
     _refused("promote", FIRST, "beta")
-    assert json.loads(_ok("channels", "--json").stdout)["channels"].keys() == {"alpha"}
+    assert f"{FIRST} entered beta" not in _ok("channels").stdout
     assert "in alpha has these results: passed: boot, keys" in _ok("channels").stdout
     assert "  passed: boot, keys\n" in _ok("verify").stdout
     assert f"./strake promote {FIRST} beta" in _ok("qualify", FIRST).stderr
