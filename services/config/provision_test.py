@@ -102,6 +102,7 @@ def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeMachine:
         (programs / name).write_text(f"#!/bin/sh\n{text}\n")
         (programs / name).chmod(0o755)
     monkeypatch.setenv("PATH", str(programs))
+    monkeypatch.setattr("services.config.apply.arrays.RELEASE_DISK", "wipefs")
     monkeypatch.setattr(
         perform.systemctl,
         "run",

@@ -8,12 +8,13 @@ from services.config.apply.steps import Run
 from services.config.desired import Raid
 from services.config.machine import Volume
 
+RELEASE_DISK = "/usr/lib/strake/release-disk"
 _MEMBER = "linux_raid_member"
 
 
 def release(*devices: str) -> Run:
     """Stop the arrays and volumes that udev has started on devices, which are busy until then."""
-    return Run(("/usr/lib/strake/release-disk", *devices))
+    return Run((RELEASE_DISK, *devices))
 
 
 def commands(

@@ -110,6 +110,7 @@ def _create(volume: Luks, root: Path) -> None:
     if is_open(volume.name):
         run("cryptsetup", "close", volume.name)
     if volume.wipe:
+        run("/usr/lib/strake/release-disk", device)
         run("wipefs", "--all", "--quiet", device)
     options = ["--type=luks2", f"--subsystem={UNFINISHED}", "--key-slot=0", "--key-file=-"]
     if token:

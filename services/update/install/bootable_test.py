@@ -11,7 +11,8 @@ import pytest
 from release.manifest import Manifest, Policy, Release, describe_file
 from release.repository import add, promote
 from release.repository.deltas import DeltaGenerator, Payload
-from release.rules.requests import Overrides
+from release.rules.checks import Waiver
+from release.rules.requests import variant_loss
 from release.testkit import NOW, make_repository, pinned_root
 from services.lib import trust
 from services.lib.release import flavors
@@ -54,7 +55,7 @@ class World:
                 artifacts.append(describe_file(path, flavors.qualified(kind, flavor)))
         (folder / "manifest.json").write_bytes(Manifest(v(version), tuple(artifacts)).encode())
         release, deltas = Release(v(version), folder), DeltaGenerator(fake_delta)
-        overrides = Overrides(dropped=tuple(ARGUMENTS.keys() - names))
+        waiver = Waiver(tuple(map(variant_loss, ARGUMENTS.keys() - names)), "Not built")
         add(
             self.repository,
             release,
@@ -62,7 +63,7 @@ class World:
             Policy(),
             NOW,
             delta_generator=deltas,
-            overrides=overrides,
+            waiver=waiver,
         )
         return built
 

@@ -114,7 +114,8 @@ def test_only_the_rebuilt_digest_of_every_file_counts(world):
         world.sign(THREE, "a", **{suffix: digest})
         awaited = world.update().awaited
         assert (awaited.message.partition("; ")[2], awaited.disputed) == (reason, bool(digest))
-        shutil.rmtree(world.place / "reproductions")
+        for kept in (world.place, world.directory / "work"):
+            shutil.rmtree(kept / "reproductions")
 
 
 def test_junk_neither_counts_nor_hides_a_statement(world):

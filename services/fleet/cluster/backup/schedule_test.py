@@ -6,7 +6,7 @@ import pytest
 from services.fleet.cluster.backup import job, s3, settings, status
 from services.fleet.cluster.backup.status import Attempt, Report, Schedule
 
-SCHEDULE = Schedule("/mnt/backups", 7200, 2, created=1000.0)
+SCHEDULE = Schedule("/mnt/backups", 7200, 2, created=1000.0, no_encryption=True)
 GOOD = Attempt(5000.0, ca="a", scheduled=True, schedule=1000.0)
 KEYS = {s3.KEY_ID: "id", s3.SECRET: "hunter2"}
 
