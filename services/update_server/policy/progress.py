@@ -140,9 +140,8 @@ def _at_rest(state: GroupState, rollout: Rollout) -> Obstacle | None:
             text = f"paused, and cannot continue without a reset: {rollout.note}"
             return Obstacle(text, "run `rollout reset`, and then `rollout resume`")
         case RolloutState.PAUSED:
-            return Obstacle(
-                f"paused since {moment(rollout.halted_at or 0)}", "run `rollout resume`"
-            )
+            since = moment(rollout.halted_at or 0)
+            return Obstacle(f"paused since {since}", "run `rollout resume`")
         case RolloutState.STOPPED:
             hint = "publish a fixed release, or run `rollout reset`"
             return Obstacle(f"stopped: {rollout.note}", hint)
@@ -378,9 +377,7 @@ def _is_predictable(
     is_slow = rollout.moved_at is not None and now - rollout.moved_at > longest_gap
     needs_windows = policy.windows and (rollout.percent < 100 or limits.window_wait(policy, now))
     needs_operator = any(stage.confirm for stage in rollout.plan.stages[rollout.stage : -1])
-    is_behind = any(
-        stage_state.percent < rollout.percent for stage_state in rollout.by_variant.values()
-    )
+    is_behind = any(stage.percent < rollout.percent for stage in rollout.by_variant.values())
     waits_for_machines = group_count.reasons[Reason.MACHINE] or (is_behind and rollout.evidence)
     is_open_ended = needs_windows or needs_operator or waits_for_machines
     return not (rollout.stalled_at or is_slow or is_open_ended)
@@ -418,8 +415,9 @@ def _seconds_to_update(
     policy, plan = state.group.policy, rollout.plan
     previous_percent = plan.stages[rollout.stage - 1].percent if rollout.stage else 0
     # The share includes the machines of the earlier stages. With 50 machines at 50 %, after a stage
-    # of 10 %, about 10 had updated before this stage began, and are left out of its pace.
+    # of 10 %, about 10 had updated before it began. Those set no pace, nor do any that never left.
     at_start = rollout.members * previous_percent / rollout.percent if previous_percent else 0
+    at_start = max(at_start, rollout.updated - rollout.succeeded)
     goal = _needed(rollout) if later_stages else rollout.members
     part_done = min((rollout.updated - at_start) / (goal - at_start), 1) if goal > at_start else 1
     spent = max(now - rollout.stage_started_at - rollout.elapsed, 0)

@@ -118,7 +118,8 @@ def choose(catalog: Catalog, group: Group, previous: Rollout | None, rollout: Ro
     The version's halt is lifted, unless the rollout still awaits approval. A replaced rollout of
     the same version ends, so that only the new plan decides which machines get the version.
 
-    A downgrade halts the versions that the group leaves, but none that appears later.
+    A downgrade halts the versions that the group leaves, but none that appears later. The channel
+    may already have fallen back from them, as it does after a withdrawal.
     """
     group = replace(group, earlier=tuple(v for v in group.earlier if v != rollout.version))
     if rollout.state is not RolloutState.PENDING:
@@ -131,8 +132,9 @@ def choose(catalog: Catalog, group: Group, previous: Rollout | None, rollout: Ro
     for version, package in catalog.packages.items():
         # In an application without signed metadata, every version counts as part of the channel.
         in_channel = source in package.offers or not catalog.application.signed
-        if in_channel and is_newer(version, rollout.version) and not is_newer(version, newest):
-            halt = group.halts.get(version)
+        halt, withdrawn = group.halts.get(version), catalog.offer(source, version).withdrawn
+        is_left = halt or withdrawn is not None or not is_newer(version, newest)
+        if in_channel and is_left and is_newer(version, rollout.version):
             if halt is None or halt.paused:
                 halt = Halt(version, 0, cancelled=True)
             left_behind[version] = replace(

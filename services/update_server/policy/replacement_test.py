@@ -254,3 +254,24 @@ def test_the_barrier_of_an_earlier_release_is_tested_by_one_machine_which_is_rep
     world.check("a", NEWEST)
     world.wait(10)
     assert world.check("b") == NEW
+
+
+@pytest.mark.parametrize("action", [None, "pause", "cancel"])
+def test_a_way_back_from_a_withdrawn_release_outlasts_the_hotfix(action):
+    world = World(CAREFUL)
+    if action:
+        world.steer(action)
+    publish(world, NEW, withdrawn="corrupts data")
+    world.start(OLD, Plan(downgrade=True))
+    publish(world, "1.2.0")
+    assert world.rollout.version == "1.2.0"
+    assert world.check("was off", NEW) == OLD
+
+
+def test_machines_that_never_left_do_not_make_a_downgrade_look_quick():
+    world = World()
+    world.start(OLD, Plan(downgrade=True))
+    world.check("good")
+    assert world.check("bad", NEW) == OLD
+    world.wait(10)
+    assert world.progress().seconds_left > 30 * 60

@@ -196,7 +196,9 @@ def test_a_stopped_rollout_offers_the_way_back_and_not_the_bad_release(page):
     assert [page.machine(name).version for name in "ab"] == ["2.0.0"] * 2
     page.machine("a", version="2.0.0")
     page.machine("b", Event.of(EventKind.ROLLED_BACK, "2.0.0"))
+    page.machine("late", version="0.9.0")
     page.go("", f"Group {page.group}: 2.0.0 is halted, and still runs on 1 machine: a")
+    page.go(f"machines/{OS_APP_ID}/{page.group}-a", "2.0.0 is halted, and still runs")
     page.go(page.path, "choose Reset")
     page.press("Start a rollout")
     page.wait_for_text("dialog select", "2.0.0 (rolled back)")
@@ -204,8 +206,14 @@ def test_a_stopped_rollout_offers_the_way_back_and_not_the_bad_release(page):
     page.key("Escape")
     page.click('#rollout button[data-key="Go back"]')
     page.wait_for_text("#newer", "These go back: 2.0.0 (1 machine)")
+    assert "0.9.0 (1 machine)" in page.text("#older")
     page.submit("Started the rollout of 1.0.0")
     assert page.machine("a", version="2.0.0").version == "1.0.0"
+    # The downgrade outlasts the next rollout, so there is nothing left to choose.
+    page.api("POST", f"{page.url}/rollouts", version="1.0.0")
+    page.go(page.path, "Superseded")
+    page.wait_for("!document.querySelector('#rollout').innerText.includes('downgrades')")
+    assert "2.0.0 is halted" in page.text("main") and "Go back" not in page.text("main")
 
 
 def test_a_rollback_during_a_pause_offers_the_reset_that_it_asks_for(page):

@@ -12,7 +12,10 @@ export function alarmBanners(group, named = false) {
   return group.alarms.map(({ cause, versions, text, machines, named: first }) => {
     const names = first.map((machine) => machine.alias || machine.id).join(", ");
     const scope = { app_id: appId, group_id: id, version: versions.length === 1 ? versions[0] : "" };
-    const goesBack = group.rollout?.plan.downgrade && group.rollout.state === "running";
+    // A downgrade that had reached all machines goes on after the next release has replaced it.
+    const halt = group.halts[versions[0]];
+    const isRecalled = halt?.recalled && !group.halts[halt.back_to];
+    const goesBack = isRecalled || (group.rollout?.plan.downgrade && group.rollout.state === "running");
     return h(
       "p.note.bad",
       { "data-key": `alarm ${id} ${cause} ${versions}`, role: "status" },

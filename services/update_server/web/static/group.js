@@ -118,7 +118,7 @@ export function view({ url, group, failures, waiting, rollouts, history }, query
           ["Version", (row) => h("a", { href: `#/rollouts/${row.id}` }, row.version)],
           ["State", (row) => rolloutBadge(row)],
           ["Started", (row) => [ago(row.created_at), ` by ${row.created_by}`]],
-          ["Updated", (row) => number(row.succeeded), "number"],
+          ["Succeeded", (row) => number(row.succeeded), "number"],
           ["Had failures", (row) => number(row.failed - row.silent), "number"],
         ],
         "None yet.",

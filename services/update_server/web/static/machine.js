@@ -1,5 +1,6 @@
 // One machine: what it does and why, its timeline, and orders for it.
 
+import { alarmBanners } from "./alarms.js";
 import { get, list, may, path, send, withQuery } from "./api.js";
 import { ask, field, secondsOf, text, timespan } from "./dialog.js";
 import { h } from "./dom.js";
@@ -68,6 +69,9 @@ export function view({ machine, events, group, locks, exposure }, query) {
     changed("Cancelled the order.");
   };
   const tone = STATES[machine.state]?.[1] ?? "soft";
+  const alarms = group.alarms.filter(
+    ({ cause, versions }) => cause !== "outdated" && versions.includes(machine.version),
+  );
   return [
     head(
       [h("bdi", machine.alias || id), " ", stateBadge(machine.state)],
@@ -85,6 +89,7 @@ export function view({ machine, events, group, locks, exposure }, query) {
           : button("Update now", () => order(orderUrl, machine, group), "primary"),
       ],
     ),
+    alarmBanners({ ...group, alarms }),
     why(machine) &&
       h(
         `p.note.${tone}`,

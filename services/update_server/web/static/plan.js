@@ -91,13 +91,18 @@ export async function startRollout(url, group, from) {
     : [group.channel_version, previous?.version];
   const halted = h("p.note.bad", { id: "halted" });
   const newer = h("p.note.warn", { id: "newer" });
+  const older = h("p.note.warn", { id: "older" });
   const downgrade = checkbox("downgrade", "Downgrade machines that run a newer version", false);
   const box = downgrade.querySelector("input");
   const aheadOf = (version) =>
     Object.entries(group.versions).filter(([running]) => version && isNewer(running, version));
   const describe = () => {
     const version = choice.value;
-    const ahead = aheadOf(version).map(([running, n]) => `${running} (${count(n, "machine")})`);
+    const counted = ([running, n]) => `${running} (${count(n, "machine")})`;
+    const ahead = aheadOf(version).map(counted);
+    const behind = Object.entries(group.versions).filter(([running]) => version && isNewer(version, running));
+    older.hidden = !from || !behind.length;
+    older.textContent = `These are updated too, by the plan below: ${behind.map(counted).join(", ")}.`;
     halted.hidden = !group.halts[version];
     halted.textContent = `${version} was ${haltOf(group, version)} in this group. A new rollout sends it out again.`;
     newer.hidden = !ahead.length;
@@ -122,6 +127,7 @@ export async function startRollout(url, group, from) {
       halted,
       downgrade,
       newer,
+      older,
       planFields(plan, group.machines),
     ],
     async submit(form) {

@@ -121,7 +121,7 @@ const offers = (release) =>
       offer.withdrawn === null
         ? channel
         : [badge(`Withdrawn from ${channel}`, "bad"), ` ${offer.withdrawn}`],
-      offer.percent < 100 && `, ${percent(offer.percent)} of machines`,
+      offer.withdrawn === null && offer.percent < 100 && `, ${percent(offer.percent)} of machines`,
       Object.keys(offer.architectures).map((name) => `, also for ${name}`).join(""),
       offer.floor && `, from ${offer.floor} on`,
     ),

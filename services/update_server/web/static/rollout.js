@@ -170,7 +170,7 @@ export function rolloutCard(rollout, group) {
           ]
         : [
             ["Granted", number(rollout.granted)],
-            ["Updated", number(rollout.succeeded)],
+            ["Succeeded", number(rollout.succeeded)],
             ["Had failures", number(rollout.failed - rollout.silent)],
           ],
     ),
