@@ -383,7 +383,7 @@ def test_a_machine_that_falls_silent_during_its_download_has_not_failed(page):
 
 def test_canaries_labels_strays_and_release_notes(page):
     page.machine("a")
-    page.go(f"machines/{OS_APP_ID}/{page.group}-a", "Settings")
+    page.go(f"machines/{OS_APP_ID}/{page.group}-a", f"{page.group}-a")
     page.press("Settings")
     page.submit("Saved", labels="role=canary")
     page.go(page.path, "Start a rollout")
