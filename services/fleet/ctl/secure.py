@@ -40,8 +40,12 @@ from services.lib.text.controls import printable
 _TOO_OLD = 86
 """The exit status of `_REMOTE` on a release that lacks the program for the steps."""
 _REMOTE = (
-    "for name in securing closing; do test -d /usr/lib/strake/python/services/fleet/$name &&"
-    " exec sudo -n /usr/lib/strake/configure services.fleet.$name {step}; done;"
+    "cd /usr/lib/strake/python/services/fleet &&"
+    " if test -d securing; then"
+    " exec sudo -n /usr/lib/strake/configure services.fleet.securing {step};"
+    " elif test -d closing; then"
+    " exec sudo -n /usr/lib/strake/configure services.fleet.closing {step};"
+    " fi;"
     f" exit {_TOO_OLD}"
 )
 """The command that runs a step. The last base whose package is called `closing` is 2027-01-04."""
