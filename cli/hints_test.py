@@ -38,6 +38,7 @@ EXAMPLES = {
     "cut": "alpha",
     "hotfix": "alpha",
     "lock": "acme",
+    "migrate-notes": "acme",
     "new": "acme",
     "qualify": "324.0.0",
     "reproduce": "324.0.0",
@@ -167,6 +168,7 @@ def _assignments(nodes: list[ast.stmt] | list[ast.AST]) -> Assignments:
 
 def _with_examples(command: str) -> str:
     command = command.replace("promote {} {} {}", "promote 324.0.0 alpha beta")
+    command = command.replace("promote {} {}", "promote 324.0.0 beta")
     command = command.replace("rollout {} {} {}", "rollout {} {} 100")
     command = command.replace("rollout {} {}", "rollout 324.0.0 alpha")
     return _VARIABLE.sub(lambda found: f"{found[1]} {EXAMPLES.get(found[1], found[2])}", command)

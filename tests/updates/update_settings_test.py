@@ -66,3 +66,10 @@ def test_core_may_update_without_sudo(system: System) -> None:
     assert waited.returncode == 1
     assert "CURRENT_OP=UPDATE_STATUS_CHECKING_FOR_UPDATE" in waited.text
     assert "requires root" in system.run(f"! {AS_CORE} strakectl unpin 2>&1").text
+
+
+def test_a_reboot_right_after_staging_leaves_a_record_of_the_workloads(system: System) -> None:
+    unit, record = "strake-workloads-record", "/var/lib/strake/update/workloads/record.json"
+    begun = f"until [ $(systemctl show -P ActiveState {unit}) != inactive ]; do :; done"
+    system.run(f"rm -f {record}; systemctl start --no-block {unit}; timeout 60 sh -c '{begun}'")
+    assert json.loads(system.run(f"systemctl stop {unit}; cat {record}").text)["version"]

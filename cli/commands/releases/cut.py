@@ -210,7 +210,7 @@ def cut(
     if (selected.directory / written_notes.SINGLE_FILE).exists() and not checkout.hotfix_channel():
         suggest(
             f"note: text in {written_notes.SINGLE_FILE} cannot be corrected once it is released",
-            command="./strake brand migrate-notes",
+            command=f"./strake brand migrate-notes {selected.directory.name}",
             err=True,
         )
     if push:

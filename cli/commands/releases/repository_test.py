@@ -84,7 +84,7 @@ def test_a_repository_moves_and_every_command_follows(tree, bucket, tmp_path, mo
 
     assert f"{ONE} in alpha will lose" in ok("repository", "configure", "--keep-releases", 1).stdout
     assert f"retention: {ONE} in alpha" in ok("refresh").stderr
-    assert "retention has removed" in ok("verify").stdout
+    assert "retention has removed" in ok("verify", "--version", ONE).stdout
     assert "were removed" in (top / f"releases/alpha/{ONE}.html").read_text()
     assert "damaged" not in (top / "index.html").read_text()
     assert "honours conditional writes" in ok("repository", "probe").stdout

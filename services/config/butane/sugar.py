@@ -25,7 +25,7 @@ from services.lib.errors import StrakeError
 
 NO_FILES = (
     "local file paths are relative to a files directory that must be specified with -d/--files-dir"
-    ": embed the files with `./strake config convert -d DIRECTORY`"
+    ": embed the files with `config convert -d DIRECTORY` first"
 )
 
 Tree = dict[str, Any]

@@ -51,7 +51,8 @@ def test_a_list_with_a_mistake_is_named(settings, expected):
 
 
 def test_a_password_that_every_user_can_read_is_named():
-    path, text = "/etc/coreos/update.conf", "UPDATE_SERVER_TOKEN=secret\n"
+    path, text = "/etc/app.env", "UPDATE_SERVER_TOKEN=secret\n"
+    assert "every user" not in about("/etc/coreos/update.conf", text)
     assert "every user can read UPDATE_SERVER_TOKEN" in about(path, text)
     assert "every user" not in about(path, text, mode=0o600)
     service = '[Service]\nExecStart=/bin/true\nEnvironment="A=b" "FLEET_ETCD_PASSWORD=secret"\n'

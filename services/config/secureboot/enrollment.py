@@ -155,7 +155,7 @@ def _require_possible(host: Host, *, is_own: bool, with_microsoft: bool) -> None
     if is_own and host.files.test_key and virtualization.is_physical():
         raise ConfigError(
             "this release is signed with a test key, so enrolling it would let anybody sign",
-            "use a release with a key of its own, from `./strake brand secure-boot`",
+            "use a release whose brand has a Secure Boot key of its own",
         )
     if state != "setup" and not with_microsoft:
         raise ConfigError(

@@ -46,7 +46,7 @@ def record(host: WorkloadHost, files: WorkloadFiles) -> Record:
     # A manager or an engine that does not respond now must not erase what it ran earlier.
     earlier = files.record()
     known = earlier.workloads if earlier and earlier.version == host.version else ()
-    observations, now = host.survey(known), host.now()
+    now, observations = host.now(), host.survey(known)
     steady = tuple(
         key
         for key, seen in observations.items()
@@ -70,8 +70,8 @@ def check(host: WorkloadHost, files: WorkloadFiles) -> Failure | None:
     findings = files.findings()
     counted = judge.counted(recorded, findings)
     failed, running = _wait_for(host, counted, judge.STEADY_S)
-    uncounted = host.observe([workload for workload in recorded if workload not in counted])
-    running |= {key for key, seen in uncounted.items() if judge.is_steady(seen, host.now())}
+    now, uncounted = host.now(), host.observe([key for key in recorded if key not in counted])
+    running |= {key for key, seen in uncounted.items() if judge.is_steady(seen, now)}
     updated = judge.after_trial(findings, host.version, failed, running)
     with suppress(OSError):  # A full disk must not change the result.
         if updated != findings:
@@ -104,7 +104,8 @@ def _wait_for(
         began = host.now()
         host.start_socket_daemons(workloads)
         observations = host.observe(workloads)
-        wait = judge.judge(wait, observations, host.now(), steady_s)
+        # A workload that was seen running may have crashed while the others were observed.
+        wait = judge.judge(wait, observations, began, steady_s)
         if wait.failed is not None:
             running = {key for key, seen in observations.items() if seen.phase is Phase.RUNNING}
             return wait.failed, running - wait.failed.keys()

@@ -59,3 +59,18 @@ def test_a_quick_service_delays_the_good_mark_by_less_than_a_minute(tmp_path):
     steps.record(world, world.files)
     world.installer.running, world.installer.boot_unconfirmed = Version(2, 0, 0), True
     assert world.boot() and world.uptime < 60
+
+
+def test_a_slow_look_does_not_make_a_crash_loop_steady(tmp_path):
+    world, service = World(0, tmp_path, Counter()), Workload(Kind.UNIT, "a.service")
+    world.services = {service: Service(False, True, 1)}
+    steps.record(world, world.files)
+    world.installer.running, world.installer.boot_unconfirmed = Version(2, 0, 0), True
+
+    def observe(workloads):
+        seen = Observation(Phase.RUNNING, started=world.uptime, running_since=world.uptime)
+        world.uptime += 40
+        return {service: seen} if service in workloads else {}
+
+    world.observe = observe
+    assert not world.boot()

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
-from services.lib.release.version import parse_version
+from tests.compatibility.released import programs
 from tests.compatibility.released.old_agent import released_program
-from tests.harness.scenario import expect, expect_equal
-from tests.updates.rollouts import update_server
+from tests.harness import ports
+from tests.harness.scenario import expect, expect_equal, expect_in, wait_until
 
 COMMIT = "6c12f56"
 _MACHINE = Path(__file__).with_name("closed_server.py.in")
@@ -15,15 +16,33 @@ _MACHINE = Path(__file__).with_name("closed_server.py.in")
 
 def check(work: Path) -> str:
     """Run the agent without a token, and then with the settings that the changelog gives."""
+    listen = f"127.0.0.1:{ports.reserve_one()}"
+    url = f"http://{listen}"
+    options = ("--repository", work / "machine/repository", "--data-dir", work / "data")
     with released_program(COMMIT, _MACHINE, work) as agent:
         assert agent.stdin and agent.stdout
         expect(bool(newest := agent.stdout.readline().strip()), "the released code did not start")
-        with update_server.running(work / "machine/repository", work, "127.0.0.1:0") as server:
-            server.wait_for_release(parse_version(newest))
-            server.api.send("PATCH", update_server.GROUP, {"require_credential": True})
-            body = {"user": "machines", "roles": ["machine:alpha"]}
-            token = server.api.send("POST", "tokens", body)["token"]
+        ready = f"{url}/healthz"
+        with programs.server("update-server", *options, "--listen", listen, ready=ready, work=work):
+            token = _close(url, _token_in((work / "update-server.log").read_text()), newest)
             for given, result in (("upd_wrong", "refused"), (token, newest)):
-                print(server.url, given, file=agent.stdin, flush=True)
+                print(url, given, file=agent.stdin, flush=True)
                 expect_equal(agent.stdout.readline().strip(), result, "the agent's result")
     return "its agent downloads and takes a lock through a server that requires a credential"
+
+
+def _close(url: str, admin_token: str, newest: str) -> str:
+    """Require a credential in the group alpha, and return one."""
+
+    def ctl(command: str) -> str:
+        env = {"UPDATECTL_SERVER": url, "UPDATECTL_KEY": admin_token}
+        return programs.program("updateservicectl", *command.split(), env=env)
+
+    wait_until(lambda: newest in ctl("channel list --app-id os"), "the server has the release")
+    ctl("group update --group-id alpha --require-credential")
+    return _token_in(ctl("token create machines --role machine:alpha"))
+
+
+def _token_in(text: str) -> str:
+    expect_in("upd_", text)
+    return str(re.findall(r"upd_\w+", text)[0])
