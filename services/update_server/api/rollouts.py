@@ -188,6 +188,7 @@ async def _group(access: Access, conn: AsyncConnection, app_id: str, group_id: s
 
 
 async def _describe(access: Access, conn: AsyncConnection, rollout: model.Rollout) -> Rollout:
+    rollout = await rollouts.recounted(conn, rollout, access.now, access.files)
     fields = {field.name: getattr(rollout, field.name) for field in dataclasses.fields(rollout)}
     return Rollout(
         **fields, progress=await rollouts.progress(conn, rollout, access.now, access.files)

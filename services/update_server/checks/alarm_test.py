@@ -187,3 +187,52 @@ def test_only_a_machine_that_was_given_a_release_can_stop_it(fleet):
     assert fleet.send("web-1", check=True).package.version == "2"
     fleet.send("web-1", events=(rollback,))
     assert list(fleet.group.halts) == ["2"]
+
+
+@pytest.mark.parametrize("has_reported", [True, False])
+def test_a_downgrade_outlasts_the_hotfix_after_the_channel_was_set_back(fleet, has_reported):
+    def set_channel(version):
+        fleet.write(lambda conn: conn.execute(schema.channels.update().values(version=version)))
+        fleet.wait(60)
+
+    fleet.publish("2")
+    if has_reported:
+        fleet.check()
+    else:
+        assert fleet.send("web-0", check=True).package.version == "2"
+        fleet.versions["web-0"] = "2"
+    set_channel("1")
+    fleet.publish("3")
+    back = Plan(downgrade=True)
+    fleet.write(lambda conn: rollouts.create(conn, "os", "g", "1", back, "ops", fleet.now))
+    assert set(fleet.group.halts) == {"2"}
+    fleet.publish("1.2")
+    set_channel("1.2")
+    fleet.check()
+    fleet.check()
+    assert set(fleet.versions.values()) == {"1.2"}
+
+
+@pytest.mark.parametrize("first", [99.99, 100])
+def test_a_stage_is_shown_with_the_machines_that_updated_since_the_last_tick(fleet, first):
+    fleet.set(plan=Plan((Stage(first, confirm=first < 100),)))
+    fleet.publish("2")
+    fleet.versions["web-0"] = fleet.send("web-0", check=True).package.version
+    fleet.send("web-0", check=True)
+
+    async def shown(conn):
+        stored = await rollouts.current(conn, await groups.get(conn, "os", "g"))
+        return await rollouts.recounted(conn, stored, fleet.now, fleet.server.files)
+
+    rollout = fleet.run(fleet._read(shown))
+    assert (rollout.updated, rollout.members) == (1, 7)
+
+
+def test_the_alarm_of_a_small_group_is_counted_at_every_tick(fleet):
+    fleet.publish("2")
+    fleet.check()
+    fleet.publish("2", withdrawn="Corrupts XFS")
+    fleet.versions["web-0"] = "1"
+    fleet.send("web-0", check=True)
+    fleet.run(fleet.ticker.tick())
+    assert "still runs on 6 machines" in fleet.status

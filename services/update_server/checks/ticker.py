@@ -211,8 +211,8 @@ class Ticker:
     async def _watch_versions(self, state: GroupState, counts: list[StateCount]) -> None:
         """Bring the alarms of `state.group` up to date.
 
-        Their machines are counted at once if the alarms concern other versions than before, and
-        otherwise within `_COUNTING_SHARE` of the time.
+        Their machines are counted at once if the alarms concern other versions than before, or
+        if the group is small, and otherwise within `_COUNTING_SHARE` of the time.
         """
         group, now, started = state.group, self._clock(), time.monotonic()
         versions: Counter[str] = Counter()
@@ -224,7 +224,7 @@ class Ticker:
         last_suspects, due = self._alarms_counted.get((group.app_id, group.id), ((), 0.0))
         if not suspects:
             state.group = replace(state.group, alarms=())
-        elif suspects != last_suspects or now >= due:
+        elif suspects != last_suspects or now >= due or versions.total() < rollouts.RECOUNTED_GROUP:
             async with self._db.read() as conn:
                 found = await alarms.confirmed(conn, state, suspects, now)
             state.group = replace(state.group, alarms=found)

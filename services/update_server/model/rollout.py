@@ -279,6 +279,7 @@ class Progress:
         blocked_since: if a running rollout waits for more than time, when it last moved.
         failed: the group's machines whose last update ended with an error or a rollback.
         silent: those that stopped reporting during an update.
+        withdrawn: whether this is the group's current rollout, and its release was withdrawn.
     """
 
     total: int
@@ -293,3 +294,4 @@ class Progress:
     blocked_since: float | None = None
     failed: int = 0
     silent: int = 0
+    withdrawn: bool = False

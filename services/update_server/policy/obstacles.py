@@ -30,7 +30,7 @@ def suspension(state: GroupState, rollout: Rollout) -> Obstacle | None:
     if group.paused_at is not None:
         return Obstacle("updates are paused for the group", "run `group unpause`")
     if wait := catalog.refusal(catalog.source(group.channel), version):
-        return Obstacle(wait.text, "run `rollout start` with another version")
+        return Obstacle(wait.text, "publish a fix, or run `rollout start` with another version")
     if problem := catalog.application.problem:
         return Obstacle(f"the release repository cannot be used: {problem}", REPAIR_REPOSITORY)
     if is_newer(version, group.policy.max_version):

@@ -16,7 +16,7 @@ rollout that is given none.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import replace
 
 from services.update_server.errors import ConflictError, InvalidError
@@ -112,14 +112,16 @@ def default_version(catalog: Catalog, group: Group, current: Rollout | None) -> 
     return head
 
 
-def choose(catalog: Catalog, group: Group, previous: Rollout | None, rollout: Rollout) -> Group:
+def choose(
+    catalog: Catalog, group: Group, previous: Rollout | None, rollout: Rollout, had: Collection[str]
+) -> Group:
     """Return a group in which an operator has started a rollout.
 
     The version's halt is lifted, unless the rollout still awaits approval. A replaced rollout of
     the same version ends, so that only the new plan decides which machines get the version.
 
     A downgrade halts the versions that the group leaves, but none that appears later. The channel
-    may already have fallen back from them, as it does after a withdrawal.
+    may already be back from them. `had` are the versions that the group rolled out or still runs.
     """
     group = replace(group, earlier=tuple(v for v in group.earlier if v != rollout.version))
     if rollout.state is not RolloutState.PENDING:
@@ -133,7 +135,7 @@ def choose(catalog: Catalog, group: Group, previous: Rollout | None, rollout: Ro
         # In an application without signed metadata, every version counts as part of the channel.
         in_channel = source in package.offers or not catalog.application.signed
         halt, withdrawn = group.halts.get(version), catalog.offer(source, version).withdrawn
-        is_left = halt or withdrawn is not None or not is_newer(version, newest)
+        is_left = halt or withdrawn is not None or version in had or not is_newer(version, newest)
         if in_channel and is_left and is_newer(version, rollout.version):
             if halt is None or halt.paused:
                 halt = Halt(version, 0, cancelled=True)

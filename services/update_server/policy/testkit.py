@@ -113,7 +113,8 @@ class World:
         state, previous = self.state, self.state.rollout
         plan = plan or state.group.next_plan
         self._replace(rollouts.new(state.group, version, plan, "author", self.now))
-        state.group = replacement.choose(state.catalog, state.group, previous, self.rollout)
+        had = {*state.earlier, *(machine.version for machine in self.machines.values())}
+        state.group = replacement.choose(state.catalog, state.group, previous, self.rollout, had)
         # The version may have had a rollout before. The new one starts without those records.
         state.participants = {
             (goal, name): record

@@ -17,9 +17,9 @@ import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncConnection
 
 from services.update_server.errors import ConflictError, NotFoundError
-from services.update_server.model import Group, Plan, Progress, Rollout, RolloutState, State
+from services.update_server.model import Group, Plan, Progress, Reason, Rollout, RolloutState, State
 from services.update_server.model.files import ServedFiles
-from services.update_server.policy import following, replacement, stalls
+from services.update_server.policy import following, replacement, stalls, widening
 from services.update_server.policy import progress as progress_rules
 from services.update_server.policy import rollouts as rules
 from services.update_server.policy.group_state import GroupState
@@ -44,6 +44,8 @@ _SMALL_GROUP = 20_000
 
 In a larger group, that search is expensive, so it runs only if the rollout is stuck or stalled.
 """
+RECOUNTED_GROUP = 2000
+"""Below this number of machines, the counts that operators see are never reused."""
 _UPDATE = _table.update().where(_table.c.id == sa.bindparam("rollout_id"))
 
 
@@ -99,7 +101,10 @@ async def create(
     await participants.clear(conn, rollout)
     previous = state.rollout
     rollout = await _start(conn, state, rollout, now)
-    await _set_group(conn, state, replacement.choose(state.catalog, state.group, previous, rollout))
+    had = set(await latest_of(conn, group, list(state.catalog.packages)))
+    had.update((await evidence.of_group(conn, rollout)).versions)
+    group = replacement.choose(state.catalog, state.group, previous, rollout, had)
+    await _set_group(conn, state, group)
     return rollout
 
 
@@ -162,6 +167,29 @@ async def reset(
     return await _change(conn, rollout_id, lambda rollout: rules.reset(rollout, now, retry=retry))
 
 
+async def recounted(
+    conn: AsyncConnection, rollout: Rollout, now: float, files: ServedFiles
+) -> Rollout:
+    """Return a rollout for display, whose stage's counts are as new as those of its progress.
+
+    The stored counts are those of the ticker's last count. A large group keeps them below 100 %.
+    """
+    if rollout.ended_at is not None:
+        return rollout
+    group_count = await evidence.of_group(conn, rollout)
+    if rollout.percent >= 100:
+        return replace(rollout, members=group_count.members, updated=group_count.updated)
+    if group_count.versions.total() >= RECOUNTED_GROUP:
+        return rollout
+    group = await groups.get(conn, rollout.app_id, rollout.group_id)
+    state = GroupState(await catalog.load(conn, rollout.app_id), group, rollout, files=files)
+    snapshot = await evidence.snapshot(conn, state, rollout, now)
+    new = widening.tick(state, rollout, group_count, snapshot, now, since=now)
+    if new.stage != rollout.stage:  # The stage has just passed, and the ticker is about to end it.
+        return rollout
+    return replace(rollout, members=new.members, updated=new.updated, evidence=new.evidence)
+
+
 async def progress(
     conn: AsyncConnection, rollout: Rollout, now: float, files: ServedFiles
 ) -> Progress:
@@ -194,10 +222,12 @@ async def _describe(
     states: Counter[str] = Counter()
     for count in await machines.counts(conn, rollout.app_id, rollout.group_id):
         states[count.state] += count.machines
+    refusal = state.catalog.refusal(state.catalog.source(state.group.channel), rollout.version)
     return replace(
         progress_rules.describe(state, rollout, group_count, awaited, now),
         failed=states[State.FAILED] + states[State.ROLLED_BACK],
         silent=states[State.SILENT],
+        withdrawn=refusal is not None and refusal.reason is Reason.WITHDRAWN,
     )
 
 

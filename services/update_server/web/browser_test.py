@@ -12,6 +12,9 @@ import pytest
 from oidc_provider_mock import User, run_server_in_thread
 
 from release.assurance.advisories.testkit import advise, finding
+from release.manifest import Policy
+from release.repository import add, withdraw
+from release.testkit import make_release
 from services.lib import omaha
 from services.lib.machine.zincati import node_id
 from services.lib.omaha import OS_APP_ID, Event, EventKind
@@ -58,7 +61,9 @@ def site(tmp_path_factory):
             assert response.is_success, response.text
             return response.json() if response.content else None
 
-        yield SimpleNamespace(browser=browser, server=server, api=api, http=http, token=None)
+        yield SimpleNamespace(
+            browser=browser, server=server, api=api, http=http, token=None, signed=signed
+        )
 
 
 class Page:
@@ -503,6 +508,16 @@ def test_a_new_token_sees_only_its_group_until_it_is_revoked(page):
     page.call("Input.insertText", text="wrong")
     page.key("Enter")
     page.wait_for_text("main [role=alert]", "token")
+
+
+def test_the_rollout_of_a_channels_only_release_is_marked_when_that_is_withdrawn(page, tmp_path):
+    signed, only = page.site.signed, parse_version("3.0.0")
+    add(signed, make_release(tmp_path, only, signed.keys), "beta", Policy(), now())
+    page.api("PATCH", page.url, channel="beta", policy={"follow": True})
+    page.go(page.path, "Rollout of 3.0.0")
+    withdraw(signed, only, "Corrupts XFS", now())
+    page.wait_for_text("#rollout h2", "Withdrawn")
+    assert page.text("#rollout .actions").strip() == "Cancel"
 
 
 def test_a_second_person_logs_in_with_oidc_and_approves(page):

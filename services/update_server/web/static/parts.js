@@ -19,7 +19,7 @@ export const STATES = {
   installed: ["Installed", "busy"],
   deferred: ["Reboot deferred", "warn"],
   held: ["Reboot held", "warn"],
-  complete: ["Updated", "good"],
+  complete: ["Complete", "good"],
   failed: ["Failed", "bad"],
   "rolled-back": ["Rolled back", "bad"],
   silent: ["Silent", "warn"],

@@ -80,6 +80,7 @@ export const statusOf = ({ progress }, { alarms }) =>
   alarms.reduce((status, { text }) => status.replace(`; ${text}`, ""), progress.status);
 
 export function rolloutBadge(rollout, group) {
+  if (rollout?.progress.withdrawn) return badge("Withdrawn", "bad");
   if (group?.paused) return badge("Group paused", "warn");
   if (isStalled(rollout)) return badge("Stalled", "bad");
   if (isBlocked(rollout)) return badge(["Waiting, last moved ", ago(rollout.progress.blocked_since)], "warn");
@@ -336,6 +337,9 @@ function actions(rollout, group) {
       ),
       submit: () => run("cancel", "Cancelled"),
     });
+  // No machine gets a withdrawn release, so there is nothing to pause or to go on with.
+  const isAsked = ["approve", "resume", "reset", "advance"].some(asksFor);
+  if (progress.withdrawn && !isAsked) return !rollout.ended_at && button("Cancel", cancel);
   return [
     state === "pending" &&
       rollout.created_by !== session.identity.user &&
