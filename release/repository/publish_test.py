@@ -213,7 +213,7 @@ def test_a_withdrawn_release_is_not_offered_and_never_comes_back(
     with pytest.raises(AlreadyPublishedError, match="withdrawn from alpha: does not boot"):
         add(repository, other, "alpha", Policy(), NOW + HOUR)
     with pytest.raises(RepositoryError, match="no channel contains"):
-        withdraw(repository, TWO, "again", NOW + HOUR)
+        withdraw(repository, TWO, "does not boot", NOW + HOUR)
     with pytest.raises(RepositoryError, match="needs a reason"):
         withdraw(repository, ONE, " ", NOW + HOUR)
     assert release.version == ONE

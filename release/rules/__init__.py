@@ -11,6 +11,7 @@ meant for them. An *exemption* is the published record of an override, with its 
 From top to bottom:
 
     decide       the published state and a request give the new state, or a refusal
+    reasons      checks the text of a reason that is published
     violations   the rules that a published state already breaks
     fields       the encoding of a channel's state in its TUF roles
     upgrade      converts a channel that earlier tools have stored

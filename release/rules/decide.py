@@ -248,9 +248,9 @@ class _Draft:
     def withdraw(self, request: WithdrawRelease) -> list[ChannelState]:
         """Withdraw a release from the named channels, or from all. Return those that change.
 
-        A channel that does not offer the release is normally skipped. But the repository may have
-        been restored from a backup that is older than the release (`is_lost`). No channel offers
-        the release then, and each records the withdrawal anyway.
+        A channel that has withdrawn it already takes the new reason, and any other is normally
+        skipped. But the repository may have been restored from a backup that is older than the
+        release (`is_lost`). No channel offers it then, and each records the withdrawal anyway.
         """
         version = request.version
         withdrawal = Withdrawal(version, _reason(request.why, "a withdrawal"), self.now)
@@ -262,6 +262,14 @@ class _Draft:
                 offers = tuple(offer for offer in channel.offers if offer.version != version)
                 withdrawn = (*channel.listing.withdrawn, withdrawal)
                 listing = replace(channel.listing, offers=offers, withdrawn=withdrawn)
+                changed.append(replace(channel, listing=listing))
+                continue
+            corrected = tuple(
+                replace(each, why=withdrawal.why) if each.version == version else each
+                for each in channel.listing.withdrawn
+            )
+            if corrected != channel.listing.withdrawn:
+                listing = replace(channel.listing, withdrawn=corrected)
                 changed.append(replace(channel, listing=listing))
         if request.is_lost:
             # The release's percentage was lost too. A later hotfix of the release would inherit

@@ -2,6 +2,7 @@
 
 The parts, from top to bottom:
 
+    clean_guard     keeps `git clean` from deleting the keys and the repository
     git             access to the git repository of the sources: work tree status, history, commits
                     and clones
     versions        chooses the next release version and records it in `release/version.toml`

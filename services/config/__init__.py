@@ -10,6 +10,7 @@ A parser takes a config and a `Context`, and returns a `ParseResult` without cha
 The layers, from top to bottom:
 
     __main__, cloudinit, ctl           at boot, `coreos-cloudinit`, and `strakectl config`
+    reset                              names the disks that a factory reset would erase
     cloud, disks                       the tasks of clouds' guest agents; `strakectl disk`
     secureboot                         `strakectl secure-boot`; updates of the shim and the loader
     provision                          ties the stages together

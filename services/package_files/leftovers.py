@@ -102,7 +102,7 @@ class Cleanup:
 
     def run(self, top: Path) -> None:
         """Remove the leftovers below `top`. Raises OSError."""
-        found = list(self._walk(top, time.monotonic() + _FIRST_SEARCH_S * self.is_first))
+        found = list(self._walk(top, time.monotonic() + _FIRST_SEARCH_S if self.is_first else 0))
         presumed = self._presumed_times(found) - self.shipped.times if self.is_first else set()
         self.shipped.times |= presumed
         for path, info, parent in found:

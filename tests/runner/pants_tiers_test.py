@@ -95,7 +95,8 @@ def test_the_files_of_other_tiers_are_left_out():
 def test_a_host_without_namespaces_is_told_what_is_slow_and_what_did_not_run():
     assert excluded(Mode.MACHINES) == ["slots", "update_power_cuts", "etc"]
     text = pants_tiers.summary(pants_tiers.left_out(table.load(), Mode.MACHINES))
-    assert text.startswith("NOT RUN, because this host does not allow namespaces: lab-etc\n")
+    not_run = "NOT RUN, because this host does not allow namespaces: lab-etc, lab-package-files\n"
+    assert text.startswith(not_run)
     assert "power-cuts" in text.partition("--channel stable`: ")[2]
     slow = pants_tiers.warning(table.load(), Choice(Mode.MACHINES, "no newuidmap", "install it"))
     assert re.search(r"because no newuidmap\. .* about \d+ minutes\.\nhint: install it$", slow)

@@ -7,11 +7,11 @@ The parts, from top to bottom:
     source_lock                  writes the lock of the source packages (sources.lock), and the
                                  notices of statically linked code (notices.json)
     commands                     the entry points for the command line
+    third_party                  the verified index of a brand's own apt archive
     catalogue, hold              lookups in the verified indices, and updates of only some packages
     launchers                    wrapper scripts that run a tools tree's programs outside a sandbox
     resolve, closure             dependency resolution with apt in an isolated root directory
     toolstree                    tools trees: read-only package sets that are the root of a sandbox
-    third_party                  the verified index of a brand's own apt archive
     prefetch                     downloads in advance what only the snapshot archive has
     local_files                  a brand's own .deb files
     sync, fetch                  verified downloads into a content-addressed mirror or store

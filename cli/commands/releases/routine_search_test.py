@@ -11,9 +11,9 @@ SEED = 1123
 _deliver, _previous = CommandRepository.deliver, changes._previous
 
 
-def _deliver_no_pause(repository, options):
+def _deliver_no_pause(repository, options, *needs):
     if options.get("percent") != 0:
-        _deliver(repository, options)
+        _deliver(repository, options, *needs)
 
 
 FAULTS = {

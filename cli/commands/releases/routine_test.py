@@ -113,6 +113,14 @@ def test_a_note_can_be_corrected_after_it_is_published(vendor, web):
     vendor.run("verify")
 
 
+def test_the_reason_of_a_withdrawal_can_be_corrected(vendor, web):
+    version = cut(vendor)
+    for reason in ("Corrupts-ext4", "Corrupts-XFS"):
+        vendor.run(f"withdraw {version} --why {reason}")
+    listed = vendor.run("channels")
+    assert ("Corrupts-XFS" in listed, "ext4" in listed) == (True, False)
+
+
 def test_the_single_file_of_notes_counts_until_it_is_migrated(vendor):
     single = "os/brands/strake/release-notes.md"
     vendor.commit("Tell the customers", single, "First.\n")

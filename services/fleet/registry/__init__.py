@@ -6,8 +6,8 @@ The parts, from top to bottom:
     delegation          the rule by which a member changes shared keys for a worker
     migration           imports the units of a fleet 1.0 cluster
     feed                turns watches into engine events
-    goal_keys           the keys of drains, updates and rebalancing
     variables           the variables of units, which are kept out of their files
+    goal_keys           the keys of drains, updates and rebalancing
     gateway             the store that fleetd uses, which talks to etcd's JSON gateway
     retained_units      the announcements of units that machines keep although the registry
                         disagrees

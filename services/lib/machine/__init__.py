@@ -13,6 +13,9 @@ The parts, from top to bottom:
     podman          runs podman
     problems        how a service adds to the machine's list of problems
     reboot_windows  reboot windows as in locksmith: daily or weekly, in a given time zone
+    secret_settings
+                    which settings hold a password or a token
+    virtualization  whether this is a virtual machine
     workloads       what ran before an update, and what did not come back after it
     zincati         the node ID by which Zincati, and the update agent, are known to a FleetLock
                     server

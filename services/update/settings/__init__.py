@@ -15,6 +15,7 @@ The parts, from top to bottom:
     unit_files   finds and parses the files of a unit, as systemd does
     zincati      Zincati's TOML fragments
     update_conf  the syntax and the keys of update.conf
+    secrets      makes a file with a password or a token readable by root alone
     host         the files and the service manager of the machine
     model        the merged settings, and the restrictions on automatic updates and reboots
 """

@@ -2,6 +2,7 @@
 
 The parts, from top to bottom:
 
+    closed    which files, and whether the locks, need a machine credential
     machines  checks the credentials that machines present
     tokens    stores API tokens, browser sessions and machine credentials as digests
     oidc      logs users in through an OpenID Connect provider

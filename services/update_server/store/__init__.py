@@ -9,6 +9,7 @@ replicas cannot exceed a limit together. Machines are written only through `mach
 The parts, from top to bottom:
 
     orders           what operators do to a single machine
+    alarms           counts and names the machines of a group's alarms
     rollouts         applies the policy to a rollout, and stores the result
     evidence         the queries that count a rollout's evidence
     canaries         matches a plan's canaries with machines, in SQL

@@ -39,6 +39,7 @@ The parts, from top to bottom:
     update_server_data  checks of a released update server's databases, tokens and REST routes
     update_server_changes
                         the recorded outputs of released update servers that now differ
+    closed_server       runs a released update agent against a server that requires a credential
     old_agent           runs a released update agent against a new export
     architectures       checks that released update agents never read a file for arm64
     cluster_users       renews the certificates of a cluster's sample, which last only a year

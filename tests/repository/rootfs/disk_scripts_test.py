@@ -125,4 +125,5 @@ def test_a_factory_reset_names_the_keys_that_it_erases(tmp_path):
     write(tmp_path, "etc/crypttab", "a UUID=1 /keys/a luks\n#b UUID=2 /keys/b\nc UUID=3 none\n")
     script = install(tmp_path, "usr/bin/strakectl", "id() { echo 0; }; systemctl() { :; }")
     said = output("sh", "-c", f"echo no | {script} reset")
-    assert said.count("WARNING") == 1 and "/keys/a, the key of the encrypted volume a" in said
+    assert said.count("the key of the encrypted volume") == 1
+    assert "WARNING: /keys/a, the key of the encrypted volume a" in said

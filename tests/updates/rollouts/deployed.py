@@ -113,9 +113,9 @@ def _gather(work: Path, keys: KeyDirectory, wheel: Wheel) -> bytes:
     wheels = work / "wheels"
     wheels.mkdir()
     (wheels / wheel.name).write_bytes(wheel.data)
-    python = Path(sys.base_prefix, "bin/python3")
     options = ("--quiet", "--only-binary=:all:", "--python-version=3.13", "--dest", str(wheels))
-    proc.run([python, "-m", "pip", "download", *options, wheels / wheel.name], env=os.environ)
+    pip = (sys.executable, "-m", "pip")
+    proc.run([*pip, "download", *options, wheels / wheel.name], env=os.environ)
     repository = Repository(work / "repository", keys)
     publish_tiny(repository, FIRST, work)
     buffer, nginx = io.BytesIO(), package_tree("proxy") / "usr/sbin/nginx"

@@ -9,4 +9,5 @@ The parts, from top to bottom:
                         revoked credentials, and restores and moves of the database
     v0004_proofs        gives each flavor and architecture its own stage, lets a replaced rollout go
                         on, and makes locks expire
+    v0005_alarms        adds alarms and pins, and makes a pause belong to its version
 """
