@@ -196,6 +196,8 @@ def _is_coming_up(job: Job) -> bool:
     """Return whether a unit is starting on its holder. A unit with `RunOnce=` never counts."""
     if job.holder is None or not job.is_placed or job.unit.requirements.run_once:
         return False
+    if job.unit.desired is not JobState.LAUNCHED:
+        return False
     state = job.states.get(job.holder.machine.id)
     awaits_check = state is not None and state.health is Health.STARTING
     return (job.starting or awaits_check) and failure_of(job, job.holder) is None

@@ -29,6 +29,10 @@ def test_ordinary_maintenance_keeps_the_rules():
     assert effects.keys() == EFFECTS
 
 
+def test_a_drain_does_not_wait_for_an_instance_that_was_stopped_while_it_started():
+    assert History(647852479).play(8) == []
+
+
 def test_a_drain_does_not_wait_for_the_whole_of_an_update():
     history = History(0)
     world, text = history.world, "[Service]\nExecStart=/bin/{}\n[X-Fleet]\nHealthCheck=true\n"

@@ -11,6 +11,7 @@ The values are the JSON fields to replace.
 from __future__ import annotations
 
 import json
+import re
 from pathlib import Path
 from typing import Any
 
@@ -43,6 +44,17 @@ _ROLLOUTS: dict[tuple[str, str, str], dict[str, Any]] = {
     ("9cd8feb", "web", "402.0.0"): {"progress": {"hint": _VARIES}},
 }
 _GROUPS: dict[tuple[str, str], dict[str, Any]] = {("9cd8feb", "kiosk"): {"halts": {}}}
+_ADDED_TO_STATUS = re.compile(
+    r"(?<=paused) since [\d :-]+ UTC|; \S+ is halted, and still runs on [^\"\n]*"
+)
+
+
+def without_additions(output: str) -> str:
+    """Remove the time of a pause from a status, and alarms from a status and from the audit log."""
+    if '"rollout.alarm"' in output:
+        entries = json.loads(output)
+        return json.dumps([entry for entry in entries if entry["action"] != "rollout.alarm"])
+    return _ADDED_TO_STATUS.sub("", output)
 
 
 def correct(sample: str, expected: Path) -> None:

@@ -96,7 +96,7 @@ def _compare_listings(url: str, expected: Path) -> str:
 
     def output(command: str, user: str = "admin") -> str:
         env = {"UPDATECTL_SERVER": url, "UPDATECTL_KEY": tokens[user]}
-        return program(*shlex.split(command), env=env)
+        return update_server_changes.without_additions(program(*shlex.split(command), env=env))
 
     def is_accepted(user: str) -> bool:
         try:
