@@ -54,6 +54,8 @@ def without_additions(output: str) -> str:
     if '"rollout.alarm"' in output:
         entries = json.loads(output)
         return json.dumps([entry for entry in entries if entry["action"] != "rollout.alarm"])
+    if '"last_delivery_at"' in output:  # An alarm waits for the sample's webhook, which is gone.
+        return json.dumps([hook | {"pending": 0, "last_error": ""} for hook in json.loads(output)])
     return _ADDED_TO_STATUS.sub("", output)
 
 
