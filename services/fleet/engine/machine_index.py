@@ -211,12 +211,10 @@ class MachineIndex:
         self._ranked[key] = rankings
         ranking = rankings.get(value)
         if ranking is None:
-            (scheduling_class, _, spread), members = key, []
-            for host in self.hosts:
-                metadata = host.machine.metadata
-                has_value = not spread or metadata.get(spread, "") == value
-                if has_value and not host.infeasible_reason(scheduling_class):
-                    members.append(host.index)
+            (scheduling_class, _, spread), hosts = key, self.hosts
+            if spread:
+                hosts = [host for host in hosts if host.machine.metadata.get(spread, "") == value]
+            members = [host.index for host in hosts if not host.infeasible_reason(scheduling_class)]
             ranking = rankings[value] = Ranking(self._entry_function(scheduling_class), members)
             if scheduling_class.pack:
                 self._bin_packing_keys.add(key)
