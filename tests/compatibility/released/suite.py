@@ -18,8 +18,8 @@ from pathlib import Path
 from services.lib.errors import StrakeError
 from tests.compatibility.released import (
     architectures,
-    closed_server,
     brand,
+    closed_server,
     cluster_data,
     etcd_v2_data,
     lab_data,
