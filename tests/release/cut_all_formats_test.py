@@ -2,12 +2,16 @@
 
 import pytest
 
-from tests.release.new_brand import assert_published_as_acme, first_release
+from tests.release.new_brand import BRAND, assert_published_as_acme, first_release, releases, run
 
 ENDINGS = (".vmdk", ".ova", "-azure.vhd.zst", "-gce.tar.gz", ".raw.gz", "-vagrant.box")
 
 
 @pytest.mark.time_limit(3000)
-def test_every_format_is_published_under_the_name_of_the_brand(tmp_path):
+def test_every_format_is_published_as_the_brand_and_qualified_for_beta(tmp_path):
     with first_release(tmp_path / "tree") as tree:
         assert_published_as_acme(tree, *ENDINGS)
+        (version,) = releases(tree, "alpha")
+        promotion = run(tree, "./strake", "promote", version, "beta", *BRAND)
+        assert "qualification: passed: keys, boot, update" in promotion.stderr
+        assert releases(tree, "beta") == [version]

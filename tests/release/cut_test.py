@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.release.new_brand import BRAND, assert_published_as_acme, first_release, releases, run
+from tests.release.new_brand import assert_published_as_acme, first_release
 
 pytestmark = pytest.mark.time_limit(3000)
 
@@ -18,10 +18,3 @@ def tree(tmp_path_factory):
 
 def test_the_release_is_published_whole_under_the_name_of_the_brand(tree):
     assert_published_as_acme(tree)
-
-
-def test_it_does_not_reach_beta_without_qualification(tree):
-    (version,) = releases(tree, "alpha")
-    refusal = run(tree, "./strake", "promote", version, "alpha", "beta", *BRAND, status=1)
-    assert "./strake qualify" in refusal.stderr
-    assert releases(tree, "beta") == []
