@@ -326,6 +326,7 @@ def brand_image(
     module_packages=False,
     metal_only=False,
     without=(),
+    drivers=(),
 ):
     """Define all targets of a brand in the current directory.
 
@@ -346,6 +347,7 @@ def brand_image(
         metal_only: whether the brand has the metal flavor in place of the default one. `image`,
             `qcow2` and the other targets are then of that flavor, and none compiles a kernel.
         without: the optional parts that the brand removes, such as `etcd` or `docker`.
+        drivers: the modules of Debian's kernel that the brand adds.
     """
     # A brand needs no overlay. The steps report a required file that is missing.
     optional_files(  # noqa: F821
@@ -390,22 +392,30 @@ def brand_image(
             outputs=["config", "symbols.json"],
         )
         kernel_step()
-    drivers = module_steps(debs, module_packages) if modules else []  # noqa: F821
+    metal = metal_base(debs, drivers)  # noqa: F821
+    own_modules = module_steps(debs, module_packages, metal) if modules else []  # noqa: F821
     flavor = {"flavor": "metal"} if metal_only else {}
     if metal_only:
         inputs, params = container_steps(base, containerfile, images, **additions)
-        base = metal_base(debs)  # noqa: F821
+        base = metal
         part_steps(base, ":brand", params=flavor)
-        parts_sbom(":brand", extensions=extensions, drivers=drivers, without=without)
+        parts_sbom(":brand", extensions=extensions, drivers=own_modules, without=without)
     else:
         inputs, params = image_steps(
-            base, own_kernel, debs, containerfile, images, extensions, drivers, **additions
+            base, own_kernel, debs, containerfile, images, extensions, own_modules, **additions
         )
     if metal_only or "metal" in flavors:
-        metal_steps(":brand", debs, [*inputs, *drivers], params, is_only=metal_only)  # noqa: F821
+        metal_steps(  # noqa: F821
+            ":brand", debs, [*inputs, *own_modules], params, is_only=metal_only, drivers=drivers
+        )
     for name in architectures:
         architecture_steps(  # noqa: F821
-            name, ":brand", packages=packages, extensions=extensions, without=without
+            name,
+            ":brand",
+            packages=packages,
+            extensions=extensions,
+            without=without,
+            drivers=drivers,
         )
     if extensions:
         files(name="extensions", sources=["extensions/**", "!extensions/**/BUILD"])  # noqa: F821
@@ -421,7 +431,7 @@ def brand_image(
                 "release:version",
                 "os/image:layout.toml",
                 *PACKAGE_INPUTS,
-                *drivers,
+                *own_modules,
                 *additions["inputs"],
             ],
             params={"name": name, "archive": True, **flavor},

@@ -1,7 +1,7 @@
 """The BUILD file macro for a brand's own kernel modules. `brand_image` calls it."""
 
 
-def module_steps(debs, packages):
+def module_steps(debs, packages, base):
     """Define the steps that build a brand's kernel modules. Return `[":modules"]`.
 
     `modules-compiled` compiles them. `modules` signs them, and adds what a machine needs to load
@@ -11,6 +11,7 @@ def module_steps(debs, packages):
     Args:
         debs: the addresses of the package sets in the brand's image.
         packages: whether the modules need Debian packages, which are in modules/packages.lock.
+        base: the address of the brand's base with Debian's kernel.
     """
     files(name="module-sources", sources=["brand.toml", "modules/**"])  # noqa: F821
     tools, dkms_packages = ["os/packages:dkms"], []
@@ -38,7 +39,7 @@ def module_steps(debs, packages):
         debs=[*debs, "os/packages:metal"],
         dependencies=[
             ":brand",
-            metal_base(debs),  # noqa: F821
+            base,
             ":modules-compiled",
             "os/metal:modules.toml",
             "os/modules:overlay",

@@ -11,12 +11,13 @@ archive of the Python services that the image ships.
 # ruff: noqa: F821  Pants provides the target types, and the names of the other macro files.
 
 
-def metal_base(debs):
+def metal_base(debs, drivers=()):
     """Return the address of the metal flavor's base for a brand with these package sets.
 
-    A brand that unpacks no packages of its own shares the default brand's base.
+    A brand that unpacks no packages of its own, and adds no drivers, shares the default brand's.
     """
-    return "os/image:metal-base" if unpacked_sets(debs) == ["os/packages:image"] else ":metal-base"
+    is_shared = unpacked_sets(debs) == ["os/packages:image"] and not drivers
+    return "os/image:metal-base" if is_shared else ":metal-base"
 
 
 def install_step(architecture=None):
@@ -86,6 +87,7 @@ def metal_steps(
     *,
     architecture=None,
     is_only=False,
+    drivers=(),
 ):
     """Define the disk `metal`, and the other targets of that flavor, such as `metal-iso`.
 
@@ -105,7 +107,7 @@ def metal_steps(
     bios = ["os/image:bios"]
     boot_debs = []
     sbom_target = "papers"  # The name of the step that writes the SBOMs, on x86-64.
-    base = metal_base(debs)
+    base = metal_base(debs, drivers)
     if architecture:
         base = f":{architecture}-base"
         disk = architecture
@@ -132,13 +134,14 @@ def metal_steps(
 
     kernel, tree, slot, uki = (f":{prefix}{name}" for name in ("kernel", "tree", "slot", "uki"))
     release, layout = [brand, "release:version"], "os/image:layout.toml"
-    drivers = [address for address in tree_inputs if address == ":modules"]
+    own_modules = [address for address in tree_inputs if address == ":modules"]
     step(
         "base",
         "tools.image.metal_base_step",
         ["os/packages:packages.toml", f"{packages_dir}:notices.json", "os/metal:modules.toml"],
         ["base.tar", "base.json"],
         debs=unpacked_sets(debs),
+        **({"drivers": list(drivers)} if drivers else {}),
     )
     step(
         "kernel",
@@ -198,7 +201,7 @@ def metal_steps(
     step(
         sbom_target,
         "release.sbom.step",
-        [tree, kernel, *release, *sbom_inputs, *drivers],
+        [tree, kernel, *release, *sbom_inputs, *own_modules],
         [*SBOM_OUTPUTS, *sbom_files(f"container-{name}" for name in carried)],
         debs=[*boot_debs, *debs, "os/packages:source"] if architecture else sbom_debs(debs),
         shipped=dict(SHIPPED_WHEELS),
@@ -227,7 +230,9 @@ def metal_steps(
         step(name, "tools.formats.step", inputs + extra_inputs, outputs, "formats", format=name)
 
 
-def architecture_steps(architecture, brand, *, packages=False, extensions=(), without=()):
+def architecture_steps(
+    architecture, brand, *, packages=False, extensions=(), without=(), drivers=()
+):
     """Define all targets of an architecture besides x86-64, such as `arm64` and `arm64-docker`.
 
     `packages` says that the brand adds Debian packages. `extensions` names the brand's own system
@@ -240,7 +245,7 @@ def architecture_steps(architecture, brand, *, packages=False, extensions=(), wi
         debs.append(f":{architecture}-added-packages")
     own_payload_step(f"{architecture}-payload", "aarch64", without)
     params = {"without": list(without)} if without else {}
-    metal_steps(brand, debs, installed, params, architecture=architecture)
+    metal_steps(brand, debs, installed, params, architecture=architecture, drivers=drivers)
     notices, release = f"{locked}:notices.json", [brand, "release:version"]
     rules = ["os/packages:packages.toml", notices]
 

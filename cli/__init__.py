@@ -7,6 +7,7 @@ The parts, from top to bottom:
 
     __main__, installed    the entry points, in a clone and in the Python package
     commands               the commands, by subject
+    namespace_machine      runs a root file system in namespaces, for `boot --namespaces`
     work_tree_images       builds images for machines, and records their sources for `push`
     builds, machines       build targets and prepare virtual machines, for several commands
     options                the options and arguments that several commands share

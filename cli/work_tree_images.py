@@ -53,6 +53,13 @@ def build_disk(brand: str, variant: Variant) -> Path:
     return directory
 
 
+def build_tree(brand: str, variant: Variant) -> Path:
+    """Build only the root file system, and return its archive. Raises BuildError or BrandError."""
+    target = _sibling(image_target(brand, variant.flavor, variant.architecture), "tree")
+    run_build(target)
+    return _outputs(target) / "root.tar"
+
+
 def build_development(sources: Sources, extensions: Collection[str]) -> DevelopmentImage:
     """Build a development image, and each of `extensions` that the brand has.
 
@@ -88,11 +95,11 @@ def _sibling(disk: str, role: str) -> str:
         os/brands/acme:image  gives os/brands/acme:development
         os/image:metal        gives os/image:metal-development
 
-    The one exception is the `tree-layer` of os/image:strake, which is in os/rootfs.
+    The one exception is the tree of os/image:strake, which is in os/rootfs.
     """
     directory, _, name = disk.partition(":")
-    if disk == IMAGE and role == "tree-layer":
-        return "os/rootfs:tree-layer"
+    if disk == IMAGE and role.startswith("tree"):
+        return f"os/rootfs:{role}"
     if disk == IMAGE or name == "image":
         return f"{directory}:{role}"
     return f"{disk}-{role}"

@@ -22,6 +22,7 @@ parts = ["fleet", "etcd"]
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 from services.lib.text.toml import StringFormat, Table
@@ -29,12 +30,16 @@ from tools import optional_parts
 
 DIRECTORY = "packages"
 """The brand's directory for its .deb files and for the keys of its archives."""
+PYPI = "pypi:"
+WHEELS = "usr/lib/python3/wheels"
+"""The directory of an image in which a brand's wheels are installed."""
 
 _FILE = rf"{DIRECTORY}/[A-Za-z0-9][A-Za-z0-9+._~%-]*"
 _WORD = r"[A-Za-z0-9][A-Za-z0-9._+-]*"
 PACKAGE = StringFormat(
-    rf"(?!.*\.deb$)[a-z0-9][a-z0-9+.-]+|{_FILE}\.deb",
-    f"the name of a Debian package, or a file such as {DIRECTORY}/acme_1.0_amd64.deb",
+    rf"(?!.*\.(deb|whl)$)[a-z0-9][a-z0-9+.-]+|{_FILE}\.(deb|whl)|{PYPI}\w[\w.,*+!=<>~ \[\]-]*",
+    f"the name of a Debian package, a .deb or .whl file in {DIRECTORY}/, or a requirement such as "
+    f"{PYPI}flask>=3",
 )
 _NAME = StringFormat(r"[a-z][a-z0-9.-]{0,31}", "up to 32 lowercase letters, digits, . and -")
 _URL = StringFormat(
@@ -89,8 +94,18 @@ class Removed:
 
 
 def is_file(package: str) -> bool:
-    """Return whether an item of `packages` is the path of a .deb file."""
-    return package.endswith(".deb")
+    """Return whether an item of `packages` is the path of a .deb file or a wheel."""
+    return package.endswith((".deb", ".whl"))
+
+
+def is_wheel(package: str) -> bool:
+    """Return whether an item of `packages` is for pip."""
+    return package.startswith(PYPI) or package.endswith(".whl")
+
+
+def debian_names(packages: Iterable[str]) -> list[str]:
+    """Return the items of `packages` that apt is to look up."""
+    return [package for package in packages if not (is_file(package) or is_wheel(package))]
 
 
 def read_archives(top: Table) -> tuple[AptArchive, ...]:

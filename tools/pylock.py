@@ -140,7 +140,7 @@ class Resolver:
         argv += ["--disable-pip-version-check", "--no-deps", "--only-binary", ":all:"]
         argv += ["--dest", wheels, *TARGETS[0].pip_flags(), "-r", lock]
         try:
-            run(argv, env=_pip_env())
+            run(argv, env=pip_env())
         except ProgramFailed as error:
             raise PyLockError(f"the wheels of {lock.name} cannot be fetched") from error
         return dict(wheel_licences.read_wheel_licences(wheels))
@@ -173,7 +173,7 @@ class Resolver:
         argv += ["--target", self.work / "none", "--report", report, *target.pip_flags()]
         argv += [] if deps else ["--no-deps"]
         try:
-            run([*argv, "-r", requirements], env=_pip_env())
+            run([*argv, "-r", requirements], env=pip_env())
         except ProgramFailed as error:
             lines = [line for line in error.tail.splitlines() if line.startswith("ERROR: ")]
             reason = lines[-1].removeprefix("ERROR: ") if lines else error.message
@@ -181,7 +181,7 @@ class Resolver:
         return parse_report(json.loads(report.read_bytes()))
 
 
-def _pip_env() -> dict[str, str]:
+def pip_env() -> dict[str, str]:
     """Return pip's environment. It includes HOME and PIP_*, so that the user's index is used."""
     names = [name for name in os.environ if name.startswith(("PIP_", "XDG_"))]
     return {**network_env(), **{name: os.environ[name] for name in ("HOME", *names)}}

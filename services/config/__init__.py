@@ -31,6 +31,7 @@ The layers, from top to bottom:
     notice                             a finding, and the search for its line
     desired, addresses                 the desired state; variables such as `$private_ipv4`
     machine, commands                  read-only access to the machine; running its programs
+    device_name                        a default hostname with the serial number or MAC address
     hostnames, spelling, ssh_keys, validators, writable_paths   rules that the formats share
     errors, limits                     errors, and bounds on size
 """

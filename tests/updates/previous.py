@@ -1,4 +1,4 @@
-"""Update a machine with data from a channel's current release to the subject, and roll it back.
+"""Update a machine from a channel's current release to the subject, and roll it back.
 
 This is the update that the channel's machines make after a promotion. Both releases are the
 published files. They come from the real repository, which the machine verifies with the root that
@@ -9,13 +9,16 @@ temporary repository offers the same files.
 from __future__ import annotations
 
 import datetime
+import time
+from collections.abc import Collection
+from dataclasses import replace
 
 from services.lib import trust
 from services.lib.release.version import Version
 from services.lib.trust.layout import Channel, Offer
 from tests.harness.releases.derived import policy_key
 from tests.harness.releases.repository import CHANNEL, republish
-from tests.harness.scenario import machines
+from tests.harness.scenario import expect, machines
 from tests.harness.scenario.context import Context
 from tests.harness.scenario.machines import UPDATE_CONF, UpdateSetup
 from tests.harness.scenario.shell import output
@@ -36,10 +39,65 @@ _ENCRYPTED_STATE = Feature(
     strakectl encryption status --json | grep -E '"unlocked_by": ?"tpm"'
     """,
 )
+_RESTARTS = "systemctl show --property=Id,NRestarts,SubState '*.service'"
+_STEADY_S = 15
+_STEADY_TRIES = 8
+
+
+def exists(context: Context) -> bool:
+    """Return whether the destination channel has a release before the subject."""
+    return isinstance(context.subject, PublishedSubject) and bool(
+        context.subject.previous_directory
+    )
+
+
+def update_and_roll_back(context: Context, *, bios: bool) -> None:
+    """Run the check `update`. The machine has only the data that the brand's services make."""
+    new, old = context.subject, context.subject.previous()
+    assert isinstance(new, PublishedSubject) and isinstance(old, PublishedSubject)
+    setup, _ = choose_setup(context, Image.load(old.outputs(IMAGE)), old, new)
+    with replace(setup, bios=bios).machine(fresh=True) as machine:
+        machines.expect_version(machines.wait_booted(machine), old.version)
+        context.log(f"{old} is running and healthy")
+        restarting_before = _restarting(machine)
+        for command, release in ((f"update --to {new.version}", new), ("rollback", old)):
+            context.log(output(machine, f"strakectl {command}"))
+            if machines.reboot(machine) != release.version:
+                expect(False, f"{release} was not kept:\n{output(machine, 'strakectl history')}")
+            _expect_steady(machine, release, restarting_before)
+            context.log(f"{release} is running, and so are its services")
+
+
+def _expect_steady(
+    machine: VirtualMachine, release: PublishedSubject, excused: Collection[str]
+) -> None:
+    """Fail if a service keeps restarting. systemd does not count such a service as failed."""
+    for _ in range(_STEADY_TRIES):
+        if not (units := " ".join(sorted(_restarting(machine).difference(excused)))):
+            return
+    lines = machine.ssh(f"sudo systemctl status --no-pager {units}", check=False).text
+    expect(False, f"on {release}, these services keep restarting: {units}\n{lines}")
+
+
+def _restarting(machine: VirtualMachine) -> set[str]:
+    """Watch the services for a while, and return those that systemd restarts."""
+    before = _restart_states(machine)
+    time.sleep(_STEADY_S)
+    return {
+        unit
+        for unit, (count, state) in _restart_states(machine).items()
+        if state.startswith("auto-restart") or count > before.get(unit, (count, ""))[0]
+    }
+
+
+def _restart_states(machine: VirtualMachine) -> dict[str, tuple[int, str]]:
+    blocks = output(machine, _RESTARTS).split("\n\n")
+    units = (dict(line.split("=", 1) for line in block.splitlines()) for block in blocks)
+    return {unit["Id"]: (int(unit["NRestarts"]), unit["SubState"]) for unit in units}
 
 
 def run(context: Context, *, encrypted: bool) -> None:
-    """Run the scenario.
+    """Run the check `upgrade-previous`, on a machine with its owner's data and services.
 
     Raises:
         NotApplicable: there is no previous release from which a machine could make this update.

@@ -60,7 +60,7 @@ def run(
     repository = context.publish((running, on_stick), then)
     with oci.DirectoryDestination.opened(work / "export") as directory:
         _export(repository, directory, on_stick.version, then)
-    _write_stick(work / _STICK, work / "export")
+    write_stick(work / _STICK, work / "export")
     _from_stick(machine, on_stick.version, log)
     reboot_into(on_stick.version)
 
@@ -142,7 +142,8 @@ def _export(
         oci.export(session, destination, oci.Selection(since=since))
 
 
-def _write_stick(image: Path, contents: Path) -> None:
+def write_stick(image: Path, contents: Path) -> None:
+    """Make a FAT file system with a directory's files."""
     tools = programs("mkimage")
     proc.run([tools / "mkfs.vfat", "-F32", image])
     proc.run([tools / "mcopy", "-s", "-i", image, *sorted(contents.iterdir()), "::/"])

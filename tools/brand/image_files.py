@@ -7,6 +7,7 @@ import string
 
 from services.lib.release import extension_names, flavors
 from services.lib.release.version import Version
+from tools import package_settings
 from tools.brand.model import (
     DEFAULT_SLOT_MIB,
     Brand,
@@ -21,6 +22,15 @@ Later build steps read the sizes from it. It is left out if both sizes are the d
 """
 PINNED_ROOT = "usr/lib/strake/trust/root.json"
 """The pinned TUF root in an image, which `services.lib.trust` reads."""
+_HOSTNAME_SUFFIX = "usr/lib/strake/hostname-suffix"
+"""Read by `services.config.device_name`."""
+_USB_UPDATES = "usr/lib/strake/usb-updates"
+"""The flag for which 90-usb-update.rules looks."""
+_WHEELS_PTH = "usr/lib/python3/dist-packages/00-wheels.pth"
+_WHEELS_FIRST = (
+    f'import sys; sys.flags.no_user_site or sys.path.insert(-1, "/{package_settings.WHEELS}")\n'
+)
+"""A brand's wheels hide Debian's modules, but not from Strake's programs, which run with `-s`."""
 
 
 def render_files(brand: Brand, version: Version, flavor: str = flavors.DEFAULT) -> dict[str, bytes]:
@@ -38,6 +48,12 @@ def render_files(brand: Brand, version: Version, flavor: str = flavors.DEFAULT) 
     }
     if brand.oldest_slot_mib != DEFAULT_SLOT_MIB or brand.slot_mib != DEFAULT_SLOT_MIB:
         files[SLOT_SIZES] = f"{brand.slot_mib} {brand.oldest_slot_mib}\n".encode()
+    if brand.hostname_suffix:
+        files[_HOSTNAME_SUFFIX] = f"{brand.hostname_suffix}\n".encode()
+    if brand.usb_updates:
+        files[_USB_UPDATES] = b""
+    if any(map(package_settings.is_wheel, brand.packages)):
+        files[_WHEELS_PTH] = _WHEELS_FIRST.encode()
     # This file tells a machine how the brand's extensions differ from the standard ones. A brand
     # that adds the extension `agent` and removes `docker` has the lines `agent` and `-docker`.
     removed = [f"-{name}" for name in brand.removed.parts if name in extension_names.STANDARD]

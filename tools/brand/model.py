@@ -99,6 +99,7 @@ class Brand:
         line: the one of `lines` for which an image is built, or empty. See `load_for_image`.
         root: the pinned TUF root, which defines who may sign releases.
         packages: Debian packages to add to the image: names, and the paths of .deb files.
+        drivers: the modules of Debian's kernel to add: names or paths, with wildcards.
         overlay: a directory to copy over the root file system, or None.
         kernel_fragments: kernel config fragments to apply after the base's fragments.
         extensions: the names of the brand's own system extensions, which are in `extensions/`.
@@ -114,6 +115,8 @@ class Brand:
         removed: what the brand leaves out of the base. See also `removed_packages`.
         kernel_arguments: what the brand adds to the signed kernel command line.
         default_config: the config of a machine that is given none, or None.
+        hostname_suffix: what each machine appends to `hostname`: `serial`, `mac` or nothing.
+        usb_updates: whether a machine updates from a USB stick when one is inserted.
         slot_mib: the size of a new machine's root slots.
         oldest_slot_mib: the size of the smallest root slots that any existing machine has. Releases
             must fit into those.
@@ -135,6 +138,7 @@ class Brand:
     keys: Keys
     root: Path
     packages: tuple[str, ...] = ()
+    drivers: tuple[str, ...] = ()
     overlay: Path | None = None
     kernel_fragments: tuple[Path, ...] = ()
     clean: ScanRules = ScanRules()
@@ -155,6 +159,9 @@ class Brand:
     removed: Removed = Removed()
     kernel_arguments: tuple[str, ...] = ()
     default_config: Path | None = None
+    hostname_suffix: str = ""
+    usb_updates: bool = False
+    boot_logo: Path | None = None
     slot_mib: int = DEFAULT_SLOT_MIB
     oldest_slot_mib: int = DEFAULT_SLOT_MIB
 

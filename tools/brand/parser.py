@@ -36,6 +36,10 @@ _ID = StringFormat(
     r"[a-z]([a-z0-9._-]{0,30}[a-z0-9])?",
     "up to 32 lowercase letters and digits, with . _ or - between them",
 )
+_HOSTNAME = StringFormat(
+    rf"{_ID.pattern}(-\$(serial|mac))?",
+    f"{_ID.description}; -$serial or -$mac may follow",
+)
 LINE = StringFormat(
     r"[^\x00-\x1f\x7f-\x9f\u2028\u2029]*\S[^\x00-\x1f\x7f-\x9f\u2028\u2029]*", "one line of text"
 )
@@ -72,6 +76,17 @@ _RESERVED_ARGUMENT = re.compile(
 )
 """The arguments on which the verified boot, or the fallback to the other slot, depends."""
 _CONFIG = StringFormat(r"config/[\w.-]+", "a file such as config/default.bu")
+_BOOT_LOGO = StringFormat(r"config/[\w.-]+\.(bmp|BMP)", "a BMP file such as config/logo.bmp")
+_DRIVER = StringFormat(
+    r"(?a)[\w*?/-]+", "a module's name such as iwlwifi, or a path such as drivers/net/can/*"
+)
+_FREE_FIRMWARE = (
+    "firmware-ath9k-htc",
+    "firmware-carl9170",
+    "firmware-linux-free",
+    "wireless-regdb",
+)
+"""The firmware in Debian's `main`. It is so small that any brand with `drivers` gets all of it."""
 _KEY_URI = re.compile(r"(file|env|pkcs11|awskms|vault|command):")
 _LICENCE = StringFormat(
     r"(?!.*LicenseRef)[A-Za-z0-9(][A-Za-z0-9.+() -]*", "an SPDX expression such as MIT OR ISC"
@@ -141,8 +156,16 @@ def read_brand(top: Table, directory: Path) -> Brand:
             "only the metal flavor's kernel can load a [[kernel_module]]",
             'set flavors = ["metal"] in the [add] table',
         )
+    debian_drivers = add.strings("drivers", _DRIVER, ())
+    if debian_drivers and flavors.METAL not in more_flavors:
+        top.fail("drivers are for Debian's kernel", 'set flavors = ["metal"] in the [add] table')
+    packages = add.strings("packages", package_settings.PACKAGE, ())
+    packages += _FREE_FIRMWARE if debian_drivers else ()
     slot_mib = _slot_size(top, "slot_size_mib", DEFAULT_SLOT_MIB)
     has_config = bool(top.string("default_config", _CONFIG, ""))
+    hostname, _, hostname_suffix = top.string("hostname", _HOSTNAME).partition("-$")
+    top.ignore("usb_updates")
+    has_boot_logo = bool(top.string("boot_logo", _BOOT_LOGO, ""))
     top.string("update", _URL, "")  # The key is allowed, and has no effect.
     return Brand(
         directory=directory,
@@ -150,7 +173,10 @@ def read_brand(top: Table, directory: Path) -> Brand:
         name=top.string("name", LINE),
         vendor=top.string("vendor", LINE),
         colour=top.string("colour", _COLOUR),
-        hostname=top.string("hostname", _ID),
+        hostname=hostname,
+        hostname_suffix=hostname_suffix,
+        usb_updates="usb_updates" in top and top.boolean("usb_updates"),
+        boot_logo=_file(top, "boot_logo", directory) if has_boot_logo else None,
         urls=Urls(*(urls.string(name, _URL) for name in Urls.__dataclass_fields__)),
         channels={name: channels.string(name, _URL) for name in BRANCHES}
         | {name: line.url for name, line in lines.items()},
@@ -160,7 +186,8 @@ def read_brand(top: Table, directory: Path) -> Brand:
         logo=_file(top, "logo", directory),
         keys=_keys(top.table("keys"), directory),
         root=_file(top.table("trust"), "root", directory),
-        packages=tuple(dict.fromkeys(add.strings("packages", package_settings.PACKAGE, ()))),
+        packages=tuple(dict.fromkeys(packages)),
+        drivers=tuple(dict.fromkeys(debian_drivers)),
         overlay=_overlay(add, directory),
         kernel_fragments=_paths(add, "kernel_fragments", directory),
         clean=ScanRules(clean.strings("words", LINE, ()), clean.strings("allow", LINE, ())),

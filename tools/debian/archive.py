@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import hashlib
 import lzma
+import zlib
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
@@ -25,6 +26,7 @@ from tools.debian.transport import MIRROR_HINT, Transport
 
 _INRELEASE_LIMIT = 8 << 20
 _INDEX_LIMIT = 512 << 20
+_GZIP = 16 + zlib.MAX_WBITS
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,6 +135,20 @@ def fetch_sources(
     )
 
 
+def fetch_contents(
+    index: SuiteIndex, component: str, mirror: DebianMirror, transport: Transport, store: Path
+) -> str:
+    """Fetch and verify the list of a component's files. Raises like `fetch_suite`."""
+    suite, verified = index.suite, release.parse(index.release_text)
+    base = f"{mirror.archive_url(suite.archive)}/dists/{suite.name}"
+    names = (f"{component}/Contents-{name}.gz" for name in ("all", index.architecture))
+    return "\n".join(
+        _index(base, verified.files[name], False, transport, store, suite.name)
+        for name in names
+        if name in verified.files
+    )
+
+
 def _index(
     base: str,
     file: release.IndexFile,
@@ -180,7 +196,8 @@ def _matches(data: bytes, file: release.IndexFile) -> bool:
 
 def _decompressed(data: bytes, file: release.IndexFile, what: str) -> str:
     try:
-        text = lzma.LZMADecompressor().decompress(data, _INDEX_LIMIT)
+        reader = zlib.decompressobj(_GZIP) if file.path.endswith(".gz") else lzma.LZMADecompressor()
+        text = reader.decompress(data, _INDEX_LIMIT)
         return text.decode("utf-8").strip("\n")
-    except (lzma.LZMAError, UnicodeDecodeError) as error:
+    except (lzma.LZMAError, zlib.error, UnicodeDecodeError) as error:
         raise MirrorError(f"{what}: {file.path} cannot be read: {error}", MIRROR_HINT) from error

@@ -11,7 +11,7 @@ import io
 import lzma
 import tarfile
 import zlib
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, Protocol
@@ -87,6 +87,15 @@ class Deb:
             )
             with tarfile.open(fileobj=stream, mode="r|", bufsize=_OUTPUT_CHUNK) as tar:
                 yield tar
+
+
+def ar(members: Iterable[tuple[str, bytes]]) -> bytes:
+    """Return an ar archive in dpkg-deb's format."""
+    out = bytearray(_MAGIC)
+    for name, content in members:
+        out += f"{name:<16}{0:<12}{0:<6}{0:<6}{'100644':<8}{len(content):<10}`\n".encode()
+        out += content + b"\n" * (len(content) % 2)
+    return bytes(out)
 
 
 @contextmanager

@@ -25,6 +25,7 @@ from urllib.parse import quote
 from services.lib.proc import run
 from tests.harness.programs import programs
 from tools.debian import deb822
+from tools.debian.deb import ar
 from tools.debian.lock import LockedPackage
 
 NOW = datetime(2026, 11, 21, 12, 0, tzinfo=UTC)
@@ -73,15 +74,6 @@ def tar(members: Sequence[Member]) -> bytes:
             info.size = len(member.content)
             archive.addfile(info, io.BytesIO(member.content))
     return out.getvalue()
-
-
-def ar(members: Sequence[tuple[str, bytes]]) -> bytes:
-    """Build an ar archive in dpkg-deb's format."""
-    out = bytearray(b"!<arch>\n")
-    for name, content in members:
-        out += f"{name:<16}{0:<12}{0:<6}{0:<6}{'100644':<8}{len(content):<10}`\n".encode()
-        out += content + b"\n" * (len(content) % 2)
-    return bytes(out)
 
 
 def deb(

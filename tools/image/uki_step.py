@@ -40,7 +40,7 @@ from services.lib.text import textfile
 from tools.brand import DEFAULT_SLOT_MIB, load_for_image
 from tools.brand.image_files import loader_release
 from tools.image import flavor
-from tools.image.boot import authenticode, bios, cmdline, loaders, signatures
+from tools.image.boot import authenticode, bios, cmdline, loaders, signatures, splash
 from tools.image.errors import ImageError
 from tools.sandbox import guest
 
@@ -80,10 +80,12 @@ def build(step: guest.Step, more_arguments: tuple[str, ...] = ()) -> None:
         if is_x86:
             stub = _stub_with_bios_section(stub, step.build)
     os_release = loader_release(brand, version)
-    boot_section = {boot_files.SECTION: compressed.result()}
+    own_sections = {boot_files.SECTION: compressed.result()}
+    if brand.boot_logo:
+        own_sections[".splash"] = splash.checked(brand.boot_logo.read_bytes())
 
     def build_uki(sections: Mapping[str, bytes]) -> None:
-        ukify(stub, kernel, line, os_release, release, unsigned, {**boot_section, **sections})
+        ukify(stub, kernel, line, os_release, release, unsigned, {**own_sections, **sections})
 
     key = authenticode.public_key(signing.certificate)
     # This maps a name to the data that lacks a signature. It is `signing`'s own dictionary, so it

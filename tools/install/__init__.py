@@ -9,6 +9,7 @@ The parts, from top to bottom:
 
     select_step    the build step that selects the script inputs
     step           the build step that installs, which `./strake brand lock` also runs as a trial
+    results        the cache through which a trial and the build share one installation
     layer          turns the scratch root after dpkg into the layer
     scratch        writes the scratch root, and runs dpkg in it
     script_inputs  the files of the brand's overlay that scripts and triggers read

@@ -21,16 +21,16 @@ that the scripts have enabled.
 from __future__ import annotations
 
 import argparse
+import json
 import os
+import shutil
 import sys
-import tempfile
 import time
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from services.lib.errors import StrakeError
-from services.lib.files import remove_tree
 from services.lib.text import textfile
 from services.lib.text.plural import counted
 from tools import install_lock
@@ -40,7 +40,7 @@ from tools.image.rootfs import apply, config, first_boot, installed, licences, s
 from tools.image.rootfs.installed import Installed
 from tools.image.tree import debs, merge
 from tools.image.tree.nodes import Kind, Node, content, directory, file, from_directory, symlink
-from tools.install import choice, layer, rules, script_inputs
+from tools.install import choice, layer, results, rules, script_inputs
 from tools.install.scratch import Emulator, ScratchRoot
 from tools.sandbox.step import StepSpec, reporter
 
@@ -98,13 +98,40 @@ class _Packages:
 
 def build(spec: StepSpec, store: Path, log: Callable[[str], None]) -> None:
     """Write the outputs. Raises StrakeError."""
-    (store / "work").mkdir(parents=True, exist_ok=True)
-    work = Path(tempfile.mkdtemp(prefix="step-", dir=store / "work"))
-    try:
-        spec.out.mkdir(parents=True, exist_ok=True)
-        installed.write(_install(spec, _fetch(spec, store), work, log), spec.out, spec.epoch)
-    finally:
-        remove_tree(work)
+    shutil.copytree(result(spec, store, log), spec.out, dirs_exist_ok=True)
+
+
+def result(spec: StepSpec, store: Path, log: Callable[[str], None]) -> Path:
+    """Return a directory of the store that has the outputs. Raises StrakeError."""
+    packages = _fetch(spec, store)
+
+    def install(work: Path, out: Path) -> None:
+        installed.write(_install(spec, packages, work, log), out, spec.epoch)
+
+    return results.find_or_make(store, _key(spec, packages), install)
+
+
+def _key(spec: StepSpec, packages: _Packages) -> str:
+    """Return a digest of all that the outputs depend on. A package's file is named by its hash."""
+    own = spec.inputs["package-files"]
+    ids = install_lock.load(own / install_lock.FILE)
+    facts = (
+        {
+            name: [packages.paths[package].name for package in packages.sets[name]]
+            for name in packages.sets
+        },
+        sorted(packages.own),
+        install_lock.dump(replace(ids, privileged=())),
+        bool(spec.params.get("vary")),
+        spec.epoch,
+    )
+    inputs = (spec.inputs["install"], spec.inputs["base-config"], _selected(spec), own / DEBCONF)
+    return results.key(json.dumps(facts, sort_keys=True), inputs, Path(__file__))
+
+
+def _selected(spec: StepSpec) -> Path:
+    (selected,) = (path for name, path in spec.inputs.items() if name.endswith(script_inputs.INPUT))
+    return selected
 
 
 def _fetch(spec: StepSpec, store: Path) -> _Packages:
@@ -151,8 +178,7 @@ def _install(
     # A brand may ship one of the tools that the installation needs, such as dpkg itself. That tool
     # must work before dpkg has installed it, so it is unpacked beforehand too.
     early = merge.merge(packages.read(set(tools) & set(shipped), work / "debs"), {})
-    (selected,) = (path for name, path in spec.inputs.items() if name.endswith(script_inputs.INPUT))
-    inputs = script_inputs.load(selected)
+    inputs = script_inputs.load(_selected(spec))
     # Some of the overlay's files are read by a package's script, such as /etc/locale.gen. Those
     # must be in place before dpkg runs. The others, such as fonts, are for dpkg's triggers.
     # `root.trigger` arranges that they are added after the packages, and that the triggers run.

@@ -14,7 +14,7 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -47,9 +47,13 @@ _SYSTEMD_RUN = (
 
 @dataclass(frozen=True, slots=True)
 class ContainerBackend:
-    """A backend that boots containers from `tree`, the `root.tar` of os/rootfs:tree."""
+    """A backend that boots containers from `tree`, the `root.tar` of os/rootfs:tree.
+
+    With `kept`, STATE is loaded from that archive if it exists, and `power_off` saves it there.
+    """
 
     tree: Path
+    kept: Path | None = None
 
     @contextmanager
     def start(
@@ -84,6 +88,7 @@ class ContainerBackend:
                 mappers=subordinate_ids.mappers(),
                 tree=os.fspath(work / "tree"),
                 state=os.fspath(work / "state"),
+                kept=os.fspath(self.kept or ""),
                 work=os.fspath(work),
                 cgroup=os.fspath(stack.enter_context(new_cgroup(f"strake-{name}-{os.getpid()}"))),
                 console=theirs.fileno(),
@@ -161,6 +166,14 @@ class Container:
                 raise LabError("the container did not reboot", self.console.tail)
             time.sleep(_POLL_S)
 
+    def power_off(self) -> None:
+        """Shut down, unless the container has done so. Raises LabError if STATE was not saved."""
+        with suppress(LabError):
+            self.run("systemctl poweroff", check=False)
+        if self.process.wait():
+            messages = self.tree_link.with_name("messages").read_text(errors="replace")
+            raise LabError("the container did not shut down cleanly", messages.strip())
+
     def _has_booted(self) -> bool:
         argv = (*self._nsenter(), *systemctl.command("is-system-running", "--wait"))
         state = run(argv, check=False, timeout=_BOOT_TIMEOUT_S).text.strip()
@@ -191,6 +204,7 @@ def check_allowed() -> None:
             mappers=mappers,
             tree="",  # Without a tree, `enter` exits when it has set up the namespaces.
             state=work,
+            kept="",
             work=work,
             cgroup=os.fspath(cgroup),
             console=console.fileno(),

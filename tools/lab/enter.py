@@ -77,6 +77,9 @@ set-timezone` in the container would change the host's clock.
 """
 REBOOTED = 128 + signal.SIGHUP
 """The exit status of a PID namespace's init that has called reboot(2)."""
+POWERED_OFF = (0, 128 + signal.SIGINT)
+"""Its exit status after a power-off: systemd exits, or calls reboot(2) too."""
+TAR = ("tar", "--numeric-owner", "--xattrs", "--xattrs-include=*")
 MS_SHARED = 1 << 20
 TUNSETIFF, IFF_TAP, IFF_NO_PI = 0x400454CA, 0x0002, 0x1000
 SIOCSIFHWADDR, ARPHRD_ETHER = 0x8924, 1
@@ -112,6 +115,8 @@ class Config(TypedDict):
     """
     state: str
     """An empty directory on which STATE is mounted."""
+    kept: str
+    """A tar archive that gets STATE at the power-off, and provides it if it exists. May be ""."""
     work: str
     """Directory with the socket `notify` and the directory `credentials`."""
     cgroup: str
@@ -129,11 +134,18 @@ def main(text: str) -> int:
         check(libc.unshare(CLONE_NEWNS), "create namespaces")
         mount("none", "/", None, MS_REC | MS_PRIVATE)
         mount("tmpfs", config["state"], "tmpfs", NOSUID_NODEV, "mode=755")
-    except (SetupError, OSError) as error:
+        if os.path.exists(config["kept"]):
+            subprocess.run([*TAR, "-xpf", config["kept"], "-C", config["state"]], check=True)
+    except (SetupError, OSError, subprocess.CalledProcessError) as error:
         print(f"cannot start a container: {error}", file=sys.stderr)
         return FAILED
     while (status := boot_in_child(config)) == REBOOTED:
         reset_cgroup(config["cgroup"])
+    if config["kept"] and status in POWERED_OFF:
+        draft = config["kept"] + ".new"
+        subprocess.run([*TAR, "-cSf", draft, "-C", config["state"], "."], check=True)
+        os.replace(draft, config["kept"])
+        return 0
     return status
 
 
@@ -264,11 +276,7 @@ def set_up_root(config: Config, console: str) -> None:
     state = os.open(config["state"], os.O_PATH)
     new = "/tmp"  # Any directory works: the mount is private and moves with the pivot.
     mount("tmpfs", new, "tmpfs", 0, "mode=755")
-    subprocess.run(
-        ["tar", "-xp", "--numeric-owner", "--xattrs", "--xattrs-include=*", "-C", new],
-        stdin=tree,
-        check=True,
-    )
+    subprocess.run([*TAR, "-xp", "-C", new], stdin=tree, check=True)
     for path, mode in (("/run", "755"), ("/tmp", "1777")):
         mount("tmpfs", new + path, "tmpfs", NOSUID_NODEV, "mode=" + mode)
     if config["mappers"]:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import click
 
-from cli import remote
+from cli import namespace_machine, remote
 from cli.machines import find_machine, vm_programs, wait_for_ssh
 from cli.options.image_variant import (
     architecture_option,
@@ -43,6 +43,8 @@ from tools.vm.tree import diagnose_corruption
 
 _MEMORY, _CHECK_MEMORY = 1024, 512
 """Default memory in MiB: for interactive use, and for `--check`, as in the published figures."""
+
+_WITH_NAMESPACES = ("namespaces", "name", "brand", "flavor", "config", "keep")
 
 _TOOLS = ("pybuild", "mkimage", "vm")
 """The sets of build and VM programs that a first boot needs, in the order in which it needs them.
@@ -95,6 +97,11 @@ They are unpacked in the background while the build starts, unless the build is 
 )
 @click.option("--tpm", is_flag=True, help="Attach an emulated TPM 2.0, for disk encryption.")
 @click.option("--keep", is_flag=True, help="Keep the data and the TPM of the previous run.")
+@click.option(
+    "--namespaces",
+    is_flag=True,
+    help="Start the system in seconds, without its kernel, a disk or a network, and open a shell.",
+)
 @click.option("--check", is_flag=True, help="Boot headless, print a report, and exit.")
 @click.option("--json", "as_json", is_flag=True, help="With --check: print the report as JSON.")
 @click.option("--netdev", default="", hidden=True, help="For tests: the value of QEMU's -netdev.")
@@ -114,6 +121,7 @@ def boot(
     cloud: str | None,
     tpm: bool,
     keep: bool,
+    namespaces: bool,
     check: bool,
     as_json: bool,
     netdev: str,
@@ -124,6 +132,7 @@ def boot(
     ./strake boot --flavor metal  exit with Ctrl-], or run poweroff in the machine
     ./strake ssh                  log in from another terminal
     ./strake boot --check         report boot times, memory and failed units
+    ./strake boot --namespaces    start in seconds, without a virtual machine
     ./strake boot --accel tcg     boot without hardware virtualisation
     ./strake boot --brand acme    boot the image of os/brands/acme
     ./strake boot --arch arm64    boot the image for arm64, under emulation
@@ -139,6 +148,13 @@ def boot(
     disk, unless you pass --keep, which keeps /etc and /var even if the image has changed. To see a
     change without leaving the machine, use `./strake push`.
     """
+    if namespaces:
+        for parameter in click.get_current_context().command.params:
+            if parameter.name not in _WITH_NAMESPACES and is_given(str(parameter.name)):
+                raise click.UsageError(f"--namespaces and {parameter.opts[0]} exclude each other")
+        variant = variants.of(architecture, flavor_of(brand, flavor))
+        user_data = config.read_bytes() if config else None
+        sys.exit(namespace_machine.run(name, brand, variant, user_data, keep=keep))
     if as_json and not check:
         raise click.UsageError("--json requires --check")
     if direct and firmware == "bios":

@@ -65,6 +65,7 @@ def _usual_check(name: str) -> table.Check:
         try_machine.metal,
         try_machine.arm64,
         try_builds.appliance,
+        try_builds.device,
         try_builds.product_images,
         try_builds.push,
         try_builds.modules,

@@ -21,6 +21,12 @@ from tools.buildsystem.interpreter import same_python
 from tools.remote.endpoint import Endpoint
 from tools.workspace import cache_dir, repo_root, store_dir
 
+_directory_option = click.option(
+    "--directory",
+    type=CallerPath(file_okay=False),
+    help="Keep all files here. Another run goes on with the step that failed.",
+)
+
 
 @click.command()
 def appliance() -> None:
@@ -76,11 +82,22 @@ def modules() -> None:
 
 
 @click.command()
-@click.option(
-    "--directory",
-    type=CallerPath(file_okay=False),
-    help="Keep all files here. Another run goes on with the step that failed.",
-)
+@_directory_option
+def device(directory: Path | None) -> None:
+    """Take a device that an earlier base has built through a vendor's releases 1, 2, 1 and 3.
+
+    Its application in /opt must have each release's files, and keep its log. Release 3 comes on a
+    USB stick. CAN and Wi-Fi must work on simulated adapters, and a release that runs only on new
+    machines must be refused for stable. The exit status is 1 if any step fails.
+    """
+    from tests.release.builds.device import run
+
+    with scenario() as context:
+        run(context, directory)
+
+
+@click.command()
+@_directory_option
 def hotfix(directory: Path | None) -> None:
     """Take a CVE from a feed to a hotfix in a bucket, and to a machine that demands a rebuilder.
 

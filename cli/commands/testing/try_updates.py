@@ -60,6 +60,11 @@ _MACHINES = 3000
     type=click.IntRange(1),
     help="Resume at this power cut.",
 )
+@click.option(
+    "--previous",
+    is_flag=True,
+    help="Start from the channel's current release, if there is one, and also roll back.",
+)
 @firmware_option
 @repository_option
 @keys_option
@@ -70,6 +75,7 @@ def update(
     cuts: int | None,
     seed: int,
     first: int,
+    previous: bool,
     firmware: str,
     repository: Path | None,
     keys: Path | None,
@@ -87,11 +93,15 @@ def update(
     versions are derived from it. Power cuts then interrupt an upgrade, a downgrade, and an update
     back to this tree's version. After Ctrl-C, run the same command with --first N to resume at cut
     N.
+
+    `./strake qualify` runs --previous, on the published files of both releases.
     """
     if before and not after:
         raise click.UsageError("give two releases, FROM and TO, or none")
     if cuts and fault:
         raise click.UsageError("--break and --power-cuts are separate scenarios: choose one")
+    if previous and (before or cuts or fault):
+        raise click.UsageError("--previous takes no releases and no fault")
     if first > (cuts or 1):
         raise click.UsageError(f"--first {first} needs --power-cuts {first} or more")
     if before and after:
@@ -101,6 +111,9 @@ def update(
             raise click.UsageError(f"{before} and {after} are the same release")
     bios = firmware == "bios"
     with scenario(brand=brand) as context:
+        if previous and from_previous.exists(context):
+            from_previous.update_and_roll_back(context, bios=bios)
+            return
         if before and after:
             source, root = existing_repository(repository, brand), pinned_root(None, keys, brand)
             old, new = _parse_release(before), _parse_release(after)

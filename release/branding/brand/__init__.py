@@ -11,6 +11,8 @@ The parts, from top to bottom:
     packages            writes the locks of the brand's extra Debian packages
     trial               installs them twice, and records their accounts
     resolution          resolves them on top of the base image
+    wheels              turns the brand's Python libraries into such packages
+    firmware            finds the packages that have the firmware of the brand's drivers
     hold_check          checks locks against the holds
     holds               the packages that keep their locked versions for a while
     names               lists the internal names that every brand keeps, which the scan allows

@@ -158,8 +158,12 @@ name = {toml.quote(values.name)}
 vendor = {toml.quote(values.name)}
 # For the SBOM, you can give the licence of your files in SPDX syntax: licence = "Apache-2.0"
 colour = "38;5;208"
-hostname = "{values.id}"
+# Each machine appends its serial number, or else its MAC address.
+hostname = "{values.id}-$serial"
 logo = "logo.svg"
+# boot_logo = "config/logo.bmp"
+# With true, a machine installs a release from a USB stick as soon as it is inserted.
+usb_updates = false
 # With true, releases carry the manual as a site with your name and colours.
 manual = false
 # With true, releases have only the metal flavor. It uses Debian's kernel, so none is compiled.
@@ -230,9 +234,12 @@ root = "trust/1.root.json"
 [add]
 # A directory of your own files and units. It is copied over the root file system.
 overlay = ["overlay"]
-# Debian packages, by name, and your own files, such as "packages/agent_1.0_amd64.deb".
+# Debian packages, by name, your own files, such as "packages/agent_1.0_amd64.deb", and Python
+# libraries, such as "pypi:paho-mqtt".
 # After you change the list, run ./strake brand lock {values.id}.
 packages = []
+# More of Debian's drivers, such as "iwlwifi" or "can". After a change, lock again too.
+drivers = []
 # Kernel config fragments in kernel.d. After a change, run ./strake brand lock {values.id}.
 kernel_fragments = []
 # Extensions in extensions/NAME/overlay. After a change, run ./strake brand lock {values.id}.

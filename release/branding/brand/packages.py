@@ -15,14 +15,14 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from release.branding.brand import holds, resolution, trial
+from release.branding.brand import holds, resolution, trial, wheels
 from release.branding.brand.resolution import Resolved
 from release.contents.drivers import targets as modules
 from release.source_tree import settings
 from services.lib import files
 from services.lib.release import architectures
 from services.lib.text import textfile
-from tools import install_lock
+from tools import install_lock, package_settings
 from tools.brand import Brand, BrandError
 from tools.debian import commands, fetch
 from tools.debian import lock as locks
@@ -37,7 +37,7 @@ _EMPTY_LOCK = Lock(0, (), (), {})
 _PLAIN_CALL = re.compile(
     r"^brand_image\((?:\s*(?:"
     r"(?:packages|kernel|containerfile|modules|module_packages|metal_only)=\w+"
-    r"|(?:extensions|flavors|architectures|without)=\[[^\]]*\]|images=\[[^\]:]*\]),?)*\s*\)",
+    r"|(?:extensions|flavors|architectures|without|drivers)=\[[^\]]*\]|images=\[[^\]:]*\]),?)*\s*\)",
     re.MULTILINE,
 )
 """A call that has only the arguments which `update_build_file` writes."""
@@ -62,6 +62,7 @@ def lock_packages(
         BrandPackagesError: the packages cannot be resolved.
         StrakeError: a download or the trial installation failed. Nothing is written then.
     """
+    wheels.update(root, brand, debian_architectures(brand), keep_versions=keep_versions)
     by_architecture: dict[str, Resolved] = {}
     for name in debian_architectures(brand) if brand.packages else ():
         base, before = locks.load(commands.lock_path(root, name)), load_brand_lock(brand, name)
@@ -140,6 +141,7 @@ def update_build_file(brand: Brand) -> None:
     arguments += [f"architectures={json.dumps(brand.architectures)}"] if brand.architectures else []
     arguments += ["metal_only=True"] if brand.metal_only else []
     arguments += [f"without={json.dumps(brand.removed.parts)}"] if brand.removed.parts else []
+    arguments += [f"drivers={json.dumps(brand.drivers)}"] if brand.drivers else []
     arguments += modules.arguments(brand)
     modules.update_extensions(brand)
     call = f"brand_image({', '.join(arguments)})"
@@ -191,4 +193,6 @@ def unlocked(root: Path, brand: Brand) -> list[str]:
         for package in load_brand_lock(brand, architecture).packages:
             if BRAND in package.sets:
                 present.add(package.local_path or package.name)
-    return [name for name in brand.packages if name not in present]
+    if load_brand_lock(brand).wanted.get(TOOLS) == resolution.digests(root, brand)[TOOLS]:
+        present.update(brand.drivers, filter(package_settings.is_wheel, brand.packages))
+    return [name for name in (*brand.packages, *brand.drivers) if name not in present]

@@ -22,6 +22,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from urllib.parse import quote
 
+from release.branding.brand import firmware, wheels
 from release.errors import ReleaseError
 from services.lib import files
 from tools import optional_parts, package_settings
@@ -62,14 +63,15 @@ def resolve_packages(
     """
     # `own` are the brand's .deb files, which always keep their versions.
     own = _local_packages(brand, catalogue)
+    needed = firmware.packages(brand, base, catalogue)
     kept = {package.name: package for package in held if _can_be_kept(package, brand)} | own
     archives = tuple(_archive_indices(brand, catalogue))
     try:
         solver = _Solver(root, brand, base, catalogue, archives)
-        resolved = solver.solve(own, kept)
+        resolved = solver.solve(own, kept, needed)
     except BrandPackagesError:  # As on Debian, contrib and non-free are used only on request.
         solver = _Solver(root, brand, base, catalogue.with_all_components, archives)
-        resolved = solver.solve(own, kept)
+        resolved = solver.solve(own, kept, needed)
     # The metal flavor adds packages to the base, and the brand may need one of those too. An image
     # cannot have two versions of one package. So if the brand got another version than the metal
     # flavor has, resolve again, with every shared package held at the metal flavor's version.
@@ -77,7 +79,7 @@ def resolve_packages(
     shared = [package for package in resolved.lock.packages if package.name in metal]
     if any(package.sha256 != metal[package.name].sha256 for package in shared):
         as_in_metal = {package.name: metal[package.name] for package in shared}
-        resolved = solver.solve(own, kept | as_in_metal | own)
+        resolved = solver.solve(own, kept | as_in_metal | own, needed)
     return resolved
 
 
@@ -97,7 +99,7 @@ def digests(root: Path, brand: Brand) -> dict[str, str]:
     """
     listed = package_list.load(commands.package_list_path(root))
     (image,) = (package_set for package_set in listed.sets if package_set.name == IMAGE)
-    names = tuple(sorted(name for name in brand.packages if not package_settings.is_file(name)))
+    names = tuple(sorted(package_settings.debian_names(brand.packages)))
     # `image.omit` has the dependencies that the base leaves out. A brand may list one of them.
     omitted = set(image.omit) - set(names)
     paths = [name for name in brand.packages if package_settings.is_file(name)]
@@ -109,6 +111,8 @@ def digests(root: Path, brand: Brand) -> dict[str, str]:
         brand.removed.packages,
         brand.architectures,
         [rule.files for rule in brand.first_boot],
+        *sorted(filter(package_settings.is_wheel, brand.packages)),
+        *sorted(brand.drivers),
     ]
     return {
         BRAND: PackageSet(BRAND, names, tuple(sorted(omitted)), IMAGE).digest,
@@ -126,7 +130,8 @@ def _local_packages(brand: Brand, catalogue: Catalogue) -> dict[str, LockedPacka
     A brand with two architectures may list agent_1.0_amd64.deb and agent_1.0_arm64.deb. Each
     package must have exactly one file that fits this architecture, or BrandPackagesError is raised.
     """
-    paths = filter(package_settings.is_file, brand.packages)
+    paths = [package for package in brand.packages if package.endswith(".deb")]
+    paths += wheels.packaged(brand.directory, catalogue.architecture)
     everything = [local_files.locked(brand.directory, path) for path in paths]
     found: dict[str, LockedPackage] = {}
     for package in everything:
@@ -165,15 +170,18 @@ class _Solver:
         has_rules = (root / rules.DIRECTORY / rules.FILE).exists()
         self._rules = rules.load(root / rules.DIRECTORY) if has_rules else rules.InstallRules()
 
-    def solve(self, own: Iterable[str], held: dict[str, LockedPackage]) -> Resolved:
+    def solve(
+        self, own: Iterable[str], held: dict[str, LockedPackage], needed: Iterable[str]
+    ) -> Resolved:
         """Resolve the packages that brand.toml names, and the brand's .deb files.
 
         Args:
             own: the names of the packages in those files.
             held: the packages that keep their versions, by name.
+            needed: the packages with the firmware of the brand's drivers.
         """
         catalogue = replace(self._catalogue, indices=self._indices)
-        names = [name for name in self._brand.packages if not package_settings.is_file(name)]
+        names = package_settings.debian_names(self._brand.packages)
         self._check_names(names, own, catalogue)
         controls = catalogue.controls(
             package for package in held.values() if package.name not in self._image
@@ -183,7 +191,7 @@ class _Solver:
         indices = hold.indices_without(hold.indices_holding(self._indices, controls), self._image)
         candidates = resolve.Candidates(indices)
         wanted = sorted(
-            {*names, *own, *self._catalogue.candidates.essential()} - self._image.keys()
+            {*names, *own, *needed, *self._catalogue.candidates.essential()} - self._image.keys()
         )
         shipped = self._extend(wanted, candidates)
         self._check_replaced(shipped.removed)

@@ -7,12 +7,11 @@ other IDs. A file that differs is usually a key or an identity, which all machin
 The second installation also has another host name, and `lock` names the files that contain it.
 
 The result of an installation is a *layer*: the files that it adds to the base image. Layers are
-cached in the store, so locking the same packages again takes no time.
+cached in the store, so the next build, or the next lock of the same packages, installs nothing.
 """
 
 from __future__ import annotations
 
-import hashlib
 import re
 import shutil
 import tempfile
@@ -40,8 +39,6 @@ from tools.install import rules, script_inputs, select_step, step
 from tools.install_lock import InstallLock
 from tools.sandbox.step import StepSpec
 
-_CACHE = "install-trials"
-_KEPT_TRIALS = 12
 _MAX_LISTED = 12
 _BASE_CONFIG = ("tree.toml", "overlay/etc", "overlay/usr/lib/sysusers.d")
 _METAL_ACCOUNTS = Path("os/metal/overlay/usr/lib/sysusers.d")
@@ -152,23 +149,13 @@ class Trial:
 
         `vary` gives the scripts the conditions of the second installation, such as another date.
         """
-        cache = self.store / _CACHE
-        cache.mkdir(parents=True, exist_ok=True)
-        with tempfile.TemporaryDirectory(dir=cache, prefix=".") as name:
+        with tempfile.TemporaryDirectory(prefix="strake-trial-") as name:
             spec = self._spec(Path(name), ids, vary=vary)
-            result = cache / _key(spec, Path(name))
-            if not result.exists():
-                packages = self.resolved[self.architecture].packages
-                for package in packages:
-                    if package.local_path:
-                        copy = spec.inputs[local_files.INPUT] / package.local_path
-                        files.link_or_copy(self.brand.directory / package.local_path, copy)
-                step.build(spec, self.store, lambda _: None)
-                spec.out.replace(result)
-        result.touch()
-        newest_first = sorted(cache.glob("[!.]*"), key=lambda path: -path.stat().st_mtime)
-        for old in newest_first[_KEPT_TRIALS:]:
-            shutil.rmtree(old, ignore_errors=True)
+            for package in self.resolved[self.architecture].packages:
+                if package.local_path:
+                    copy = spec.inputs[local_files.INPUT] / package.local_path
+                    copy.symlink_to((self.brand.directory / package.local_path).absolute())
+            result = step.result(spec, self.store, lambda _: None)
         return installed.load(result).without(self.brand.first_boot)
 
     def _spec(self, work: Path, ids: InstallLock, *, vary: bool) -> StepSpec:
@@ -195,7 +182,7 @@ class Trial:
         (inputs[local_files.INPUT] / package_settings.DIRECTORY).mkdir(parents=True)
         if (answers := self.brand.directory / step.DEBCONF).exists():
             shutil.copy(answers, inputs[local_files.INPUT] / step.DEBCONF)
-        text = install_lock.dump(replace(ids, privileged=()))
+        text = install_lock.dump(ids)
         (inputs[local_files.INPUT] / install_lock.FILE).write_text(text)
         shipped = own.subset(step.BRAND)
         local_files.add_to_store(shipped, self.brand.directory, self.store)
@@ -213,16 +200,6 @@ class Trial:
             epoch=max(lock.dates.get(name, lock.epoch) for name, lock in sets.items()),
             out=work / "out",
         )
-
-
-def _key(spec: StepSpec, work: Path) -> str:
-    """Return a hash of a trial's inputs, and of the code that installs."""
-    code = [*Path(step.__file__).parent.glob("*.py"), Path(installed.__file__)]
-    digest = hashlib.sha256(f"{spec.params} {spec.epoch}".encode())
-    for path in (*sorted(work.rglob("*")), *sorted(code)):
-        if path.is_file():
-            digest.update(f"{path.name} {files.sha256(path)}\n".encode())
-    return digest.hexdigest()[:32]
 
 
 def _contains_new_id(layer: Installed, path: str, old: InstallLock, new: InstallLock) -> bool:

@@ -153,7 +153,7 @@ class Run:
 
     def _run(self, job: Job, setting: Setting, label: str) -> None:
         started, directory = time.monotonic(), logs.next_try(self.directory, job.name)
-        if job.requirement.upgrade and not self.previous:
+        if job.own and job.requirement.upgrade and not self.previous:
             found = Verdict(Outcome.NOT_APPLICABLE, "there is no earlier release to upgrade from")
         else:
             if not self.is_brief:

@@ -14,5 +14,6 @@ The parts, from top to bottom:
     cpio          writer for the cpio "newc" format of a Linux initramfs (the kernel's
                   buffer-format.rst)
     lz4_legacy    compresses an initrd, in a format that delta updates can decompress
+    splash        checks the boot logo
     key_lists     the signed key lists that systemd-boot enrolls in setup mode (UEFI 2.10, 8.2.6)
 """

@@ -1,0 +1,32 @@
+"""`./strake boot --namespaces`: run a brand's root file system as a container, with a shell."""
+
+from __future__ import annotations
+
+import click
+
+from cli.work_tree_images import build_tree
+from services.lib.release.variants import Variant
+from tools.lab import ContainerBackend, Lab, container
+from tools.vm.launch import vm_dir
+from tools.vm.state import claim
+
+_FAILED_UNITS = "systemctl --failed --plain --no-legend"
+
+
+def run(name: str, brand: str, variant: Variant, config: bytes | None, *, keep: bool) -> int:
+    """Return the shell's exit status. STATE is saved at the end, for a later run with `keep`."""
+    container.check_allowed()
+    with claim(vm_dir(), name) as directory:
+        tree, state = build_tree(brand, variant), directory / "namespaces-state.tar"
+        if not keep:
+            state.unlink(missing_ok=True)
+        with Lab(ContainerBackend(tree, state)) as lab:
+            system = lab.start(name, config=config)
+            assert isinstance(system.handle, container.Container)
+            for line in system.run(_FAILED_UNITS).text.splitlines():
+                click.echo(f"failed: {line.split()[0]}", err=True)
+            click.echo("this is a root shell; leave it to power off", err=True)
+            try:
+                return system.handle.shell()
+            finally:
+                system.handle.power_off()

@@ -1,0 +1,73 @@
+"""Append the serial number or the MAC address to the brand's default host name, at each boot.
+
+Nothing is stored, so a disk that is copied to another device gets that device's name.
+"""
+
+from __future__ import annotations
+
+import platform
+import re
+import socket
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+from services.lib.proc import run
+
+_SUFFIX = Path("/usr/lib/strake/hostname-suffix")
+_SERIALS = (
+    "class/dmi/id/product_serial",
+    "class/dmi/id/board_serial",
+    "firmware/devicetree/base/serial-number",
+)
+_PLACEHOLDER = re.compile(
+    r"[a-z-]*|(.)(\1|-)*|.*(123456|serial|default|filled|unknown).*|[0-9]{1,3}|[0-9]-[0-9]"
+)
+"""What firmware has in place of a serial number: words, one repeated digit, or a version."""
+_PERMANENT = "0"
+"""The `addr_assign_type` of an address that is stored in the adapter."""
+_LABEL_LENGTH = 63
+
+
+def serial_number(sysfs: Path) -> str:
+    """Return the firmware's serial number in the characters of a host name, or ""."""
+    for name in _SERIALS:
+        with suppress(OSError):
+            words = re.findall(rb"[a-z0-9]+", (sysfs / name).read_bytes().lower())
+            if not _PLACEHOLDER.fullmatch(serial := b"-".join(words).decode()):
+                return serial
+    return ""
+
+
+def mac_address(sysfs: Path) -> str:
+    """Return the lowest permanent address, or "". An adapter on USB counts last: it may go."""
+    found = []
+    for device in sysfs.glob("class/net/*/device"):
+        with suppress(OSError):
+            address = device.with_name("address").read_text().strip().replace(":", "")
+            kind = device.with_name("addr_assign_type").read_text().strip()
+            if kind == _PERMANENT and address.strip("0"):
+                found.append(("/usb" in str(device.resolve()), address))
+    return min(found)[1] if found else ""
+
+
+def host_name(default: str, suffix: str) -> str:
+    """Join both. Of a suffix that is too long, the end stays, where serial numbers differ."""
+    if not suffix:
+        return default
+    return f"{default}-{suffix[len(default) + 1 - _LABEL_LENGTH :].lstrip('-')}"
+
+
+def main() -> int:
+    """Set the kernel's host name, which a config or DHCP can replace."""
+    sysfs = Path("/sys")
+    suffix = serial_number(sysfs) if _SUFFIX.read_text().strip() == "serial" else ""
+    if not suffix:
+        run(["udevadm", "settle", "--timeout=30"], check=False)  # The drivers are still loading.
+        suffix = mac_address(sysfs)
+    socket.sethostname(host_name(platform.freedesktop_os_release()["DEFAULT_HOSTNAME"], suffix))
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
