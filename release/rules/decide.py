@@ -265,8 +265,8 @@ class _Draft:
                 changed.append(replace(channel, listing=listing))
                 continue
             corrected = tuple(
-                replace(each, why=withdrawal.why) if each.version == version else each
-                for each in channel.listing.withdrawn
+                replace(entry, why=withdrawal.why) if entry.version == version else entry
+                for entry in channel.listing.withdrawn
             )
             if corrected != channel.listing.withdrawn:
                 listing = replace(channel.listing, withdrawn=corrected)

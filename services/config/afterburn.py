@@ -50,8 +50,8 @@ def files(metadata: Metadata) -> tuple[File, ...]:
 
     def file(name: str, prefix: str, renamed: Mapping[str, str]) -> File:
         lines = (
-            f"{prefix}_{renamed.get(each, each).upper()}_{key}={value}\n"
-            for each, keys in names.items()
+            f"{prefix}_{renamed.get(provider, provider).upper()}_{key}={value}\n"
+            for provider, keys in names.items()
             for key, value in zip(("HOSTNAME", *keys), values, strict=True)
             if value
         )

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from services.lib.proc import run
 
-_SUFFIX = Path("/usr/lib/strake/hostname-suffix")
+_SUFFIX = Path("/usr/lib/hostname-suffix")
 _SERIALS = (
     "class/dmi/id/product_serial",
     "class/dmi/id/board_serial",

@@ -221,5 +221,5 @@ def _differs_only_in_access(path: Path, info: os.stat_result, source: Path) -> b
     if source.is_symlink() or not source.is_file():
         return False
     wanted = source.stat()
-    access = [(each.st_uid, each.st_gid, each.st_mode) for each in (info, wanted)]
+    access = [(status.st_uid, status.st_gid, status.st_mode) for status in (info, wanted)]
     return access[0] != access[1] and filecmp.cmp(path, source, shallow=False)

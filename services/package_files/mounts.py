@@ -53,7 +53,7 @@ def _mount(source: Path, path: Path) -> bool:
     work.parent.mkdir(mode=0o700, exist_ok=True)
     work.mkdir(exist_ok=True)
     # A descriptor's path needs no escapes.
-    handles = [os.open(each, os.O_PATH) for each in (source, path, work)]
+    handles = [os.open(directory, os.O_PATH) for directory in (source, path, work)]
     lower, upper, scratch = (f"/proc/{os.getpid()}/fd/{handle}" for handle in handles)
     options = f"lowerdir={lower},upperdir={upper},workdir={scratch},{_OPTIONS}"
     done = proc.run(["mount", "-t", "overlay", "-o", options, _SOURCE, path], check=False)

@@ -22,7 +22,7 @@ Later build steps read the sizes from it. It is left out if both sizes are the d
 """
 PINNED_ROOT = "usr/lib/strake/trust/root.json"
 """The pinned TUF root in an image, which `services.lib.trust` reads."""
-_HOSTNAME_SUFFIX = "usr/lib/strake/hostname-suffix"
+_HOSTNAME_SUFFIX = "usr/lib/hostname-suffix"
 """Read by `services.config.device_name`."""
 _USB_UPDATES = "usr/lib/strake/usb-updates"
 """The flag for which 90-usb-update.rules looks."""

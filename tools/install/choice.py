@@ -49,7 +49,11 @@ def batches(order: Iterable[str], controls: Controls) -> list[list[str]]:
     providers, found = _providers(controls), [list[str]()]
     for name in order:
         needed = closure.names(controls[name].get("pre-depends", ""))
-        if any(provider in found[-1] for each in needed for provider in providers.get(each, ())):
+        if any(
+            provider in found[-1]
+            for dependency in needed
+            for provider in providers.get(dependency, ())
+        ):
             found.append([])
         found[-1].append(name)
     return found

@@ -346,7 +346,9 @@ def _relock(
 def write(relocked: Relocked, catalogue: Catalogue) -> source_lock.Gaps:
     """Write a lock, with its source lock and notices. Raises DebianError and OSError."""
     catalogue = catalogue.for_architecture(relocked.architecture)
-    catalogue = catalogue.offering(each.name for each in relocked.after.packages if each.is_debian)
+    catalogue = catalogue.offering(
+        package.name for package in relocked.after.packages if package.is_debian
+    )
     relocked.path.parent.mkdir(exist_ok=True)
     files.write(relocked.path, locks.dump(relocked.after).encode())
     return source_lock.update(relocked.path.parent, relocked.after.packages, catalogue)

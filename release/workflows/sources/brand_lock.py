@@ -28,7 +28,9 @@ def lock_brand_sources(root: Path, store: Path, directory: Path, lock: Lock) -> 
             packages = locks.load(path).packages if path.exists() else ()
         if packages:
             catalogue = commands.open_catalogue(root, store, architecture=architecture)
-            catalogue = catalogue.offering(each.name for each in packages if each.is_debian)
+            catalogue = catalogue.offering(
+                package.name for package in packages if package.is_debian
+            )
             warnings += source_lock.update(path.parent, packages, catalogue).lines()
         else:
             for name in (sources.FILE, source_lock.NOTICES):

@@ -83,12 +83,12 @@ def combine(
 ) -> Iterator[Workload]:
     """Join the services, their ActiveState and SubState, and the lists of podman and gear."""
     others = {
-        it["Id"]: it
-        for it in containers
-        if not (it.get("IsInfra") or it["Names"][0].startswith(_PLACEHOLDER_PREFIX))
+        container["Id"]: container
+        for container in containers
+        if not (container.get("IsInfra") or container["Names"][0].startswith(_PLACEHOLDER_PREFIX))
     }
-    by_unit = {_unit_of(it): it for it in others.values()}
-    by_gear = {f"{_GEAR_PREFIX}{it['Id']}.service": it for it in gear}
+    by_unit = {_unit_of(container): container for container in others.values()}
+    by_gear = {f"{_GEAR_PREFIX}{entry['Id']}.service": entry for entry in gear}
     for service in services:
         container, geared = by_unit.get(service.unit), by_gear.get(service.unit)
         if container:

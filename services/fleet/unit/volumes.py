@@ -1,7 +1,7 @@
 """Tell from a unit file whether the unit writes to a volume on its machine.
 
 `fleetctl run` and `gear deploy --fleet` generate units, and both take their `[X-Fleet]` options for
-volumes from `fleet_options`. `data` reads any unit file, whoever has written it.
+volumes from `fleet_options`. `data` reads generated and hand-written units.
 """
 
 from __future__ import annotations

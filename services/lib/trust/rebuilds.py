@@ -156,9 +156,11 @@ def _name(file: Blob | Target) -> str:
 def _independent(policy: RebuilderPolicy, vendor: set[str]) -> list[Rebuilder]:
     """Return the rebuilders that have none of the vendor's keys. Raises RebuilderPolicyError."""
     own = [
-        each for each in policy.rebuilders if vendor.intersection(map(statements.key_id, each.keys))
+        rebuilder
+        for rebuilder in policy.rebuilders
+        if vendor.intersection(map(statements.key_id, rebuilder.keys))
     ]
-    others = [each for each in policy.rebuilders if each not in own]
+    others = [rebuilder for rebuilder in policy.rebuilders if rebuilder not in own]
     if len(others) < policy.required:
         raise RebuilderPolicyError(
             f"{KEY}={policy.required} cannot be met: the release's own key does not count"

@@ -16,7 +16,9 @@ THIRD = f"{DIRECTORY}/c.pem"
 def test_a_file_is_one_rebuilder(host):
     files = {f"{DIRECTORY}/a.pem": f"old\n{A}new\n{C}", f"{THIRD}.disabled": "junk"}
     settings = host.with_files(GOOD | files)
-    assert [(each.name, len(each.keys)) for each in settings.rebuilder_policy.rebuilders] == [
+    assert [
+        (rebuilder.name, len(rebuilder.keys)) for rebuilder in settings.rebuilder_policy.rebuilders
+    ] == [
         ("a", 2),
         ("b", 1),
     ]

@@ -42,8 +42,12 @@ def link(args: Namespace, client: Client) -> int:
     deployed = projects.containers_in(selections)
 
     def set_links(host: Host, *, dry_run: bool = False) -> None:
-        own = (it for it in locators if it.host == host and (dry_run or it not in deployed))
-        items = [{"Id": it.name, "NetworkLinks": links} for it in own]
+        own = (
+            locator
+            for locator in locators
+            if locator.host == host and (dry_run or locator not in deployed)
+        )
+        items = [{"Id": locator.name, "NetworkLinks": links} for locator in own]
         flags = {"resolve": not args.force, "dry-run": dry_run}
         query = {flag: "1" for flag, is_set in flags.items() if is_set}
         client.request(host, "POST", "/containers/links", {"Links": items}, query=query)
@@ -52,11 +56,11 @@ def link(args: Namespace, client: Client) -> int:
         return client.request(locator.host, "GET", f"/container/{locator.name}/links")
 
     if changing:
-        hosts = {it.host for it in locators}
+        hosts = {locator.host for locator in locators}
         # A problem on one host must stop the command before another host is changed.
         is_one_request = len(hosts) == 1 and not deployed
         checks = () if is_one_request else client.each(hosts, partial(set_links, dry_run=True))
-        hosts = {it.host for it in locators if it not in deployed}
+        hosts = {locator.host for locator in locators if locator not in deployed}
         if output.report_errors(checks) or output.report_errors(client.each(hosts, set_links)):
             return 1
     for project, (document, services) in selections.items():
@@ -67,7 +71,9 @@ def link(args: Namespace, client: Client) -> int:
     outcomes = client.each(locators, probe)
     reports = [(outcome.item, outcome.value) for outcome in outcomes if outcome.value]
     if args.json:
-        output.print_json([{"Host": str(it.host), **report.data} for it, report in reports])
+        output.print_json(
+            [{"Host": str(locator.host), **report.data} for locator, report in reports]
+        )
     else:
         for locator, report in reports:
             if changing:
