@@ -155,10 +155,17 @@ def _has_signature(device: Path) -> bool:
 
 def _write(disk: Path, wanted: Settings, receipt: str) -> None:
     """Install on the disk. The receipt is written last, so it shows that the work is complete."""
-    with tempfile.NamedTemporaryFile(prefix="config-") as config:
+    with (
+        tempfile.NamedTemporaryFile(prefix="config-") as config,
+        tempfile.TemporaryDirectory(prefix="factory-") as factory,
+    ):
+        for name, mode, data in wanted.factory:
+            Path(factory, name).parent.mkdir(parents=True, exist_ok=True)
+            files.write(Path(factory, name), data, mode=mode)
         config.write(wanted.config)
         config.flush()
         options = ["-c", config.name] if wanted.config else []
+        options += ["-f", factory] if wanted.factory else []
         run(["coreos-install", "-d", disk, *options], on_line=print)
     run(["udevadm", "settle"], check=False)
     with _mounted(Path(_partitions(disk)[0]["path"]), "rw") as esp:

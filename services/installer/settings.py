@@ -1,7 +1,8 @@
 """The settings of an unattended installation, and their place in an ISO 9660 image (ECMA-119).
 
 They are in the file INSTALL.TAR, which has a fixed size and only zeros in a released ISO.
-`./strake installer` overwrites it with a tar archive of `settings.json` and `config`.
+`./strake installer` overwrites it with a tar archive of `settings.json`, `config`, and the files
+for /oem below `factory/`.
 """
 
 from __future__ import annotations
@@ -16,7 +17,9 @@ from typing import BinaryIO
 
 from services.lib.errors import StrakeError
 
-FORMAT = 1
+_FORMAT, _EXTENDED_FORMAT = 1, 2
+"""A release that would ignore the factory's files refuses the second format."""
+_FACTORY = "factory/"
 _FILE = b"INSTALL.TAR"
 _SECTOR = 2048
 _PRIMARY_DESCRIPTOR = 16 * _SECTOR
@@ -24,7 +27,7 @@ _ROOT_RECORD = 156
 """The offset of the root directory's record in the primary volume descriptor."""
 _RECORD = struct.Struct("<BxI4xI18xB")
 """A directory record up to the name: its length, the file's sector and size, the name's length."""
-_MAX_BYTES = 16 << 20
+MAX_BYTES = 16 << 20
 
 
 class SettingsError(StrakeError):
@@ -39,31 +42,41 @@ class Settings:
         disks: device paths. The first one that the machine has is the target.
         erase: whether the target may have data.
         config: the new machine's config, or b"" for none.
+        factory: the path, mode and content of each file for /oem.
     """
 
     disks: tuple[str, ...]
     erase: bool = False
     config: bytes = b""
+    factory: tuple[tuple[str, int, bytes], ...] = ()
 
     def encode(self, size: int = 0) -> bytes:
         """Return the archive, padded to `size`. Raises SettingsError if it is larger than that.
 
         With a `size` of 0, there is neither padding nor a limit.
         """
-        fields = {"version": FORMAT, "disks": self.disks, "erase": self.erase}
+        fields = {"version": _FORMAT, "disks": self.disks, "erase": self.erase}
+        if self.factory:
+            digests = [hashlib.sha256(data).hexdigest() for *_, data in self.factory]
+            fields |= {"version": _EXTENDED_FORMAT, "factory_sha256": digests}
         fields["config_sha256"] = hashlib.sha256(self.config).hexdigest()
         archive = io.BytesIO()
-        with tarfile.open(fileobj=archive, mode="w", format=tarfile.USTAR_FORMAT) as tar:
-            for name, data in (
-                ("settings.json", json.dumps(fields).encode()),
-                ("config", self.config),
+        with tarfile.open(fileobj=archive, mode="w", format=tarfile.PAX_FORMAT) as tar:
+            for name, mode, data in (
+                ("settings.json", 0o644, json.dumps(fields).encode()),
+                ("config", 0o644, self.config),
+                *((_FACTORY + path, mode, data) for path, mode, data in self.factory),
             ):
                 member = tarfile.TarInfo(name)
-                member.size = len(data)
+                member.size, member.mode = len(data), mode
                 tar.addfile(member, io.BytesIO(data))
         if 0 < size < len(archive.getvalue()):
+            subject = (
+                "the config and the factory's files have" if self.factory else "the config has"
+            )
+            needed = len(self.config) + sum(len(data) for *_, data in self.factory)
             raise SettingsError(
-                f"the config has {len(self.config)} bytes, but there is space for about {size}",
+                f"{subject} {needed} bytes, but there is space for about {size}",
                 "put large files into the image",
             )
         return archive.getvalue().ljust(size, b"\0")
@@ -81,12 +94,25 @@ def read(iso: BinaryIO) -> Settings | None:
             members = {
                 member.name: file.read() for member in tar if (file := tar.extractfile(member))
             }
+            factory = tuple(
+                (member.name.removeprefix(_FACTORY), member.mode, members[member.name])
+                for member in tar
+                if member.name.startswith(_FACTORY)
+            )
         fields, config = json.loads(members["settings.json"]), members["config"]
-        if fields["version"] != FORMAT:
-            raise ValueError(f"they have format {fields['version']}, not {FORMAT}")
+        if fields["version"] not in (_FORMAT, _EXTENDED_FORMAT):
+            raise ValueError(f"they have format {fields['version']}, which is of a newer release")
+        digests = [hashlib.sha256(data).hexdigest() for *_, data in factory]
+        if digests != fields.get("factory_sha256", []):
+            raise ValueError("the factory's files do not match their digests")
         if hashlib.sha256(config).hexdigest() != fields["config_sha256"]:
             raise ValueError("the config does not match its digest")
-        return Settings(disks=tuple(fields["disks"]), erase=fields["erase"] is True, config=config)
+        return Settings(
+            disks=tuple(fields["disks"]),
+            erase=fields["erase"] is True,
+            config=config,
+            factory=factory,
+        )
     except (tarfile.TarError, KeyError, TypeError, ValueError) as error:
         raise SettingsError(f"the settings of the installation are unreadable: {error}") from error
 
@@ -99,11 +125,11 @@ def locate(iso: BinaryIO) -> tuple[int, int]:
         raise SettingsError("it is not an ISO image")
     _, sector, size, _ = _RECORD.unpack_from(descriptor, _ROOT_RECORD)
     iso.seek(sector * _SECTOR)
-    records, at = iso.read(min(size, _MAX_BYTES)), 0
+    records, at = iso.read(min(size, MAX_BYTES)), 0
     while at + _RECORD.size <= len(records):
         length, sector, size, name_length = _RECORD.unpack_from(records, at)
         name = records[at + _RECORD.size :][:name_length]
-        if length and name.partition(b";")[0] == _FILE and size <= _MAX_BYTES:
+        if length and name.partition(b";")[0] == _FILE and size <= MAX_BYTES:
             return sector * _SECTOR, size
         # No record crosses the end of a sector, so the rest of a sector may be zeros. A length of 0
         # therefore means that the next record is at the start of the next sector.

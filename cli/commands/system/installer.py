@@ -43,6 +43,11 @@ _NO_DISK = re.compile(
     help="The new machine's config.  [default: the brand's default config]",
 )
 @click.option(
+    "--factory",
+    type=CallerPath(file_okay=False, exists=True),
+    help="A directory with files for /oem, such as a certificate. A factory reset keeps them.",
+)
+@click.option(
     "--erase", is_flag=True, help="Install even if the disk has data, which is then lost."
 )
 @click.option(
@@ -55,6 +60,7 @@ def installer(
     iso: Path,
     disks: tuple[str, ...],
     config: Path | None,
+    factory: Path | None,
     erase: bool,
     output: Path,
     brand: str,
@@ -67,7 +73,8 @@ def installer(
 
     A machine that boots the copy installs the system and reboots into it. It does not install again
     when it boots the copy again. Nothing that is signed changes, so Secure Boot accepts the copy.
-    Anyone with the copy can read the config. See docs/install/bare-metal.md.
+    Anyone with the copy can read the config and the factory's files. See
+    docs/install/bare-metal.md.
     """
     for disk in disks:
         if set(disk) & set(",;*?[{ "):
@@ -91,7 +98,10 @@ def installer(
     is_metal = not is_given("flavor") and iso.stem.endswith(("-metal", "-arm64"))
     flavor = flavors.METAL if is_metal else flavor_of(brand, flavor)
     wanted = Settings(
-        disks=disks, erase=erase, config=_checked(config, brand, flavor) if config else b""
+        disks=disks,
+        erase=erase,
+        config=_checked(config, brand, flavor) if config else b"",
+        factory=_files_in(factory) if factory else (),
     )
     try:
         with iso.open("rb") as source:
@@ -111,6 +121,18 @@ def installer(
     target = " or ".join(disks)
     effect = f"ERASES {target} and installs on it" if erase else f"installs on a blank {target}"
     click.echo(f"wrote {shell_path(output)}: a machine that boots it {effect}")
+
+
+def _files_in(directory: Path) -> tuple[tuple[str, int, bytes], ...]:
+    paths = sorted(filter(Path.is_file, directory.rglob("*")))
+    if not paths:
+        raise click.BadParameter(f"{shell_path(directory)} has no files", param_hint="--factory")
+    if sum(path.stat().st_size for path in paths) > settings.MAX_BYTES:
+        raise click.BadParameter(f"{shell_path(directory)} is too large", param_hint="--factory")
+    return tuple(
+        (str(path.relative_to(directory)), path.stat().st_mode & 0o777, path.read_bytes())
+        for path in paths
+    )
 
 
 def _checked(config: Path, brand: str, flavor: str) -> bytes:

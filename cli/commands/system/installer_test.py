@@ -29,6 +29,18 @@ def test_only_the_settings_change(make, tmp_path):
     assert copy == iso(wanted.encode())
 
 
+def test_the_factorys_files_keep_their_paths_and_modes(make, tmp_path):
+    key = tmp_path / "factory/tls/schlüssel.pem"
+    key.parent.mkdir(parents=True)
+    key.write_bytes(b"key")
+    key.chmod(0o600)
+    assert make("--disk", "/dev/sda", "--factory", str(tmp_path / "factory")).exit_code == 0
+    copy = (tmp_path / "out.iso").read_bytes()
+    assert settings.read(io.BytesIO(copy)).factory == (("tls/schlüssel.pem", 0o600, b"key"),)
+    with pytest.raises(settings.SettingsError, match="do not match"):
+        settings.read(io.BytesIO(copy.replace(b"key\0", b"kez\0")))
+
+
 @pytest.mark.parametrize(
     ("disk", "changes", "problem"),
     [

@@ -33,6 +33,7 @@ _INSTALLED = rf"is installed on {_DISK}\. Rebooting into it"
 _NOT_INSTALLED = r"installation has failed: .*\w|Remove the installer"
 _PSQL = "sudo -u postgres psql --quiet --no-align --tuples-only --command"
 _ROW = "kept"
+_FACTORY_KEY = "-----BEGIN PRIVATE KEY-----"
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,7 +103,10 @@ def run_machine(context: Context, product: Product, first: Version, second: Vers
     config, installer = context.work / "config.yaml", context.work / "install.iso"
     config.write_text(f"#cloud-config\nhostname: {_HOSTNAME}\n", "utf-8")
     iso = product.released(first, ".iso")
-    product.strake("installer", iso, "--disk", _DISK, "--config", config, "-o", installer)
+    (factory := context.work / "factory").mkdir()
+    (factory / "device.key").write_text(_FACTORY_KEY, "utf-8")
+    options = ("--disk", _DISK, "--config", config, "--factory", factory)
+    product.strake("installer", iso, *options, "-o", installer)
     setup = _blank_server(context, product)
     with_installer = replace(setup, qemu_args=_boot_from_cd(installer))
 
@@ -167,6 +171,8 @@ def _output(machine: VirtualMachine, command: str) -> str:
 
 def _expect_settings(machine: VirtualMachine) -> None:
     expect_equal(_output(machine, "hostname"), _HOSTNAME, "the host name")
+    factory = _output(machine, "stat -c '%U %a' /oem/device.key; sudo cat /oem/device.key")
+    expect_equal(factory, f"root 600\n{_FACTORY_KEY}", "the factory's key")
     expect_in(sources.KERNEL_ARGUMENT, _output(machine, "cat /proc/cmdline"))
     slot = _output(machine, "lsblk --bytes --noheadings -o SIZE /dev/disk/by-partlabel/ROOT-B")
     expect_equal(int(slot), sources.SLOT_MIB << 20, "the size of a slot")
