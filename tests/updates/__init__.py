@@ -2,10 +2,12 @@
 
 The parts, from top to bottom:
 
+    device, device_sources
+                      a vendor's shipped device takes three more releases; their files
     power_cuts        cuts the power during updates, and checks that an intact release boots and the
                       update completes
     history           returns to kept releases, after the updates of `registry_updates`
-    previous          updates a machine with data from a channel's current release to the subject,
+    previous          updates a machine from a channel's current release to the subject,
                       and rolls it back
     update            updates a virtual machine from a repository, optionally injects a fault, and
                       checks the result

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.harness.scenario.shell import PODMAN_SETUP, output, retry, succeed
-from tests.updates.testkit_workloads import SHELL_IMAGE, SLOW_STOP
+from tests.harness.scenario.shell import PODMAN_SETUP, SHELL_IMAGE, output, retry, succeed
+from tests.updates.testkit_workloads import SLOW_STOP
 from tools.lab import Lab
 
 pytestmark = pytest.mark.time_limit(1200)

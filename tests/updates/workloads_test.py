@@ -14,10 +14,10 @@ from tests.harness.releases.repository import publish
 from tests.harness.releases.serving import serve_repository
 from tests.harness.scenario import machines as trial
 from tests.harness.scenario.machines import UpdateSetup
-from tests.harness.scenario.shell import denials, output, retry, succeed
+from tests.harness.scenario.shell import SHELL_IMAGE, denials, output, retry, succeed
 from tests.harness.scenario.waiting import wait_until
 from tests.plugins.machines import CPUS
-from tests.updates.testkit_workloads import SHELL_IMAGE, SLOW_STOP
+from tests.updates.testkit_workloads import SLOW_STOP
 from tools.vm.spec import HostServer
 
 pytestmark = pytest.mark.time_limit(3 * 3600)

@@ -90,7 +90,7 @@ def device(directory: Path | None) -> None:
     USB stick. CAN and Wi-Fi must work on simulated adapters, and a release that runs only on new
     machines must be refused for stable. The exit status is 1 if any step fails.
     """
-    from tests.release.builds.device import run
+    from tests.updates.device import run
 
     with scenario() as context:
         run(context, directory)

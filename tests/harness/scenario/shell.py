@@ -27,6 +27,12 @@ grep -q pids /sys/fs/cgroup/cgroup.controllers || {
 }
 """
 """A script that lets podman start containers in a lab that lacks the `pids` controller."""
+SHELL_IMAGE = r"""
+programs="/usr/bin/sh /usr/bin/sleep"
+libraries=$(ldd $programs | grep -o '/lib[^ ]*' | sort -u)
+tar -ch $programs /bin/sh $libraries | podman import --quiet --change ENV=PATH=/usr/bin - shell
+"""
+"""A script that makes the image localhost/shell."""
 
 
 def output(host: Host, script: str, stdin: str = "", *, timeout: float = _SCRIPT_TIMEOUT_S) -> str:

@@ -4,7 +4,6 @@ The parts, from top to bottom:
 
     container_build                  compares our BuildKit client with buildx
     appliance, appliance_sources     install, update and reproduce an appliance; its files
-    device, device_sources           a shipped device takes three more releases; their files
     product_images, product_sources  cut and update a product that carries an image; its files
     push                             pushes a product's changes to a running machine
     modules, module_sources          build and boot a brand with kernel modules; its files

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import struct
 
+from services.lib.text.sizes import mebibytes
 from tools.image.errors import ImageError
 
 _HEADER = struct.Struct("<2sI8xIiixxHI")
@@ -26,7 +27,7 @@ def checked(picture: bytes) -> bytes:
     elif width <= 0 or height <= 0:
         problem = "has its rows in reverse order"
     elif size > _MAX_BYTES:
-        problem = f"is larger than {_MAX_BYTES >> 20} MiB"
+        problem = f"is larger than {mebibytes(_MAX_BYTES)}"
     else:
         return picture
     raise ImageError(f"the boot_logo {problem}", "save it as an uncompressed BMP file with 24 bits")

@@ -20,12 +20,17 @@ from services.lib.release.version import Version, load_version, parse_version
 from tests.harness.scenario import expect, expect_in, machines
 from tests.harness.scenario.context import Context
 from tests.harness.scenario.errors import CannotRun
-from tests.harness.scenario.shell import expect_no_denials, expect_output, retry, succeed
-from tests.release.builds import device_sources as sources
-from tests.release.builds.device_sources import NAME
+from tests.harness.scenario.shell import (
+    SHELL_IMAGE,
+    expect_no_denials,
+    expect_output,
+    retry,
+    succeed,
+)
 from tests.release.builds.vendor_environment import vendor_environment
+from tests.updates import device_sources as sources
+from tests.updates.device_sources import NAME
 from tests.updates.registry_updates import write_stick
-from tests.updates.testkit_workloads import SHELL_IMAGE
 from tools.brand import load_brand
 from tools.vm import Image, VirtualMachine
 from tools.workspace import repo_root
