@@ -85,12 +85,12 @@ class Vendor:
 
     def cut(self, number: int) -> None:
         """Publish a release in alpha. From release 1 on, its base is this tree's commit."""
-        sources.write_release(self.product, number)
-        tree = WorkTree(self.product)
         if number:
             self.git("fetch", "--force", repo_root(), "HEAD:under-test")
             self.strake("base", "update", "under-test")
+        sources.write_release(self.product, number)
         self.strake("lock", "--keep-versions")
+        tree = WorkTree(self.product)
         if changed := tree.uncommitted():
             tree.commit(f"Make release {number}", *map(Path, changed))
         self.strake("cut", "alpha")
