@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import modulefinder
 import shutil
+import sys
 import tempfile
 from collections.abc import Callable, Iterable
 from pathlib import Path
@@ -18,7 +19,7 @@ _SOURCES = Path(__file__).parents[2]
 
 def key(facts: str, inputs: Iterable[Path], program: Path) -> str:
     """Return a digest of the facts, the files at or below `inputs`, and all the program's code."""
-    finder = modulefinder.ModuleFinder([str(_SOURCES)])
+    finder = modulefinder.ModuleFinder([str(_SOURCES)], excludes=list(sys.stdlib_module_names))
     finder.run_script(str(program))
     digest = hashlib.sha256(facts.encode())
     for top in inputs:
