@@ -138,15 +138,15 @@ def fetch_sources(
 def fetch_contents(
     index: SuiteIndex, component: str, mirror: DebianMirror, transport: Transport, store: Path
 ) -> str:
-    """Fetch and verify the list of a component's files. Raises like `fetch_suite`."""
+    """Fetch and verify the list of files in a component's packages for all architectures.
+
+    Raises like `fetch_suite`.
+    """
     suite, verified = index.suite, release.parse(index.release_text)
     base = f"{mirror.archive_url(suite.archive)}/dists/{suite.name}"
-    names = (f"{component}/Contents-{name}.gz" for name in ("all", index.architecture))
-    return "\n".join(
-        _index(base, verified.files[name], False, transport, store, suite.name)
-        for name in names
-        if name in verified.files
-    )
+    if (file := verified.files.get(f"{component}/Contents-all.gz")) is None:
+        raise SignatureError(f"{suite.name}: the release file lists no contents of {component}")
+    return _index(base, file, verified.by_hash, transport, store, suite.name)
 
 
 def _index(
