@@ -43,6 +43,7 @@ IMAGE_SERVICES = (
     "services/update/extensions",
     "services/update/locksmith",
     "services/update/locksmithctl",
+    "services/update/mirror",
     "services/update/repository",
 )
 """The Python packages that every brand's image ships, together with their imports."""

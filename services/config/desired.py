@@ -404,6 +404,8 @@ class DesiredState:
     volumes: tuple[Luks, ...] = ()
     state_volume: Luks | None = None
     """If it is set, STATE, the partition with /var and /etc, is encrypted and bound to the TPM."""
+    mirror: tuple[str, ...] = ()
+    """The disks that the system is mirrored on, including the one that it is installed on."""
     filesystems: tuple[Filesystem, ...] = ()
     directories: tuple[Directory, ...] = ()
     files: tuple[File, ...] = ()

@@ -26,6 +26,7 @@ from pathlib import Path
 from services.config import addresses, afterburn, downloads, early_network, foreign_networks
 from services.config.apply import (
     first_boot,
+    mirror,
     nodes,
     record,
     scripts,
@@ -289,10 +290,10 @@ class Provisioner:
         inputs = [_Input(data, read(data, context, fetch)) for data in configs]
         findings = [finding for item in inputs for finding in item.parsed.findings]
         self.report = replace(self.report, findings=tuple(map(str, findings)))
-        states = (item.parsed.desired for item in inputs if item.parsed.desired)
+        states = [item.parsed.desired for item in inputs if item.parsed.desired]
         disks = (disk for state in states for disk in state.disks)
         may_partition_system_disk = any(map(system_disk.may_be_meant, disks))
-        if not may_partition_system_disk:
+        if not may_partition_system_disk and not any(state.mirror for state in states):
             self._allow_growth()
         return [
             item
@@ -399,18 +400,22 @@ class Provisioner:
             self._apply(DesiredState(users=(owner,)), replace(store, prune=False))
 
     def _prepare_boot(self, item: _Input, keys: KeyStore) -> bool:
-        """Request kernel arguments and an encrypted STATE. Return False to reject the input."""
+        """Request kernel arguments, a mirror and encryption. Return False to reject the input."""
         if not (desired := item.parsed.desired):
             return True
         try:
             has_new_arguments = desired.kernel and loader.prepare(
                 desired.kernel, self._cmdline, self._root
             )
+            needs_array = mirror.prepare(desired, self._root, at_boot=keys != MANUAL)
             if encryption.State(self._root).prepare(desired, at_boot=keys != MANUAL):
                 self.reboot_reasons.append("encrypt STATE")
         except ConfigError as error:
+            mirror.withdraw(self._root)
             self.fail([error.message])
             return False
+        if needs_array:
+            self.reboot_reasons.append("mirror the system disk")
         if has_new_arguments and keys == MANUAL:
             self._note(["the kernel arguments take effect at the next boot"])
         elif has_new_arguments:

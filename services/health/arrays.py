@@ -10,8 +10,11 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
+from services.health import mirror
 from services.health.service_manager import TIMEOUT_S
 from services.lib import proc
+from services.lib.disk.mirror import ROOT_COPIES
+from services.lib.disk.mirror import array as system_array
 from services.lib.machine.problems import Problem, Severity
 
 KIND = "array-degraded"
@@ -20,8 +23,12 @@ KIND = "array-degraded"
 def collect_unprivileged(root: Path) -> Iterator[Problem]:
     """Yield the md arrays and Btrfs file systems that lack a disk."""
     for name in _names(root / "sys/block"):
-        if name.startswith("md"):
-            yield from _md_array(root / "sys/block" / name / "md", _device_path(root, name))
+        md = root / "sys/block" / name / "md"
+        if name.startswith("md") and name == system_array(root):
+            width = int(_text(md / "raid_disks").split()[0])
+            yield from mirror.problems(root, name, width, _percentage(_text(md / "sync_completed")))
+        elif name.startswith("md"):
+            yield from _md_array(md, _device_path(root, name))
     for uuid in _names(root / "sys/fs/btrfs"):
         devices = root / "sys/fs/btrfs" / uuid / "devinfo"
         if any(_text(devices / number / "missing") == "1" for number in _names(devices)):
@@ -116,7 +123,7 @@ def judge_mappings(status: str) -> Iterator[Problem]:
             message = f"the multipath device {path} has lost {lost} of its {total} paths"
             severity: Severity = "critical" if lost == total else "warning"
             yield Problem(KIND, message, "see which: sudo multipath -ll", severity, path)
-        elif target in ("raid", "mirror"):
+        elif target in ("raid", "mirror") and name != ROOT_COPIES:
             # A mirror's fields are the number of disks, the disks, two more fields and the letters.
             # In `2 253:1 253:2 8/8 1 AD`, the letters therefore have the index 2 + 3.
             health = fields[2] if target == "raid" else fields[int(fields[0]) + 3]

@@ -39,6 +39,20 @@ def test_an_md_array(tmp_path, changes, expected):
     assert expected in found if expected else found == ""
 
 
+def test_the_missing_disk_of_the_system_mirror_is_named(tmp_path):
+    member = {
+        "raid_disks": 2,
+        "dev-sdb5/state": "in_sync",
+        "dev-sdb5/slot": 1,
+        "dev-sdb5/block": "",
+    }
+    write(tmp_path / "sys/block/md127/md", member)
+    names = '{"disks": {"0": "/dev/sda (ACME 123)"}}'
+    write(tmp_path, {"run/strake/mirror/array/md127": "", "var/lib/strake/mirror.json": names})
+    found = summary(arrays.collect_unprivileged(tmp_path))
+    assert found.endswith("has lost disk 1 of 2, which was /dev/sda (ACME 123)")
+
+
 @pytest.mark.parametrize("missing", [0, 1])
 def test_btrfs(tmp_path, missing):
     write(tmp_path / "sys/fs/btrfs/1234", {"label": "data", "devinfo/2/missing": missing})

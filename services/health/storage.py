@@ -171,6 +171,10 @@ def volumes(root: Path, manager: ServiceManager) -> Iterator[Problem]:
         message = f"{_text(root, '/run/strake/volatile')}: all changes are lost at the next reboot"
         hint = "see `journalctl -k -g preinit`; to erase STATE: sudo strakectl reset"
         yield Problem("state-unusable", message, hint, "critical", "/state")
+    elif _text(root, "/run/strake/mirror-failed") and _text(root, "/run/strake/volatile"):
+        message = f"{_text(root, '/run/strake/volatile')}: all changes are lost at the next reboot"
+        hint = "attach the other disks of the mirror, and reboot"
+        yield Problem("state-unusable", message, hint, "critical", "/state")
     locked = [
         volume
         for volume in mounts.volumes(root)

@@ -8,6 +8,5 @@ The parts, from top to bottom:
 
     __main__    the program, for unattended-install.service
     decision    whether to install on a disk, given what is on it
-    boot_entry  makes UEFI firmware start the installed system
     settings    the settings, and their place in the ISO
 """

@@ -1,7 +1,8 @@
 """Install the live system on a disk and reboot, if its ISO has settings for that.
 
 1. Find the ISO by its label, and read the settings in it. Without any, do nothing.
-2. Choose the first of the named disks that the machine has, other than the installer itself.
+2. Choose the first of the named disks that the machine has, other than the installer itself,
+   and the disks that are to mirror it.
 3. Install, and leave a receipt on the ESP, unless `decision` says that nothing may be written.
 4. Put the disk first in the firmware's boot order, and eject the installer if it is a CD.
 5. Reboot if the disk is then expected to boot. Otherwise ask the user to remove the installer.
@@ -17,19 +18,21 @@ import platform
 import sys
 import tempfile
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 from uuid import UUID
 
-from services.installer import boot_entry, decision, settings
+from services.installer import decision, settings
 from services.installer.decision import Action, DiskFacts
 from services.installer.settings import Settings
 from services.lib import files
 from services.lib.cli.exits import report_errors
+from services.lib.disk import mirror
 from services.lib.errors import StrakeError
 from services.lib.proc import run
+from services.lib.secureboot import boot_entry
 from services.lib.secureboot.firmware import Firmware
 from services.lib.systemd import systemctl
 
@@ -63,17 +66,21 @@ def _install(release: Mapping[str, str]) -> None:
         wanted = settings.read(iso)
     if wanted is None:
         return
-    disk = _target(wanted, medium)
+    disks, missing = _targets(wanted, medium)
     receipt = hashlib.sha256(label.encode() + wanted.encode()).hexdigest()
-    facts = _inspect(disk)
-    action = decision.decide(facts, receipt, erase=wanted.erase)
+    facts = {disk: _inspect(disk) for disk in disks}
+    action = decision.decide(list(facts.values()), receipt, erase=wanted.erase)
+    if missing and action is not Action.START_INSTALLED:
+        raise StrakeError(f"this machine has no disk {missing[0]} besides the installer")
     if action is Action.REFUSE:
+        used = next(disk for disk in disks if decision.has_data(facts[disk]))
         raise StrakeError(
-            f"{disk} has data, and was not changed",
+            f"{used} has data, and was not changed",
             "make the ISO with --erase, or run coreos-install by hand",
         )
     if action is Action.INSTALL:
-        _write(disk, wanted, receipt)
+        _write(disks, wanted, receipt)
+    disk = next((disk for disk in disks if facts[disk].receipt == receipt), disks[0])
     starts_next = _prefer(disk, release["NAME"])
     is_ejected = _eject(medium)
     # If each reboot led back to the installer, the machine would reboot for ever. So it reboots
@@ -106,19 +113,26 @@ def _is_present(device: Path) -> bool:
     return size.exists() and int(size.read_text()) > 0
 
 
-def _target(wanted: Settings, medium: Path) -> Path:
-    """Return the disk to install on. It is never the one that holds `medium`, the ISO."""
+def _targets(wanted: Settings, medium: Path) -> tuple[list[Path], list[str]]:
+    """Return the disks to install on, and the names of those that the machine lacks.
+
+    The disk that holds `medium`, the ISO, is never among them.
+    """
     # If the ISO was found on a partition, `pkname` names the whole disk.
     parent = _block_devices(medium)[0]["pkname"]
     installer = Path("/dev", parent) if parent else medium
-    others = [Path(name) for name in wanted.disks if Path(name).resolve() != installer]
-    if not others or (disk := _wait_for(*others)) is None:
-        raise StrakeError(
-            f"this machine has no disk {' or '.join(wanted.disks)} besides the installer"
-        )
-    if disk == installer:  # A link that appeared during the wait may lead to the installer.
-        raise StrakeError(f"{disk} is the installer itself")
-    return disk
+    disks, missing = [], []
+    for choices in (wanted.disks, *((name,) for name in wanted.mirrors)):
+        others = [Path(name) for name in choices if Path(name).resolve() != installer]
+        disk = _wait_for(*others) if others else None
+        # A link that appeared during the wait may lead to the installer.
+        if disk is None or disk == installer:
+            missing.append(" or ".join(choices))
+        elif disk not in disks:
+            disks.append(disk)
+    if wanted.mirrors and len(disks) < 2 and not missing:
+        missing.append(f"to mirror {disks[0]}")
+    return disks, missing
 
 
 def _block_devices(device: Path) -> list[dict[str, Any]]:
@@ -135,6 +149,7 @@ def _partitions(disk: Path) -> list[dict[str, Any]]:
 def _inspect(disk: Path) -> DiskFacts:
     partitions = _partitions(disk)
     paths = {row["partlabel"]: Path(row["path"]) for row in partitions}
+    state = paths.get("STATE") or paths.get(mirror.LABEL)
     receipt = ""
     if "ESP" in paths:
         with suppress(StrakeError, OSError), _mounted(paths["ESP"], "ro") as esp:
@@ -142,19 +157,19 @@ def _inspect(disk: Path) -> DiskFacts:
     with disk.open("rb") as stream:
         starts_with_zeros = not stream.read(1 << 20).strip(b"\0")
     return DiskFacts(
-        is_blank=starts_with_zeros and not _has_signature(disk),
+        is_blank=starts_with_zeros and not _signatures(disk),
         partitions=tuple(row["partlabel"] or "" for row in partitions),
-        has_state="STATE" in paths and _has_signature(paths["STATE"]),
+        has_state=state is not None and bool(_signatures(state) - {"linux_raid_member"}),
         receipt=receipt,
     )
 
 
-def _has_signature(device: Path) -> bool:
-    return bool(run(["wipefs", "--no-act", "--noheadings", device]).text.strip())
+def _signatures(device: Path) -> set[str]:
+    return set(run(["wipefs", "--no-act", "--noheadings", "--output=TYPE", device]).text.split())
 
 
-def _write(disk: Path, wanted: Settings, receipt: str) -> None:
-    """Install on the disk. The receipt is written last, so it shows that the work is complete."""
+def _write(disks: Sequence[Path], wanted: Settings, receipt: str) -> None:
+    """Install on the disks. The receipt is written last, so it shows that the work is complete."""
     with (
         tempfile.NamedTemporaryFile(prefix="config-") as config,
         tempfile.TemporaryDirectory(prefix="factory-") as factory,
@@ -166,10 +181,13 @@ def _write(disk: Path, wanted: Settings, receipt: str) -> None:
         config.flush()
         options = ["-c", config.name] if wanted.config else []
         options += ["-f", factory] if wanted.factory else []
-        run(["coreos-install", "-d", disk, *options], on_line=print)
+        for disk in disks[1:]:
+            options += ("-m", str(disk))
+        run(["coreos-install", "-d", disks[0], *options], on_line=print)
     run(["udevadm", "settle"], check=False)
-    with _mounted(Path(_partitions(disk)[0]["path"]), "rw") as esp:
-        files.write_synced(esp / _RECEIPT, f"{receipt}\n".encode())
+    for disk in disks:
+        with _mounted(Path(_partitions(disk)[0]["path"]), "rw") as esp:
+            files.write_synced(esp / _RECEIPT, f"{receipt}\n".encode())
 
 
 @contextmanager

@@ -8,6 +8,8 @@ A machine may boot from the installer again and again, because nobody removes it
 3. An installation that a power cut has interrupted is done again, even without `erase`. Such a disk
    has this system's partitions, but no receipt. Its partition STATE, which the first boot would
    format, is still blank, so there is no data to lose.
+4. The disks of a mirror are written all or none. One receipt is enough to leave them alone, because
+   the others may be replacements.
 
 For example, a customer boots the USB stick on a new server. The disk is blank, so it is installed.
 A year later the stick is still there, and the firmware forgets its boot order. The receipt matches,
@@ -17,9 +19,11 @@ so the installed system is started, with its data.
 from __future__ import annotations
 
 import enum
+from collections.abc import Sequence
 from dataclasses import dataclass
 
-_OWN_PARTITIONS = ("ESP", "ROOT-A", "ROOT-B", "OEM", "STATE")
+_OWN_PARTITIONS = ("ESP", "ROOT-A", "ROOT-B", "OEM")
+_STATE_LABELS = ("STATE", "MIRROR")
 
 
 class Action(enum.Enum):
@@ -47,11 +51,15 @@ class DiskFacts:
     receipt: str = ""
 
 
-def decide(disk: DiskFacts, receipt: str, *, erase: bool) -> Action:
-    """Return what an installer with this receipt does with a disk."""
-    if disk.receipt == receipt:
+def decide(disks: Sequence[DiskFacts], receipt: str, *, erase: bool) -> Action:
+    """Return what an installer with this receipt does with its target disks."""
+    if any(disk.receipt == receipt for disk in disks):
         return Action.START_INSTALLED
-    is_unfinished = disk.partitions == _OWN_PARTITIONS and not disk.has_state and not disk.receipt
-    if disk.is_blank or is_unfinished or erase:
-        return Action.INSTALL
-    return Action.REFUSE
+    return Action.REFUSE if any(map(has_data, disks)) and not erase else Action.INSTALL
+
+
+def has_data(disk: DiskFacts) -> bool:
+    """Return whether installing on a disk would lose something."""
+    is_own = any(disk.partitions == (*_OWN_PARTITIONS, label) for label in _STATE_LABELS)
+    is_unfinished = is_own and not disk.has_state and not disk.receipt
+    return not (disk.is_blank or is_unfinished)

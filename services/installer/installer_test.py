@@ -6,10 +6,11 @@ from uuid import UUID
 
 import pytest
 
-from services.installer import boot_entry, settings
+from services.installer import settings
 from services.installer.decision import Action, DiskFacts, decide
 from services.installer.settings import Settings, SettingsError
 from services.installer.testkit import iso
+from services.lib.secureboot import boot_entry
 from services.lib.secureboot.firmware import GLOBAL, Firmware
 
 PARTITIONS = ("ESP", "ROOT-A", "ROOT-B", "OEM", "STATE")
@@ -51,7 +52,7 @@ def test_data_is_lost_only_on_request_and_a_blank_disk_ends_installed(seed):
         receipt = "one" if is_last else chance.choice(["one", "two", "disk"])
         if receipt == "disk":
             disk = replace(disk, has_state=True) if disk.receipt else disk
-        elif decide(disk, receipt, erase=erases[receipt]) is Action.INSTALL:
+        elif decide([disk], receipt, erase=erases[receipt]) is Action.INSTALL:
             assert disk.receipt != receipt
             assert erases[receipt] or not (disk == foreign or disk.has_state)
             is_finished = is_last or chance.random() < 0.5
@@ -63,7 +64,7 @@ def test_data_is_lost_only_on_request_and_a_blank_disk_ends_installed(seed):
 
 def test_a_machine_that_was_installed_by_hand_is_not_overwritten():
     used = DiskFacts(is_blank=False, partitions=PARTITIONS, has_state=True)
-    assert decide(used, "one", erase=False) is Action.REFUSE
+    assert decide([used], "one", erase=False) is Action.REFUSE
 
 
 def test_the_entry_goes_first_once(tmp_path):
@@ -79,3 +80,12 @@ def test_the_entry_goes_first_once(tmp_path):
     firmware.write("BootOrder", GLOBAL, struct.pack("<2H", 0, 1))
     assert boot_entry.put_first(firmware, option)
     assert (firmware.read("BootNext", GLOBAL), firmware.read("Boot0002", GLOBAL)) == (b"\1\0", b"")
+
+
+def test_the_disks_of_a_mirror_are_written_all_or_none():
+    blank, foreign = DiskFacts(is_blank=True), DiskFacts(is_blank=False, partitions=("windows",))
+    unfinished = DiskFacts(is_blank=False, partitions=(*PARTITIONS[:4], "MIRROR"))
+    survivor = replace(unfinished, has_state=True, receipt="one")
+    assert decide([blank, foreign], "one", erase=False) is Action.REFUSE
+    assert decide([unfinished, blank], "one", erase=False) is Action.INSTALL
+    assert decide([blank, survivor], "one", erase=True) is Action.START_INSTALLED

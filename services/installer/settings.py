@@ -18,7 +18,7 @@ from typing import BinaryIO
 from services.lib.errors import StrakeError
 
 _FORMAT, _EXTENDED_FORMAT = 1, 2
-"""A release that would ignore the factory's files refuses the second format."""
+"""A release that would ignore a mirror or the factory's files refuses the second format."""
 _FACTORY = "factory/"
 _FILE = b"INSTALL.TAR"
 _SECTOR = 2048
@@ -40,12 +40,14 @@ class Settings:
 
     Attributes:
         disks: device paths. The first one that the machine has is the target.
-        erase: whether the target may have data.
+        mirrors: the disks that mirror the target. The target itself may be among them.
+        erase: whether these disks may have data.
         config: the new machine's config, or b"" for none.
         factory: the path, mode and content of each file for /oem.
     """
 
     disks: tuple[str, ...]
+    mirrors: tuple[str, ...] = ()
     erase: bool = False
     config: bytes = b""
     factory: tuple[tuple[str, int, bytes], ...] = ()
@@ -59,6 +61,8 @@ class Settings:
         if self.factory:
             digests = [hashlib.sha256(data).hexdigest() for *_, data in self.factory]
             fields |= {"version": _EXTENDED_FORMAT, "factory_sha256": digests}
+        if self.mirrors:
+            fields |= {"version": _EXTENDED_FORMAT, "mirrors": self.mirrors}
         fields["config_sha256"] = hashlib.sha256(self.config).hexdigest()
         archive = io.BytesIO()
         with tarfile.open(fileobj=archive, mode="w", format=tarfile.PAX_FORMAT) as tar:
@@ -109,6 +113,7 @@ def read(iso: BinaryIO) -> Settings | None:
             raise ValueError("the config does not match its digest")
         return Settings(
             disks=tuple(fields["disks"]),
+            mirrors=tuple(fields.get("mirrors", ())),
             erase=fields["erase"] is True,
             config=config,
             factory=factory,

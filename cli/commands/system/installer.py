@@ -12,6 +12,7 @@ from cli.hints import shell_path
 from cli.options.image_variant import brand_option, flavor_of, flavor_option, is_given
 from cli.paths import CallerPath
 from services.config import ctl
+from services.config.desired import BOOT_DISK, DesiredState
 from services.config.errors import ConfigError
 from services.installer import settings
 from services.installer.settings import Settings, SettingsError
@@ -34,8 +35,15 @@ _NO_DISK = re.compile(
     "disks",
     metavar="DEVICE",
     multiple=True,
-    required=True,
-    help="The disk to install on. Repeat it to take the first one that the machine has.",
+    help="The disk to install on. Repeat it to take the first one that the machine has."
+    "  [default: the first disk of the config's mirror]",
+)
+@click.option(
+    "--mirror",
+    "mirrors",
+    metavar="DEVICE",
+    multiple=True,
+    help="A further disk that mirrors the system.  [default: the disks of the config's mirror]",
 )
 @click.option(
     "--config",
@@ -59,6 +67,7 @@ def installer(
     *,
     iso: Path,
     disks: tuple[str, ...],
+    mirrors: tuple[str, ...],
     config: Path | None,
     factory: Path | None,
     erase: bool,
@@ -76,15 +85,8 @@ def installer(
     Anyone with the copy can read the config and the factory's files. See
     docs/install/bare-metal.md.
     """
-    for disk in disks:
-        if set(disk) & set(",;*?[{ "):
-            raise click.BadParameter(
-                f"{disk} is not one name; repeat --disk for each disk", param_hint="--disk"
-            )
-        if not _DEVICE.fullmatch(disk) or _NO_DISK.fullmatch(disk):
-            raise click.BadParameter(
-                f"{disk} is not a whole disk, such as /dev/sda or /dev/nvme0n1", param_hint="--disk"
-            )
+    _check_names(disks, "--disk")
+    _check_names(mirrors, "--mirror")
     if output.exists() and output.samefile(iso):
         raise click.UsageError(
             "the output is the ISO itself, which would no longer match its release"
@@ -97,10 +99,16 @@ def installer(
     # tells it: acme_400.0.0-metal.iso and acme_400.0.0-arm64.iso both have the metal flavor.
     is_metal = not is_given("flavor") and iso.stem.endswith(("-metal", "-arm64"))
     flavor = flavors.METAL if is_metal else flavor_of(brand, flavor)
+    data, desired = _checked(config, brand, flavor) if config else (b"", DesiredState())
+    mirrors = _mirrors(disks, mirrors, desired, flavor)
+    disks = disks or desired.mirror[:1]
+    if not disks:
+        raise click.MissingParameter(param_hint="'--disk'", param_type="option")
     wanted = Settings(
         disks=disks,
+        mirrors=mirrors,
         erase=erase,
-        config=_checked(config, brand, flavor) if config else b"",
+        config=data,
         factory=_files_in(factory) if factory else (),
     )
     try:
@@ -118,7 +126,7 @@ def installer(
                 copy.write(wanted.encode(size))
     except SettingsError as error:
         raise SettingsError(f"{shell_path(iso)}: {error.message}", error.hint) from error
-    target = " or ".join(disks)
+    target = " and ".join(dict.fromkeys((" or ".join(disks), *mirrors)))
     effect = f"ERASES {target} and installs on it" if erase else f"installs on a blank {target}"
     click.echo(f"wrote {shell_path(output)}: a machine that boots it {effect}")
 
@@ -135,12 +143,42 @@ def _files_in(directory: Path) -> tuple[tuple[str, int, bytes], ...]:
     )
 
 
-def _checked(config: Path, brand: str, flavor: str) -> bytes:
-    """Return a config's contents. Raises ConfigError if a machine would not apply it."""
+def _check_names(disks: tuple[str, ...], option: str) -> None:
+    for disk in disks:
+        if set(disk) & set(",;*?[{ "):
+            raise click.BadParameter(
+                f"{disk} is not one name; repeat {option} for each disk", param_hint=option
+            )
+        if not _DEVICE.fullmatch(disk) or _NO_DISK.fullmatch(disk):
+            raise click.BadParameter(
+                f"{disk} is not a whole disk, such as /dev/sda or /dev/nvme0n1", param_hint=option
+            )
+
+
+def _mirrors(
+    disks: tuple[str, ...], given: tuple[str, ...], desired: DesiredState, flavor: str
+) -> tuple[str, ...]:
+    """Return the disks of the mirror, from --mirror or from the config."""
+    if desired.mirror:
+        _check_names(desired.mirror, "--config")
+        if other := next((disk for disk in (*disks, *given) if disk not in desired.mirror), None):
+            raise click.UsageError(f"{other} is not a disk of the config's mirror; omit it")
+        return desired.mirror
+    if given and flavor != flavors.METAL:
+        raise click.UsageError("--mirror needs an ISO with Debian's kernel")
+    if given and any(disk.device == BOOT_DISK for disk in desired.disks):
+        raise click.UsageError("the config partitions the system disk, but STATE fills a mirror")
+    if len({*disks, *given}) < len(set(disks)) + len(given):
+        raise click.UsageError("--disk and --mirror must name different disks")
+    return given
+
+
+def _checked(config: Path, brand: str, flavor: str) -> tuple[bytes, DesiredState]:
+    """Return a config's contents and meaning. Raises ConfigError if a machine would reject it."""
     data = ctl.read_file(config)
     result = image_inventory.check(data, brand, flavor)
     for line in result.lines():
         click.echo(line, err=True)
     if result.exit_status:
         raise ConfigError(f"{shell_path(config)} has errors, so no ISO was written")
-    return data
+    return data, result.desired or DesiredState()

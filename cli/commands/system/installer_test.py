@@ -70,3 +70,20 @@ def test_a_name_that_is_no_disk_is_refused(make, disk):
 def test_the_config_is_not_overwritten(make, tmp_path):
     assert make("--disk", "/dev/sda", output="config").exit_code == 2
     assert (tmp_path / "config").read_bytes() == CONFIG
+
+
+def test_a_mirror_comes_from_the_options_or_from_the_config(make, tmp_path):
+    def written():
+        found = settings.read(io.BytesIO((tmp_path / "out.iso").read_bytes()))
+        return found.disks, found.mirrors
+
+    metal = ("--flavor", "metal")
+    assert make(*metal, "--disk", "/dev/sda", "--mirror", "/dev/sdb").exit_code == 0
+    assert written() == (("/dev/sda",), ("/dev/sdb",))
+    assert make(*metal, "--disk", "/dev/sda", "--mirror", "/dev/sda").exit_code == 2
+    config = (
+        b"variant: fcos\nversion: 1.5.0\nboot_device: {mirror: {devices: [/dev/sdc, /dev/sdd]}}"
+    )
+    assert make(*metal, config=config).exit_code == 0
+    assert written() == (("/dev/sdc",), ("/dev/sdc", "/dev/sdd"))
+    assert make(*metal, "--disk", "/dev/sda", config=config).exit_code == 2

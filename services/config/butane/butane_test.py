@@ -235,7 +235,7 @@ def test_errors_have_the_line_of_the_yaml(text, found):
 @pytest.mark.parametrize(
     ("text", "found"),
     [
-        ("boot_device: {mirror: {devices: [/dev/sda, /dev/sdb]}}", "remove mirror"),
+        ("boot_device: {mirror: {devices: [/dev/sda, /dev/sdb]}}", "Debian's kernel"),
         ("grub:\n  users: [{name: root, password_hash: x}]", "remove grub"),
     ],
 )

@@ -55,6 +55,8 @@ def _parser() -> argparse.ArgumentParser:
     erase.add_argument("--yes", action="store_true", help="do not ask for confirmation")
     mount = command("mount", "mount a file system, now and at every boot")
     mount.add_argument("path", help="an empty or new directory, such as /var/mnt/data")
+    join = command("mirror", "erase a disk, and let it replace a lost disk of the system mirror")
+    join.add_argument("--yes", action="store_true", help="do not ask for confirmation")
     command("unmount", "unmount a file system, and no longer mount it at boot")
     return parser
 
@@ -74,6 +76,16 @@ def _dispatch(options: argparse.Namespace, host: Host) -> tuple[object, list[str
             if result["mount"]:
                 lines.append(f"It is mounted on {result['mount']}, now and at every boot.")
             return result, lines
+        case "mirror":
+            expect = options.expect
+            if not options.yes:
+                expect = _confirm(actions.check_mirror(host, options.device, expect))
+            signal.signal(signal.SIGHUP, signal.SIG_IGN)
+            result = actions.join_mirror(host, options.device, expect)
+            return result, [
+                f"{result['device']} has joined the mirror.",
+                "It can boot the machine alone once it is rebuilt; see: strakectl health",
+            ]
         case "mount":
             result = actions.mount(host, options.device, options.path, options.expect)
             return result, [f"{result['device']} is mounted on {result['mount']}, also at boot."]
@@ -87,15 +99,7 @@ def _format(options: argparse.Namespace, host: Host) -> dict[str, str]:
         options.device, options.label, options.encrypt, options.mount, options.expect
     )
     if not options.yes:
-        device = actions.check_format(host, request)
-        question = f"This permanently erases all data on {device.path}:"
-        print(
-            question, *_table(Layout([device])), "Type yes to continue: ", sep="\n", file=sys.stderr
-        )
-        if sys.stdin.readline().strip() != "yes":
-            raise ConfigError("cancelled: nothing was erased", "--yes skips the confirmation")
-        # The disk may have been swapped while the user was reading. Erase only what was shown.
-        request = replace(request, expect=device.fingerprint)
+        request = replace(request, expect=_confirm(actions.check_format(host, request)))
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # a lost connection must not stop it halfway
 
     def show_key(key: str) -> None:
@@ -103,6 +107,15 @@ def _format(options: argparse.Namespace, host: Host) -> dict[str, str]:
             print(f"Store its recovery key elsewhere: {key}", flush=True)
 
     return actions.format_device(host, request, lambda step: print(step, file=sys.stderr), show_key)
+
+
+def _confirm(device: Device) -> str:
+    """Ask before a device is erased. Return the fingerprint of what the user has seen."""
+    question = f"This permanently erases all data on {device.path}:"
+    print(question, *_table(Layout([device])), "Type yes to continue: ", sep="\n", file=sys.stderr)
+    if sys.stdin.readline().strip() != "yes":
+        raise ConfigError("cancelled: nothing was erased", "--yes skips the confirmation")
+    return device.fingerprint
 
 
 def as_json(layout: Layout, device: Device) -> dict[str, Any]:

@@ -17,6 +17,8 @@ from services.config.disks.rules import Layout
 from services.config.encryption import cryptsetup, volumes
 from services.config.errors import ConfigError
 from services.config.machine import Volume
+from services.lib import proc
+from services.lib.disk import mirror
 
 _MAX_LABEL_BYTES = 16
 _SELINUX_LABEL = "security.selinux"
@@ -117,6 +119,28 @@ def unmount(host: Host, name: str, expect: str = "") -> dict[str, str]:
                 _disable(host, entry.origin)
         _reload(host)
         return {"device": device.path}
+
+
+def check_mirror(host: Host, name: str, expect: str) -> Device:
+    """Return the disk that would join the system mirror. Raises ConfigError if it is refused."""
+    if mirror.array(host.root) is None:
+        raise ConfigError(
+            "the system disk of this machine is not mirrored",
+            "install the machine with `boot_device.mirror`, or with `coreos-install -m`",
+        )
+    layout = host.layout()
+    return _find(layout, name, expect, layout.why_not_mirror)
+
+
+def join_mirror(host: Host, name: str, expect: str) -> dict[str, str]:
+    """Erase a disk, and take it into the system mirror. Return its `device`."""
+    with host.locked():
+        device = check_mirror(host, name, expect)
+        done = proc.run([mirror.PROGRAM, "take-in", device.path], check=False)
+    if done.returncode:
+        message, _, hint = done.stderr.decode(errors="replace").strip().partition("\nhint: ")
+        raise ConfigError(message.removeprefix("error: "), hint)
+    return {"device": device.path}
 
 
 def _find(layout: Layout, name: str, expect: str, obstacle: Callable[[Device], str]) -> Device:

@@ -69,6 +69,18 @@ class Layout:
                     return f"{subject} set up at boot by {entry.origin}"
         return ""
 
+    def why_not_mirror(self, device: Device) -> str:
+        """Old arrays and volumes are no obstacle. Nor is a failed disk of the mirror itself."""
+        if device.type != "disk":
+            return "is not a whole disk"
+        for part in () if device.system else device.walk():
+            subject = "is" if part is device else f"holds {part.path}, which is"
+            if part.mounts:
+                return f"{subject} {_use(part.mounts[0])}"
+            for entry in self.entries_of(part):
+                return f"{subject} set up at boot by {entry.origin}"
+        return ""
+
     def why_not_mount(self, device: Device) -> str:
         if device.system:
             return _SYSTEM

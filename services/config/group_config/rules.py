@@ -55,6 +55,8 @@ def disk_sections(user_data: UserData, desired: DesiredState | None) -> Iterator
             lines.setdefault(f"storage.{name}", 1)
     if desired and (desired.volumes or desired.state_volume) and "boot_device" not in lines:
         lines.setdefault("storage.luks", 1)
+    if desired and desired.mirror and "boot_device" not in lines:
+        lines.setdefault("storage.disks", 1)
     for name, line in lines.items():
         text = (
             f"{name} {DISKS}: set up disks in the machine's own config, and mount them with a "

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from services.config.desired import Luks, Remote, Tang, Transport
-from services.config.ignition import content, system_disk, values
+from services.config.ignition import content, mirror, system_disk, values
 from services.config.ignition.content import ContentError
 from services.config.ignition.report import Path, Report
 
@@ -37,7 +37,12 @@ def state_entries(tree: Object) -> list[Object]:
     storage = tree.get("storage", {})
     created = system_disk.created_labels(tree)
     found = ((e, _ROOT.fullmatch(e.get("device", ""))) for e in storage.get("luks", ()))
-    return [entry for entry, match in found if match and match[1] not in created]
+    arrays = (mirror.ARRAY,) if mirror.devices(tree) else ()
+    return [
+        entry
+        for entry, match in found
+        if (match and match[1] not in created) or entry.get("device") in arrays
+    ]
 
 
 def state_filesystems(tree: Object) -> list[Object]:

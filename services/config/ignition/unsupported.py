@@ -12,7 +12,7 @@ from typing import Any
 
 from services.config import ssh_keys, writable_paths
 from services.config.desired import BOOT_DISK
-from services.config.ignition import kernel, luks, raid, schema, system_disk, values
+from services.config.ignition import kernel, luks, mirror, raid, schema, system_disk, values
 from services.config.ignition.convert import convert_disk
 from services.config.ignition.report import Path, Report
 from services.lib.release import flavors
@@ -110,14 +110,17 @@ def check(tree: Object, cmdline: str, report: Report) -> None:
     kernel.check(tree, cmdline, report)
     system_disk.check_var(tree, bool(luks.state_entries(tree)), report)
     is_metal = flavors.of_command_line(cmdline) == flavors.METAL
+    mirror.check(tree, is_metal, report)
     limits = _LIMITS if is_metal else {**_LIMITS, **_METAL_ONLY}
     checked = [*luks.state_entries(tree), *luks.state_filesystems(tree), *kernel.addon_files(tree)]
     checked += [*system_disk.state_partitions(tree), *system_disk.var_units(tree)]
+    checked += mirror.entries(tree)
     for kind, path, value in schema.objects(tree, schema.SPEC_3):
         if value in checked:
             continue
         for key, item in value.items():
-            limit = limits.get((kind, key))
+            is_mirror = key == "raid" and all(array in checked for array in item)
+            limit = None if is_mirror else limits.get((kind, key))
             if (
                 limit
                 and (problem := limit(item))

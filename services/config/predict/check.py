@@ -212,6 +212,11 @@ def _encryption(desired: DesiredState) -> Iterator[Notice]:
 
 def _disks(desired: DesiredState, setup: ProvisionedMachine, is_image: bool) -> Iterator[Notice]:
     yield from _encryption(desired)
+    if desired.mirror:
+        text = (
+            f"the system is mirrored on {' and '.join(desired.mirror)}: their other data is erased"
+        )
+        yield Notice(text, desired.mirror[:1], Level.INFO)
     if desired.kernel and desired.kernel.wanted and not desired.kernel.addons:
         text = (
             "the machine reboots once to get new kernel arguments; with Secure Boot, it rejects "

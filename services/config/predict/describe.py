@@ -39,6 +39,7 @@ def summary(desired: DesiredState, source: str = "") -> str:
     }
     parts = [f"hostname {desired.hostname}"] if desired.hostname else []
     parts += ["kernel arguments"] if desired.kernel else []
+    parts += ["mirrored system disk"] if desired.mirror else []
     parts += ["encrypted STATE"] if desired.state_volume else []
     parts += [counted(number, noun) for noun, number in counts.items() if number]
     if any(item.path == services.UPDATE_CONF for item in desired.env_files):
@@ -96,6 +97,7 @@ def as_json(desired: DesiredState, *, contents: bool = False) -> dict[str, Any]:
         "arrays": [asdict(array) for array in desired.arrays],
         "volumes": [_volume(volume) for volume in desired.volumes],
         "state_volume": desired.state_volume and _volume(desired.state_volume),
+        "mirror": list(desired.mirror),
         "filesystems": [asdict(filesystem) for filesystem in desired.filesystems],
         "directories": [{**asdict(d), "mode": _octal(d.mode)} for d in desired.directories],
         "files": [file(item) for item in desired.files if item.path != FROM_IGNITION],

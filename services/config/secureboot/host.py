@@ -2,20 +2,16 @@
 
 from __future__ import annotations
 
-import hashlib
 import io
-import os
 from collections.abc import Mapping
-from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
 from services.config.errors import ConfigError
-from services.lib import files
 from services.lib.release import architectures
 from services.lib.secureboot import boot_files, signed
 from services.lib.secureboot.boot_files import BootFiles, Places
-from services.lib.secureboot.esp import Esp, running_uki
+from services.lib.secureboot.esp import Esp, replace_file, running_uki
 from services.lib.secureboot.firmware import Firmware
 
 
@@ -67,36 +63,10 @@ class Host:
         for name, data in contents.items():
             try:
                 if self.esp.read(name) != data:
-                    _replace(self.esp.path / name, data)
+                    replace_file(self.esp.path / name, data)
             except OSError as error:
                 raise ConfigError(
                     f"cannot write {self.esp.path / name}: {error.strerror}",
                     "the machine still boots; see what uses the space",
                     command="sudo du -a /boot",
                 ) from error
-
-
-def _replace(path: Path, data: bytes) -> None:
-    """Replace a file on FAT, so that a power failure leaves the old content or the new one.
-
-    A rename onto a file only rewrites that file's directory entry, which is within one sector. The
-    old file stays open, so that its clusters are not freed before that. The directory is synced
-    first, so that the draft's entry is gone before another entry has its clusters.
-    """
-    path.parent.mkdir(parents=True, exist_ok=True)
-    draft = path.with_name(f"{hashlib.sha256(data).hexdigest()[:8]}.new")
-    try:
-        with draft.open("wb") as file:
-            file.write(data)
-            file.flush()
-            os.fsync(file.fileno())
-    except OSError:
-        draft.unlink(missing_ok=True)
-        raise
-    with draft.open("rb") as new, ExitStack() as old:
-        if path.exists():
-            old.enter_context(path.open("rb"))
-        draft.replace(path)
-        files.sync_directory(path.parent)
-        os.fsync(new.fileno())
-    files.sync_directory(path.parent)

@@ -1,13 +1,16 @@
-"""Reads the boot chain that is installed on an EFI system partition (ESP)."""
+"""Reads the boot chain that is installed on an EFI system partition (ESP), and replaces files."""
 
 from __future__ import annotations
 
 import contextlib
+import hashlib
 import io
+import os
 import re
 from pathlib import Path
 from typing import Literal, NamedTuple
 
+from services.lib import files
 from services.lib.disk import pe
 from services.lib.secureboot import boot_files, sbat
 from services.lib.secureboot.boot_files import Places
@@ -94,3 +97,29 @@ def loader_version(program: bytes) -> str:
     """Return the version of systemd-boot, or an empty string for any other program."""
     found = _LOADER_VERSION.search(program)
     return found[1].decode() if found else ""
+
+
+def replace_file(path: Path, data: bytes) -> None:
+    """Replace a file on FAT, so that a power failure leaves the old content or the new one.
+
+    A rename onto a file only rewrites that file's directory entry, which is within one sector. The
+    old file stays open, so that its clusters are not freed before that. The directory is synced
+    first, so that the draft's entry is gone before another entry has its clusters.
+    """
+    path.parent.mkdir(parents=True, exist_ok=True)
+    draft = path.with_name(f"{hashlib.sha256(data).hexdigest()[:8]}.new")
+    try:
+        with draft.open("wb") as file:
+            file.write(data)
+            file.flush()
+            os.fsync(file.fileno())
+    except OSError:
+        draft.unlink(missing_ok=True)
+        raise
+    with draft.open("rb") as new, contextlib.ExitStack() as old:
+        if path.exists():
+            old.enter_context(path.open("rb"))
+        draft.replace(path)
+        files.sync_directory(path.parent)
+        os.fsync(new.fileno())
+    files.sync_directory(path.parent)

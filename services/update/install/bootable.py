@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from services.lib.disk import pe
+from services.lib.disk import mirror, pe
 from services.lib.release import architectures
 from services.lib.release.variants import Variant
 from services.lib.release.version import Version
 from services.lib.secureboot.boot_files import Places
 from services.lib.secureboot.esp import Esp
 from services.lib.trust.layout import Offer
+from services.update.delta.uki import command_line
 from services.update.errors import UnsupportedError
 from services.update.install.architecture import require_built
 from services.update.install.encryption import require_unlockable
@@ -45,6 +46,14 @@ def require_bootable(machine: BootDisk, uki: Path, version: Version) -> None:
                     f"{version} cannot boot this machine: its firmware is a BIOS, and that release"
                     " supports only UEFI",
                     "use a newer release",
+                )
+    if machine.is_mirrored:
+        with uki.open("rb") as image:
+            if not mirror.is_supported_by(command_line(image)):
+                raise UnsupportedError(
+                    f"{version} cannot boot this machine: its system disk is mirrored, and that"
+                    " release does not support a mirror",
+                    "use a newer release with Debian's kernel",
                 )
     require_unlockable(uki, version)
     if firmware := machine.firmware:

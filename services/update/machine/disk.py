@@ -19,6 +19,7 @@ from typing import BinaryIO
 from uuid import UUID
 
 from services.lib import files
+from services.lib.disk import mirror
 from services.lib.disk.live_gpt import PartitionTable
 from services.lib.release import development, flavors
 from services.lib.release.running_version import booted_version
@@ -41,6 +42,7 @@ _SLOT = "ROOT-"
 _PART = "next.part"
 """Temporary name of a UKI. It is fixed, so leftovers of power failures cannot fill the ESP."""
 _CHUNK = 1 << 20
+_MIRROR_UNIT = "strake-mirror@update.service"
 
 Write = Callable[[BinaryIO], None]
 """A callback that writes a complete slot, and raises if the result fails verification."""
@@ -56,6 +58,7 @@ class DiskPaths:
         esp: the mount point of the EFI system partition.
         root: a mount of the running root file system without the mounts that cover parts of `/`.
         firmware: this machine's UEFI variables, or None if the machine does not boot from `disk`.
+        update_mirror: copies the slots and the ESP to the other disks, if `disk` is mirrored.
     """
 
     disk: Path
@@ -63,6 +66,7 @@ class DiskPaths:
     esp: Path
     root: Path = ROOT
     firmware: Firmware | None = None
+    update_mirror: Callable[[], object] | None = None
 
 
 class BootDisk:
@@ -83,6 +87,7 @@ class BootDisk:
         self.is_development = development.is_image(command_line)
         self.has_bios = is_bios_boot(command_line)
         self.esp, self.firmware = paths.esp, paths.firmware
+        self.is_mirrored = paths.update_mirror is not None
         self.read_disk_state()  # This raises if the disk has no A/B slots.
 
     @property
@@ -109,9 +114,7 @@ class BootDisk:
 
     def read_disk_state(self) -> slots.Disk:
         """Read the current state of the partition table and the ESP."""
-        table = PartitionTable(self._paths.disk)
-        parts = [part for part in table.partitions.values() if part.label.startswith(_SLOT)]
-        found = tuple(slots.Slot(part.label, part.uuid, part.bytes) for part in parts)
+        found = read_slots(self._paths.disk)
         if len(found) != 2 or all(slot.partition != self.running.partition for slot in found):
             raise _no_slots()
         stats = os.statvfs(self._paths.esp)
@@ -130,7 +133,7 @@ class BootDisk:
             case slots.Remove(file):
                 (self._uki_dir / file).unlink()
             case slots.Rename(file, new):
-                _rename(self._uki_dir / file, self._uki_dir / new)
+                rename_uki(self._uki_dir / file, self._uki_dir / new)
             case slots.InstallUki(file):
                 self._install_uki(kernel, file)
             case slots.InvalidateSlot(slot):
@@ -143,6 +146,8 @@ class BootDisk:
                 # The UKI finds its slot by this UUID, so it is set only once the slot is verified.
                 self._set_uuid(slot, verity.partition)
         files.sync_directory(self._uki_dir)
+        if self._paths.update_mirror and not isinstance(step, slots.DestructiveStep):
+            self._paths.update_mirror()
 
     def slot(self, label: str) -> BinaryIO:
         """Open a slot's partition for reading."""
@@ -190,7 +195,7 @@ class BootDisk:
                     target.write(chunk)
                 target.flush()
                 os.fsync(target.fileno())
-            _rename(part, self._uki_dir / file)
+            rename_uki(part, self._uki_dir / file)
         finally:
             part.unlink(missing_ok=True)
 
@@ -198,7 +203,7 @@ class BootDisk:
         PartitionTable(self._paths.disk).set_uuid(self._number(slot.label), partition)
 
 
-def _rename(old: Path, new: Path) -> None:
+def rename_uki(old: Path, new: Path) -> None:
     """Rename a file on the ESP, and sync the file before its directory is synced.
 
     On FAT, the new directory entry gets its size and first cluster only when the inode is written.
@@ -212,6 +217,16 @@ def _rename(old: Path, new: Path) -> None:
 def version_of(command_line: str) -> Version:
     """Parse the release version from a kernel command line. Raises VersionError."""
     return parse_version(booted_version(command_line))
+
+
+def read_slots(disk: Path) -> tuple[slots.Slot, ...]:
+    """Return the root slots in a disk's partition table."""
+    parts = PartitionTable(disk).partitions.values()
+    return tuple(
+        slots.Slot(part.label, part.uuid, part.bytes)
+        for part in parts
+        if part.label.startswith(_SLOT)
+    )
 
 
 def read_entries(esp: Path) -> Iterator[slots.Entry]:
@@ -238,7 +253,21 @@ def this_machine(command_line: Path = Path("/proc/cmdline"), esp: Path = ESP) ->
     if disk is None or "dm-mod.create=" not in arguments:
         raise _no_slots()
     disk.require_mounted(esp)
-    return BootDisk(DiskPaths(disk.device, disk.partition, esp, ROOT, Firmware()), arguments)
+    update_mirror = _update_mirror if mirror.array() else None
+    paths = DiskPaths(disk.device, disk.partition, esp, ROOT, Firmware(), update_mirror)
+    return BootDisk(paths, arguments)
+
+
+def _update_mirror() -> None:
+    """The agent's sandbox cannot mount the other ESPs, so a unit does the work."""
+    from services.lib.systemd import systemctl  # Most machines never need it.
+
+    if systemctl.run("start", _MIRROR_UNIT, check=False).returncode:
+        raise UpdateError(
+            "the change has not reached the other disks of the mirror",
+            "check the log",
+            command=f"journalctl -u {_MIRROR_UNIT}",
+        )
 
 
 def _no_slots() -> UnsupportedError:

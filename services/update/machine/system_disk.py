@@ -2,6 +2,7 @@
 
 Labels and UUIDs cannot identify it: a snapshot, and any other disk written from the same image, has
 the same ones. The kernel's device tree in sysfs is unambiguous.
+Of a mirror, the system disk is the primary disk, which preinit has chosen.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ import os
 from pathlib import Path
 from typing import NamedTuple
 
+from services.lib.disk import mirror
 from services.update.errors import UnsupportedError
 
 SYSFS = Path("/sys")
@@ -67,6 +69,8 @@ class SystemDisk(NamedTuple):
 
 def find(sysfs: Path = SYSFS) -> SystemDisk | None:
     """Return the system disk, or None if the machine does not run from a partition."""
+    if primary := mirror.primary(sysfs.parent):
+        return SystemDisk((sysfs / "block" / primary).resolve(), sysfs)
     for partition in (sysfs / "block" / _ROOT_DEVICE / "slaves").glob("*"):
         if (partition / "partition").exists():
             return SystemDisk(partition.resolve().parent, sysfs)

@@ -46,25 +46,41 @@ def put_first(firmware: Firmware, option: bytes) -> bool:
     Raises:
         OSError: the firmware refuses a variable.
     """
-    stored = firmware.read("BootOrder", GLOBAL)
-    order = list(struct.unpack_from(f"<{len(stored) // 2}H", stored))
-    # An earlier run may have left an entry that is not in the order, so low numbers are read too.
-    values = {number: firmware.read(_name(number), GLOBAL) for number in (*order, *range(0x100))}
-    existing_numbers = [number for number, value in values.items() if value == option]
-    if existing_numbers and order[:1] == existing_numbers[:1]:
+    order = _order(firmware)
+    own_number = _stored(firmware, option, order)
+    if order[:1] == [own_number]:
         return False
-    unused = (number for number in range(0x10000) if not firmware.read(_name(number), GLOBAL))
-    own_number = (
-        existing_numbers[0]
-        if existing_numbers
-        else next(number for number in unused if number not in order)
-    )
-    if not existing_numbers:
-        firmware.write(_name(own_number), GLOBAL, option)
     firmware.write("BootNext", GLOBAL, struct.pack("<H", own_number))
-    order = [own_number, *(number for number in order if number != own_number)]
-    firmware.write("BootOrder", GLOBAL, struct.pack(f"<{len(order)}H", *order))
+    _set_order(firmware, [own_number, *(number for number in order if number != own_number)])
     return True
+
+
+def add(firmware: Firmware, esp: Esp, option: bytes) -> None:
+    """Put an entry second in the boot order, unless that has one for `esp`. Raises OSError."""
+    order = _order(firmware)
+    if not any(esp.uuid.bytes_le in firmware.read(_name(number), GLOBAL) for number in order):
+        _set_order(firmware, [*order[:1], _stored(firmware, option, order), *order[1:]])
+
+
+def _order(firmware: Firmware) -> list[int]:
+    stored = firmware.read("BootOrder", GLOBAL)
+    return list(struct.unpack_from(f"<{len(stored) // 2}H", stored))
+
+
+def _set_order(firmware: Firmware, order: list[int]) -> None:
+    firmware.write("BootOrder", GLOBAL, struct.pack(f"<{len(order)}H", *order))
+
+
+def _stored(firmware: Firmware, option: bytes, order: list[int]) -> int:
+    """Return the number of an entry, and create it if there is none."""
+    # An earlier run may have left an entry that is not in the order, so low numbers are read too.
+    for number in (*order, *range(0x100)):
+        if firmware.read(_name(number), GLOBAL) == option:
+            return int(number)
+    unused = (number for number in range(0x10000) if not firmware.read(_name(number), GLOBAL))
+    own_number = next(number for number in unused if number not in order)
+    firmware.write(_name(own_number), GLOBAL, option)
+    return own_number
 
 
 def _name(number: int) -> str:

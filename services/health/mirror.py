@@ -1,0 +1,29 @@
+"""A mirrored system disk that lacks a disk."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+from services.lib.disk import mirror
+from services.lib.machine.problems import Problem
+
+KIND = "mirror-degraded"
+
+
+def problems(root: Path, array: str, width: int, progress: str) -> Iterator[Problem]:
+    """Yield a problem for each of the `width` disks that does not have all the data."""
+    members = [member for member in mirror.member_states(array, root) if member.is_working]
+    by_role = {member.role: member for member in members}
+    names = mirror.disk_names(root)
+    for role in range(width):
+        subject = f"disk {role + 1}"
+        if (member := by_role.get(role)) is None:
+            known = f", which was {names[role]}" if role in names else ""
+            message = f"the mirrored system disk has lost {subject} of {width}{known}"
+            hint = "attach a disk in its place, and run: sudo strakectl disk mirror DEVICE"
+            yield Problem(KIND, message, hint, "critical", subject)
+        elif not member.is_in_sync:
+            message = f"/dev/{member.disk} of the mirrored system disk is being rebuilt{progress}"
+            hint = "leave the other disks attached, and watch it: cat /proc/mdstat"
+            yield Problem(KIND, message, hint, "warning", subject)

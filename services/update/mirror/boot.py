@@ -1,0 +1,194 @@
+"""Start the array in preinit, before udev runs and before anything on STATE is trusted."""
+
+from __future__ import annotations
+
+import os
+import re
+import select
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from uuid import UUID
+
+from services.lib import proc
+from services.lib.disk import mirror
+from services.lib.errors import StrakeError
+from services.lib.secureboot.firmware import LOADER, Firmware
+from services.lib.systemd import systemctl
+from services.update.errors import UpdateError
+from services.update.machine import system_disk
+from services.update.machine.disk import DiskPaths
+from services.update.mirror import array, copying, disks, members, steps
+from services.update.mirror.array import Array
+from services.update.mirror.copying import DISK_ERRORS
+from services.update.mirror.disks import alert
+from services.update.mirror.members import Member, Selection
+
+_DISK_TIMEOUT_S = 30
+"""How long to wait for a disk that was in the array when it last ran."""
+_POLL_S = 1.0
+_CONSENT = "use old data"
+_VARIABLES = Path("/sys/firmware/efi/efivars")
+
+
+def start() -> None:
+    """Start the array, and name it and the primary in /run. It may reboot instead."""
+    proc.run(["mount", "-t", "efivarfs", "efivarfs", _VARIABLES], check=False)  # A BIOS has none.
+    firmware = Firmware()
+    found, selection = _wait_for_members(firmware)
+    current = [member.disk for member in selection.current]
+    running = disks.running_root()
+    stale = [member.disk for member in found if member.disk not in current]
+    booted = _booted_disk(firmware, [*current, *stale], running.partition)
+    primary = _bring_up_to_date(booted or current[0], current, running.partition)
+    started = Array.assemble(selection.current)
+    known = array.read_survivor(firmware)
+    survivor = members.survivor_after(selection.current, known, is_degraded=started.is_degraded)
+    array.write_survivor(firmware, survivor)
+    mirror.set_primary(primary)
+    mirror.set_array(started.name)
+    if started.is_degraded:
+        alert("the mirrored system disk lacks a disk, or one is stale: see `strakectl health`")
+
+
+def _wait_for_members(firmware: Firmware) -> tuple[list[Member], Selection]:
+    """Return the members, once all are there or it is safe to go on without the others."""
+    survivor = array.read_survivor(firmware)
+    deadline = time.monotonic() + _DISK_TIMEOUT_S
+    with ExitStack() as stack:
+        consoles: list[int] | None = None
+        is_first_look = True
+        while True:
+            found = _own_members(firmware)
+            selection = members.select(found, survivor)
+            is_late = time.monotonic() > deadline
+            if selection.current and not selection.is_outdated:
+                if selection.is_complete or is_late:
+                    return found, selection
+            elif is_late and not selection.current:
+                raise UpdateError("no disk of the mirror has a complete copy of STATE")
+            elif is_late and consoles is None:
+                consoles = stack.enter_context(_consoles())
+                alert(
+                    f"/dev/{selection.current[0].disk} has old data: the machine has run without"
+                    " it. Attach the disk with the newer data. If that is lost for good, type"
+                    f" `{_CONSENT}`."
+                )
+            if is_first_look:
+                alert("waiting for the other disks of the mirror")
+                # The initrd has stopped loading drivers when it found one disk.
+                proc.run(["modprobe", "-qa", "sd_mod", "virtio_blk", "nvme"], check=False)
+                is_first_look = False
+            if _has_consent(consoles or []) and selection.current:
+                return found, selection
+
+
+def _own_members(firmware: Firmware) -> list[Member]:
+    """Return the members of this machine's array, with those that it was started from first."""
+    names = disks.candidates()
+    starters = (_loader_disk(firmware, names), _root_disk())
+    names.sort(key=lambda name: starters.index(name) if name in starters else len(starters))
+    found = [member for name in names if (member := array.examine(name))]
+    return [member for member in found if member.array == found[0].array]
+
+
+def _root_disk() -> str | None:
+    disk = system_disk.find()
+    return disk.directory.name if disk else None
+
+
+def _loader_disk(firmware: Firmware, names: Sequence[str]) -> str | None:
+    """Return the disk from which systemd-boot was started."""
+    if wanted := firmware.read_text("LoaderDevicePartUUID", LOADER).lower():
+        for name in names:
+            if _entry(name, disks.ESP, "UUID") == wanted:
+                return name
+    return None
+
+
+def _booted_disk(firmware: Firmware, names: Sequence[str], running: UUID) -> str | None:
+    """Return the disk that has started the running release, or the first that would have."""
+    # A disk that has lost its superblock is still a stale disk of a mirror.
+    if (name := _loader_disk(firmware, disks.candidates())) and _entry(
+        name, disks.MEMBER, "NAME"
+    ) == mirror.LABEL:
+        return name
+    # GRUB names no disk, but it has noted this boot on its own disk if the release is on trial.
+    entry = re.search(r"strake\.entry=(\S+)", Path("/proc/cmdline").read_text())
+    starters = []
+    for name in names:
+        with suppress(*DISK_ERRORS), disks.mounted(name) as disk:
+            if copying.read(disk).first == running:
+                starters.append(name)
+            if (
+                entry
+                and f" {entry[1]}\n".encode() in (disk.esp / copying.BIOS_ATTEMPTS).read_bytes()
+            ):
+                return name
+    return next(iter(starters), None)
+
+
+def _bring_up_to_date(booted: str, current: Sequence[str], running: UUID) -> str:
+    """Give the booted disk what it has missed, and return the primary. Reboot if that matters."""
+    with ExitStack() as stack:
+        readable: dict[str, tuple[DiskPaths, steps.Contents]] = {}
+        for name in dict.fromkeys((booted, *current)):
+            try:
+                disk = stack.enter_context(disks.mounted(name))
+                readable[name] = disk, copying.read(disk)
+            except DISK_ERRORS as error:
+                alert(f"cannot read the boot files on /dev/{name}: {error}")
+        sources = [name for name in readable if name in current and readable[name][1].entries]
+        if not sources:
+            return booted
+        source, contents = readable[sources[0]]
+        wanted = steps.with_tries_counted(contents, [found for _, found in readable.values()])
+        try:
+            if booted not in readable:
+                raise UpdateError("its ESP is damaged")
+            if booted not in current:
+                alert(f"the firmware has booted /dev/{booted}, which is stale: checking it")
+            taken = copying.reach(wanted, source, readable[booted][0], running)
+        except DISK_ERRORS as error:
+            alert(f"cannot bring /dev/{booted} up to date: {error}")
+            if booted in current or contents.first == running:
+                return sources[0]
+            alert(f"stopping, because /dev/{booted} boots an old release: remove that disk")
+            stack.close()
+            systemctl.run("halt", "--force", "--force")
+            raise
+    if any(map(steps.affects_boot, taken)):
+        alert(f"/dev/{booted} has the current boot files again: rebooting")
+        systemctl.run("reboot", "--force", "--force")
+    return booted
+
+
+def _entry(name: str, number: int, field: str) -> str:
+    """Read a field of a partition's entry. `PartitionTable` might repair somebody else's disk."""
+    with suppress(StrakeError):
+        partition = disks.named(name).partition(number)
+        return proc.run(["blkid", "-p", "-ovalue", f"-sPART_ENTRY_{field}", partition]).text.strip()
+    return ""
+
+
+@contextmanager
+def _consoles() -> Iterator[list[int]]:
+    names = {*Path("/sys/class/tty/console/active").read_text().split(), "console"}
+    with ExitStack() as stack:
+        opened = []
+        for name in sorted(names):
+            with suppress(OSError):
+                opened.append(os.open(f"/dev/{name}", os.O_RDWR | os.O_NOCTTY | os.O_NONBLOCK))
+                stack.callback(os.close, opened[-1])
+        yield opened
+
+
+def _has_consent(consoles: Sequence[int]) -> bool:
+    """Wait a moment, and return whether the owner has agreed to use a stale disk."""
+    time.sleep(_POLL_S)
+    for console in select.select(consoles, (), (), 0)[0]:
+        with suppress(OSError):
+            if os.read(console, 4096).strip() == _CONSENT.encode():
+                return True
+    return False

@@ -1,0 +1,163 @@
+"""Compute the next step that makes one disk's boot files a copy of another's. It does no I/O.
+
+As in `machine.slots`, the disk itself records the progress, and a UKI exists only while its slot is
+complete. A disk that could boot before a step can boot after it. A blank disk gets its boot loader
+last, so the firmware passes over it until then.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
+from uuid import UUID
+
+from services.update.machine.slots import (
+    UNFINISHED,
+    Entry,
+    InvalidateSlot,
+    Remove,
+    Rename,
+    Slot,
+    boot_order,
+)
+
+_FIRMWARE_STARTS = "efi/boot/boot"
+_LOADED = ("efi/boot/", "loader/addons/", "loader/bios-arguments.env")
+"""The beginnings of the paths of the files that affect a boot, besides the UKIs."""
+
+
+@dataclass(frozen=True, slots=True)
+class Contents:
+    """The boot files of a disk. `files` has the digest of each file on the ESP that is no UKI."""
+
+    slots: tuple[Slot, ...]
+    entries: tuple[Entry, ...]
+    files: Mapping[str, str]
+
+    @property
+    def first(self) -> UUID | None:
+        """The slot that the boot loader of this disk chooses."""
+        return next((entry.partition for entry in boot_order(self.entries)), None)
+
+    def slot(self, partition: UUID) -> Slot | None:
+        """Return the slot with a UUID, if the disk has it."""
+        return next((slot for slot in self.slots if slot.partition == partition), None)
+
+    def twin(self, entry: Entry) -> Entry | None:
+        """Return this disk's copy of a UKI, whatever its boot counter is."""
+        twins = [own for own in self.entries if _identity(own) == _identity(entry)]
+        twins.sort(key=lambda own: own.file != entry.file)
+        return twins[0] if twins else None
+
+
+@dataclass(frozen=True, slots=True)
+class CopySlot:
+    """Step: copy the slot that `entry` boots into `slot`, verify it, and then set its UUID."""
+
+    entry: Entry
+    slot: Slot
+
+
+@dataclass(frozen=True, slots=True)
+class CopyUki:
+    """Step: atomically copy a UKI, under the name that `entry` has."""
+
+    entry: Entry
+
+
+@dataclass(frozen=True, slots=True)
+class CopyFile:
+    """Step: atomically copy a file of the ESP."""
+
+    path: str
+
+
+@dataclass(frozen=True, slots=True)
+class EraseFile:
+    """Step: overwrite a file of the ESP, which may hold secrets, and delete it."""
+
+    path: str
+
+
+Step = Rename | Remove | InvalidateSlot | CopySlot | CopyUki | CopyFile | EraseFile
+
+
+def next_step(wanted: Contents, copy: Contents, running: UUID | None) -> Step | None:
+    """Return the next step, or None if nothing is left to do while the slot `running` is in use."""
+    # If only one release fits beside the running one, it must not be one that may yet fail.
+    entries = sorted(_bootable(wanted), key=lambda entry: (entry.failed, entry.boot_unconfirmed))
+    for entry in entries:
+        if (twin := copy.twin(entry)) and twin.file != entry.file:
+            return Rename(twin.file, entry.file)
+    kept = {running, *(entry.partition for entry in entries)}
+    for entry in entries:
+        if copy.slot(entry.partition) is None:
+            if step := _fill_slot(entry, copy, kept):
+                return step
+        elif copy.twin(entry) is None:
+            return CopyUki(entry)
+    obsolete = [entry for entry in copy.entries if wanted.twin(entry) is None]
+    if obsolete and len(obsolete) < len(copy.entries):
+        return Remove(obsolete[0].file)
+    return _file_step(wanted.files, copy.files)
+
+
+def affects_boot(step: Step) -> bool:
+    """Return whether a step can change what a disk boots. Firmware writes files of its own."""
+    return not isinstance(step, CopyFile | EraseFile) or step.path.lower().startswith(_LOADED)
+
+
+def with_tries_counted(source: Contents, disks: Iterable[Contents]) -> Contents:
+    """Count against each release on trial the most tries that it has used on any of the disks.
+
+    A boot loader counts only on its own disk. In a tie, the name on the earliest disk is taken.
+    """
+    everywhere = (*disks, source)
+
+    def counted(entry: Entry) -> Entry:
+        if not entry.boot_unconfirmed:
+            return entry
+        twins = (twin for disk in everywhere if (twin := disk.twin(entry)))
+        on_trial = (twin for twin in twins if twin.boot_unconfirmed)
+        return min(on_trial, key=lambda twin: twin.tries_left or 0)
+
+    return replace(source, entries=tuple(map(counted, source.entries)))
+
+
+def _bootable(disk: Contents) -> list[Entry]:
+    """Return each UKI that has its slot once. A power cut can leave two names for a file on FAT."""
+    found: dict[tuple[str, UUID, int], Entry] = {}
+    for entry in boot_order(disk.entries):
+        if disk.slot(entry.partition):
+            found.setdefault(_identity(entry), entry)
+    return list(found.values())
+
+
+def _fill_slot(entry: Entry, copy: Contents, kept: set[UUID | None]) -> Step | None:
+    """Return the next step towards having the slot of `entry`, or None if no slot is free."""
+    order = [own.partition for own in boot_order(copy.entries)]
+
+    def dispensability(slot: Slot) -> tuple[bool, int]:
+        rank = order.index(slot.partition) if slot.partition in order else len(order)
+        return slot.partition == UNFINISHED, rank
+
+    free = (slot for slot in copy.slots if slot.partition not in kept)
+    if (slot := max(free, key=dispensability, default=None)) is None:
+        return None
+    if old := next((own for own in copy.entries if own.partition == slot.partition), None):
+        return Remove(old.file)
+    return CopySlot(entry, slot) if slot.partition == UNFINISHED else InvalidateSlot(slot)
+
+
+def _file_step(wanted: Mapping[str, str], present: Mapping[str, str]) -> Step | None:
+    # FAT ignores the case of names.
+    digests = {path.lower(): digest for path, digest in present.items()}
+    for path in sorted(wanted, key=lambda path: (path.lower().startswith(_FIRMWARE_STARTS), path)):
+        if digests.get(path.lower()) != wanted[path]:
+            return CopyFile(path)
+    names = {path.lower() for path in wanted}
+    return next((EraseFile(path) for path in sorted(present) if path.lower() not in names), None)
+
+
+def _identity(entry: Entry) -> tuple[str, UUID, int]:
+    return entry.stem, entry.partition, entry.size

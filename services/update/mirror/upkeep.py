@@ -1,0 +1,167 @@
+"""Follow the changes of the primary, and the disks that fail or return, on a running machine."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from contextlib import ExitStack, suppress
+from pathlib import Path
+
+from services.lib import files, proc
+from services.lib.disk import mirror
+from services.lib.disk.live_gpt import PartitionTable
+from services.lib.release import architectures
+from services.lib.secureboot import boot_entry
+from services.lib.secureboot.firmware import Firmware
+from services.lib.systemd import systemctl
+from services.update.errors import UpdateError
+from services.update.machine.disk import DiskPaths
+from services.update.mirror import array, copying, disks, members, root
+from services.update.mirror.array import Array
+from services.update.mirror.copying import DISK_ERRORS, SourceError
+from services.update.mirror.disks import alert
+from services.update.mirror.members import Member
+
+_NOTED = mirror.DIRECTORY / "noted"
+"""Names the members for which `note_members` has run in this boot."""
+_NEW_ARRAY_BYTES = 1 << 30
+
+
+def tend(running: Array) -> None:
+    """Do all that is due. Raises StrakeError or OSError."""
+    for member in running.members:
+        if member.is_gone:
+            running.remove(member)
+    note_members(running)  # A loss is noted before anything that may fail or take long.
+    replace_lost_primary(running)
+    copy_boot_files(running)
+    _take_back(running)
+    note_members(running)
+    grow(running)
+    _spread_root(running)
+
+
+def copy_boot_files(running: Array) -> None:
+    """Copy the primary's boot files to the other members, and fail those that cannot take them."""
+    for member in running.members:
+        if member.is_working and member.disk != mirror.primary():
+            try:
+                follow_primary(member.disk)
+            except SourceError:
+                raise
+            except DISK_ERRORS as error:
+                alert(f"/dev/{member.disk} cannot take the boot files: {error}")
+                running.fail(member.disk)
+
+
+def follow_primary(name: str) -> None:
+    """Make the boot files of a disk a copy of the primary's."""
+    primary = mirror.primary() or ""
+    with ExitStack() as stack:
+        try:
+            source = stack.enter_context(disks.mounted(primary))
+        except DISK_ERRORS as error:
+            raise SourceError(f"cannot mount the ESP of /dev/{primary}: {error}") from error
+        copy = stack.enter_context(disks.mounted(name))
+        copying.follow(source, copy, disks.running_root().partition)
+
+
+def replace_lost_primary(running: Array) -> None:
+    """Move /boot and the updates to another disk, if the primary has failed."""
+    primary = mirror.primary() or ""
+    has_failed = any(member.disk == primary and not member.is_working for member in running.members)
+    if not has_failed and primary in disks.candidates():
+        return
+    successor = next((member.disk for member in running.members if member.is_in_sync), None)
+    if successor is None:
+        raise UpdateError("every disk of the mirror has failed")
+    alert(f"/dev/{primary} has failed: /boot and updates now use /dev/{successor}")
+    mirror.set_primary(successor)
+    proc.run(["udevadm", "trigger", "--settle", "--subsystem-match=block"], check=False)
+    # A dead file system may not let go, and the automounts take the new disk at the next access.
+    if systemctl.run("stop", "boot.mount", "oem.mount", check=False).returncode:
+        systemctl.run("restart", "boot.automount", "oem.automount", check=False)
+
+
+def _take_back(running: Array) -> None:
+    """Let stale disks rejoin, as far as there are places. One that has failed stays out."""
+    states = running.members
+    vacancies = running.width - sum(member.is_working for member in states)
+    if vacancies <= 0:
+        return
+    in_array = _superblocks([member.disk for member in states if member.is_working])
+    listed = {member.disk for member in states}
+    outside = _superblocks([name for name in disks.candidates() if name not in listed])
+    for member in sorted(outside, key=lambda member: -member.events):
+        is_own = any(member.array == other.array for other in in_array)
+        if not (vacancies and is_own and members.may_rejoin(member, in_array)):
+            continue
+        try:
+            if member.disk != mirror.primary():
+                follow_primary(member.disk)
+            running.add(member.disk)
+        except SourceError:
+            raise
+        except DISK_ERRORS as error:
+            alert(f"/dev/{member.disk} cannot rejoin the mirror: {error}")
+        else:
+            print(f"/dev/{member.disk} has rejoined the mirror, and is being rebuilt")
+            in_array.append(member)
+            vacancies -= 1
+
+
+def note_members(running: Array) -> None:
+    """Tell the firmware and `strakectl health` about the members, when those have changed."""
+    states = [member for member in running.members if member.is_working]
+    noted = " ".join(f"{member.disk}:{member.role}:{member.is_in_sync}" for member in states)
+    if _NOTED.exists() and _NOTED.read_text() == noted:
+        return
+    firmware = Firmware()
+    if current := _superblocks([member.disk for member in states if member.is_in_sync]):
+        known = array.read_survivor(firmware)
+        survivor = members.survivor_after(current, known, is_degraded=running.is_degraded)
+        array.write_survivor(firmware, survivor)
+    for member in states:
+        _offer_to_firmware(firmware, member.disk)
+    names = mirror.disk_names()
+    names |= {m.role: disks.describe(m.disk) for m in states if m.role is not None}
+    with suppress(OSError):  # STATE may be full.
+        files.write(mirror.DISK_NAMES, json.dumps({"format": 1, "disks": names}).encode())
+    _NOTED.write_text(noted)
+
+
+def _offer_to_firmware(firmware: Firmware, name: str) -> None:
+    """Some firmware boots only the disks that it has an entry for."""
+    if not Path("/sys/firmware/efi").exists():
+        return
+    try:
+        part = PartitionTable(disks.named(name).device).partitions[disks.ESP]
+        esp = boot_entry.Esp(uuid=part.uuid, start=part.first, size=part.last - part.first + 1)
+        program = architectures.running().boot_file
+        boot_entry.add(firmware, esp, boot_entry.load_option("System mirror", esp, program))
+    except DISK_ERRORS as error:
+        print(f"<4>the firmware has no boot entry for /dev/{name}: {error}")
+
+
+def grow(running: Array) -> None:
+    """Let STATE fill the disks. An array starts small, so that it is quick to encrypt."""
+    # An absent disk may be the smallest, and should still fit when it returns.
+    may_grow = not running.is_degraded or running.size <= _NEW_ARRAY_BYTES
+    if running.width > 1 and may_grow and running.is_idle and running.can_grow:
+        running.grow()
+    proc.run(["/usr/lib/systemd/systemd-growfs", "/state"])
+
+
+def _spread_root(running: Array) -> None:
+    slot = disks.running_root()
+    copies: list[Path] = []
+    for member in running.members:
+        if member.is_working:
+            disk = disks.named(member.disk)
+            paths = DiskPaths(disk.device, disk.partition, Path())
+            copies += filter(None, [copying.slot_device(paths, slot.partition)])
+    root.read_from(copies, slot.end)
+
+
+def _superblocks(names: Sequence[str]) -> list[Member]:
+    return [member for name in names if (member := array.examine(name))]
