@@ -4,6 +4,8 @@ The parts, from top to bottom:
 
     device, device_sources
                       a vendor's shipped device takes three more releases; their files
+    mirror, mirror_server
+                      the life of a mirrored system disk; the server that has it
     power_cuts        cuts the power during updates, and checks that an intact release boots and the
                       update completes
     history           returns to kept releases, after the updates of `registry_updates`

@@ -63,6 +63,7 @@ def _usual_check(name: str) -> table.Check:
         try_machine.encryption,
         try_machine.secure_boot_life,
         try_machine.metal,
+        try_machine.mirror,
         try_machine.arm64,
         try_builds.appliance,
         try_builds.device,

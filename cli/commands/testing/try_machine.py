@@ -18,6 +18,7 @@ from tests.storage import encryption as encrypted_state
 from tests.storage import metal as metal_flavor
 from tests.storage.encryption import PARTS
 from tests.storage.metal import Medium
+from tests.updates import mirror as mirrored_disk
 from tools.workspace import repo_root
 
 _BUILT = CallerPath(file_okay=False, exists=True)
@@ -174,3 +175,38 @@ def metal(firmware: str, medium: str, secure_boot: bool) -> None:
         raise click.UsageError("--secure-boot needs UEFI firmware")
     with scenario() as context:
         metal_flavor.run(context, Medium(medium), bios=firmware == "bios", secure_boot=secure_boot)
+
+
+@click.command()
+@click.argument("parts", nargs=-1, type=click.Choice(list(mirrored_disk.PARTS)))
+@click.option("--seed", default=1, show_default=True, help="Random seed for the power cuts.")
+@click.option(
+    "--power-cuts",
+    default=4,
+    show_default=True,
+    type=click.IntRange(1),
+    help="Number of power cuts.",
+)
+@click.option(
+    "--keep",
+    type=CallerPath(file_okay=False),
+    help="Keep the disks and console logs in this directory, and continue with those it has.",
+)
+def mirror(parts: tuple[str, ...], seed: int, power_cuts: int, keep: Path | None) -> None:
+    """Test a server with a mirrored, encrypted system disk. By default, all parts run.
+
+    \b
+    used         leave an array and a volume group on two disks
+    install      install on them with an unattended ISO, under Secure Boot
+    degraded     pull the first disk, boot and update
+    stale        put it back, alone and then with the second
+    replace      replace it with an empty disk, and rebuild
+    rollback     pull the second disk, roll back, and put it back
+    power-cuts   cut the power while updates reach the other disk
+    config       mirror another machine by its config, and fail a disk while it runs
+
+    All parts but the last share their disks. The exit status is 1 if a confirmed row is lost, or
+    any other check fails.
+    """
+    with scenario() as context:
+        mirrored_disk.run(context, parts or mirrored_disk.PARTS, seed, power_cuts, keep)
