@@ -80,6 +80,8 @@ SHIPPED_WHEELS = (("default.lock", IMAGE_WHEELS), ("mypyc.lock", ("mypy",)))
 PACKAGE_INPUTS = ("os/packages:packages.toml", "os/packages:notices.json")
 """The inputs of a step that unpacks packages: the files to omit, and linked code's notices."""
 
+BASE_OUTPUTS = ("base.tar", "base.json", "stale-rules.txt")
+
 IMAGE_OUTPUTS = (
     "bzImage",
     "disk.raw.zst",

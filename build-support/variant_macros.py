@@ -139,7 +139,7 @@ def metal_steps(
         "base",
         "tools.image.metal_base_step",
         ["os/packages:packages.toml", f"{packages_dir}:notices.json", "os/metal:modules.toml"],
-        ["base.tar", "base.json"],
+        list(BASE_OUTPUTS),
         debs=unpacked_sets(debs),
         **({"drivers": list(drivers)} if drivers else {}),
     )

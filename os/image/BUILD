@@ -22,7 +22,7 @@ strake_step(
     tools="os/packages:mkimage",
     debs=["os/packages:image"],
     dependencies=PACKAGE_INPUTS,
-    outputs=["base.tar", "base.json"],
+    outputs=list(BASE_OUTPUTS),
 )
 
 # GRUB, for machines with a BIOS. All brands and flavors share it.

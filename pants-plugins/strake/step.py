@@ -292,7 +292,7 @@ async def run_step(request: StepRequest, remote: RemoteSteps) -> StepOutputs:
     if excluded := [f"!{path}" for path in step.exclude.value]:
         merged = await Get(Digest, DigestSubset(merged, PathGlobs(["**", *excluded])))
     input_tree = await Get(Digest, AddPrefix(merged, layout.INPUTS))
-    declared = step.outputs.value or ()
+    declared = [name.replace("{python}", python) for name in step.outputs.value or ()]
     argv: tuple[str, ...] = layout.ARGV
     env = {"PYTHONPATH": layout.SOURCES, "PATH": "/usr/bin:/bin:/usr/sbin:/sbin"}
     # Normally the driver runs locally. With `on_host`, the step's program runs in its place. With a

@@ -139,7 +139,10 @@ class StepOutputsField(StringSequenceField):
     alias = "outputs"
     required = True
     value: tuple[str, ...]
-    help = "Files that the program must write to /out."
+    help = (
+        "Files that the program must write to /out. With `site_packages`, `{python}` in a name "
+        "stands for the version of the Python in `tools`."
+    )
 
 
 class StepKeySourcesField(StringSequenceField):

@@ -100,8 +100,6 @@ def _drivers(tree: Mapping[str, Node], release: str, step: guest.Step) -> Iterat
         available,
         lambda path: modules.read_needs(content(tree, prefix + path)),
     )
-    built_in = content(tree, f"{MODULES}/{release}/modules.builtin").decode().split()
-    modules.require_platform_drivers(rules, [*built_in, *kept], available)
     for path in (prefix + module for module in kept):
         (root / path).parent.mkdir(parents=True, exist_ok=True)
         (root / path).write_bytes(content(tree, path))

@@ -45,7 +45,16 @@ from tools.image import flavor, module_bundle
 from tools.image.disk import derive, layout
 from tools.image.disk_step import write_partition, write_table
 from tools.image.errors import ImageError, TreeError
-from tools.image.rootfs import apply, config, installed, licences, ordering, overlays, tree_checks
+from tools.image.rootfs import (
+    apply,
+    config,
+    installed,
+    licences,
+    ordering,
+    overlays,
+    stale_rules,
+    tree_checks,
+)
 from tools.image.slot_step import make_erofs
 from tools.image.tree import debs, merge, tarball
 from tools.image.tree.nodes import Kind, Node, directory, file
@@ -114,8 +123,7 @@ def compose(
         apply.overlay(tree, overlay)
         if (links := source / "tree.toml").exists():
             changes = config.parse(textfile.read(links), f"{name}/tree.toml")
-            merge.drop(tree, changes.remove)
-            apply.apply_tree_config(tree, changes)
+            stale_rules.require_none(apply.apply_tree_config(tree, changes))
     if customize is not None:
         customize(tree, step)
     brand = load_brand(step.inputs["brand"])

@@ -44,7 +44,6 @@ import json
 import re
 from collections.abc import Mapping
 from dataclasses import replace
-from pathlib import Path
 
 from services.lib.release.notices import COMMON, Notice
 from services.lib.text import textfile
@@ -71,12 +70,13 @@ from tools.image.rootfs import (
     overlay_rules,
     overlays,
     removals,
+    stale_rules,
     state_files,
     sysusers,
     tree_checks,
     units,
 )
-from tools.image.tree import merge, stack
+from tools.image.tree import stack
 from tools.image.tree.nodes import Blob, Kind, Node, content, directory, file, from_directory
 from tools.sandbox import guest
 from tools.selinux import labels
@@ -93,21 +93,31 @@ under the Apache License, Version 2.0. Its text is in /{COMMON}/Apache-2.0.
 
 def build(step: guest.Step) -> None:
     """Build the layer, tree.json and elf.json."""
-    step = flavor.with_plain_inputs(step)
+    with stale_rules.collected() as stale:
+        _build(flavor.with_plain_inputs(step), stale)
+
+
+def _build(step: guest.Step, stale: list[str]) -> None:
+    stale += stale_rules.read(step.inputs["base"])
     base = stack.load_base(step.inputs["base"])
-    rules = config.parse(textfile.read(step.inputs["tree.toml"]), "tree.toml")
+    rules = config.parse(textfile.read(step.inputs["tree.toml"]), apply.ORIGIN)
     policy = parse_policy(textfile.read(step.inputs["setuid.toml"]), "setuid.toml")
     tree = base.tree()
     guest.progress(f"apply the overlay to {len(tree)} paths from packages")
     # The base, and then the flavor. Later files replace earlier ones.
-    merge.drop(tree, rules.remove)
-    apply.apply_tree_config(tree, rules)
+    stale += apply.apply_tree_config(tree, rules)
     packaged = {*base.members, *tree}  # The paths so far, so that `excerpt` sees what is replaced.
     brand = load_brand(step.inputs["brand"])
     overlay = from_directory(step.inputs["overlay"], "overlay")
     apply.overlay(tree, (_rebranded(node, brand) for node in overlay))
     if "changes" in step.inputs:
-        rules = _add_flavor(tree, base.tree(), step.inputs["changes"], rules, brand)
+        changes = step.inputs["changes"]
+        own = config.parse(textfile.read(changes / "tree.toml"), "os/metal/tree.toml")
+        stale += apply.apply_tree_config(tree, own, base.tree())
+        overlay = from_directory(changes / "overlay", "overlay")
+        apply.overlay(tree, (_rebranded(node, brand) for node in overlay))
+        modes, dangling = {**rules.modes, **own.modes}, (*rules.dangling, *own.dangling)
+        rules = replace(rules, modes=modes, dangling=dangling)
     # The brand and the services.
     removals.remove(tree, removed_packages(brand), brand.removed.parts)
     packages = _add_packages(tree, step, brand)
@@ -136,10 +146,10 @@ def build(step: guest.Step) -> None:
         installed.require_allowed(packages, ids)
         known = sysusers.defined(_sysusers_files(tree), rules.ids)
         apply.overlay(tree, [installed.accounts(packages.report, ids, known)])
-    if brand.id != DEFAULT_BRAND:
-        # The brand may have removed a file for which tree.toml sets a mode. That is no error.
-        modes = {path: mode for path, mode in rules.modes.items() if path in tree}
-        rules = replace(rules, modes=modes)
+    if brand.id == DEFAULT_BRAND:  # Another brand may have removed the file.
+        absent = (path for path in rules.modes if path not in tree)
+        stale += (f"tree.toml: [[mode]] /{path} matches no file" for path in absent)
+    rules = replace(rules, modes={path: mode for path, mode in rules.modes.items() if path in tree})
     _add_accounts(tree, rules, step.epoch)
     apply.overlay(tree, list(certificates.nodes(tree)))
     cache = linker_cache.nodes(tree | state, step.build / "libraries", flavor.architecture(step))
@@ -187,28 +197,6 @@ def _rebranded(node: Node, brand: Brand) -> Node:
     if node.blob is None:
         return node
     return replace(node, blob=Blob.of(rebrand(node.blob.read(), brand)))
-
-
-def _add_flavor(
-    tree: dict[str, Node],
-    packaged: Mapping[str, Node],
-    source: Path,
-    rules: config.TreeConfig,
-    brand: Brand,
-) -> config.TreeConfig:
-    """Apply a flavor's tree.toml and overlay.
-
-    Return `rules` plus the flavor's `[[mode]]` and `[[dangling]]` entries, which later stages use.
-    """
-    own = config.parse(textfile.read(source / "tree.toml"), "the flavor's tree.toml")
-    apply.restore(tree, packaged, own.restore)
-    merge.drop(tree, own.remove)
-    apply.apply_tree_config(tree, own)
-    overlay = from_directory(source / "overlay", "overlay")
-    apply.overlay(tree, (_rebranded(node, brand) for node in overlay))
-    return replace(
-        rules, modes={**rules.modes, **own.modes}, dangling=(*rules.dangling, *own.dangling)
-    )
 
 
 def _add_packages(

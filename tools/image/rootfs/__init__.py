@@ -15,5 +15,6 @@ The parts, from top to bottom:
     sysusers, presets, units              systemd-sysusers and `systemctl preset-all`
     bytecode, certificates, linker_cache  generated files
     modules                               the selection of kernel modules and firmware
+    stale_rules                           the report of all rules that match nothing
     licences                              the copyright notices of the tree's contents
 """

@@ -59,10 +59,21 @@ def test_change_replaces_text() -> None:
     assert content(tree, "usr/lib/x.service") == b"[Unit]\nBefore=b\n"
 
 
-def test_change_fails_if_text_is_missing() -> None:
-    tree = tree_of(file("usr/lib/x.service", b"[Unit]\nBefore=b\n", "p"))
-    with pytest.raises(ImageError, match=r"'Before=a b' in /usr/lib/x\.service.* exactly once"):
-        apply.apply_tree_config(tree, parse(CHANGE, "t"))
+def test_every_rule_that_matches_nothing_is_named() -> None:
+    tree = tree_of(file("usr/lib/x.service", b"[Unit]\nBefore=b\n", "p"), file("etc/a", b"", "p"))
+    text = f"""
+    remove = [{{pattern = "/etc/a", reason = "r"}}, {{pattern = "/etc/b*", reason = "r"}}]
+    restore = [{{pattern = "/etc/c", reason = "r"}}]
+    copy = [{{path = "/etc/d", from = "/usr/d", reason = "r"}}]
+    {CHANGE}{CHANGE.replace("x.service", "y.service")}"""
+    assert apply.apply_tree_config(tree, parse(text, "t")) == [
+        "t: [[restore]] /etc/c matches no file of a package",
+        "t: [[remove]] /etc/b* matches no file",
+        "t: [[copy]] /etc/d: there is no /usr/d",
+        "t: [[change]] /usr/lib/x.service does not have 'Before=a b' exactly once",
+        "t: [[change]] /usr/lib/y.service does not have 'Before=a b' exactly once",
+    ]
+    assert "etc/a" not in tree
 
 
 def test_the_overlay_wins() -> None:

@@ -48,7 +48,7 @@ class Ownership:
 
 @dataclass(frozen=True, slots=True)
 class TreeConfig:
-    """The content of `tree.toml`. Paths are relative to the root, as in `nodes`."""
+    """The content of the `tree.toml` called `name`. Paths have no leading slash, as in `nodes`."""
 
     alternatives: Mapping[str, str]
     copies: Mapping[str, str]
@@ -59,6 +59,7 @@ class TreeConfig:
     remove: tuple[str, ...]
     ids: Mapping[str, int]
     restore: tuple[str, ...] = ()
+    name: str = "tree.toml"
 
 
 def parse(text: str, name: str) -> TreeConfig:
@@ -83,6 +84,7 @@ def parse(text: str, name: str) -> TreeConfig:
             remove=_patterns(top, "remove"),
             ids=top.table("ids", required=False).integer_mapping(1, 65533),
             restore=_patterns(top, "restore"),
+            name=name,
         )
 
 

@@ -1,8 +1,5 @@
 from __future__ import annotations
 
-import pytest
-
-from tools.image.errors import DataError
 from tools.image.rootfs import modules
 from tools.image.rootfs.modules import Needs
 from tools.image.tree.nodes import add_node, file, symlink
@@ -20,20 +17,21 @@ def test_dependencies_are_kept_even_if_they_are_not_wanted() -> None:
     assert kept.keys() == NEEDS.keys() - {"sound/snd.ko"}
 
 
-def test_a_pattern_that_a_new_kernel_outdates_is_an_error() -> None:
+def test_every_pattern_that_a_new_kernel_outdates_is_named() -> None:
     assert modules.matching(NEEDS, ["md/*"]) == {"md/dm-verity.ko", "md/dm-mod.ko"}
-    with pytest.raises(DataError, match="no module matches scsi/"):
-        modules.matching(NEEDS, ["md/*", "scsi/*"])
+    assert modules.unmatched(["scsi/*", "md/*", "isdn/*"], NEEDS) == [
+        "os/metal/modules.toml: scsi/* matches no module",
+        "os/metal/modules.toml: isdn/* matches no module",
+    ]
 
 
 def test_a_platform_needs_its_disk_driver_before_the_root_is_mounted():
     text = '[[platform]]\nname = "EC2"\ndisk = ["xen_blkfront"]\nnetwork = ["ena"]\n'
     rules, disk, network = modules.parse_rules(text, "t"), "block/xen-blkfront.ko", "net/ena.ko"
-    modules.require_platform_drivers(rules, [disk], [network])
-    with pytest.raises(DataError, match="initrd lacks the module xen_blkfront, which EC2 needs"):
-        modules.require_platform_drivers(rules, [], [disk, network])
-    with pytest.raises(DataError, match="image lacks the module ena"):
-        modules.require_platform_drivers(rules, [disk], [])
+    assert modules.lacking_platform_drivers(rules, [disk], [network]) == []
+    no_disk, no_network = modules.lacking_platform_drivers(rules, [], [disk])
+    assert "initrd lacks the module xen_blkfront, which EC2 needs" in no_disk
+    assert "image lacks the module ena" in no_network
 
 
 def test_firmware_is_found_through_links_and_patterns() -> None:
