@@ -4,6 +4,7 @@
 
 The parts, from top to bottom:
 
+    changeover                   makes another release of Debian the one that is built
     source_lock                  writes the lock of the source packages (sources.lock), and the
                                  notices of statically linked code (notices.json)
     commands                     the entry points for the command line
@@ -27,6 +28,7 @@ The parts, from top to bottom:
                                  never run
     store                        the content-addressed store
     package_list, lock           the package list (packages.toml) and its lock file (packages.lock)
+    codenames                    data files that serve several releases of Debian
     origins                      the source packages that a binary package was built from
     deb, deb822, zstd            readers for .deb files, their control files and their compression
     errors                       the exception classes

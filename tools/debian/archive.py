@@ -12,7 +12,7 @@ import lzma
 import zlib
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from datetime import datetime
+from datetime import date, datetime
 from itertools import product
 from pathlib import Path
 
@@ -57,8 +57,11 @@ def fetch_suite(
     gpgv: Sequence[str] = ("gpgv",),
     note: Callable[[str], None] = lambda _: None,
     allow_expired: bool = False,
+    snapshot: date | None = None,
 ) -> SuiteIndex:
     """Fetch and verify a suite's indices for its components and one architecture.
+
+    With `snapshot`, they must have been valid on that day instead of `now`.
 
     Raises:
         SignatureError: InRelease is not signed by a pinned key or has expired, or an index does not
@@ -71,7 +74,7 @@ def fetch_suite(
     signed = transport.read(release_url(suite, mirror), _INRELEASE_LIMIT)
     text = signature.verify(signed, keys, f"{suite.name}/InRelease", gpgv)
     verified = release.parse(text)
-    release.check(verified, suite.name, now, allow_expired)
+    release.check(verified, suite.name, now, allow_expired, snapshot)
     parts = []
     # Some archives list their architecture-independent packages only in an index of their own.
     architectures = (architecture, "all") if verified.splits_arch_all else (architecture,)

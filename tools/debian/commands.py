@@ -140,12 +140,11 @@ def lock(
         now=now,
         architecture=architecture,
     )
-    before: Lock | None
-    if keep_versions and path.exists():
-        before = locks.load(path)
+    before = locks.load(path) if keep_versions and path.exists() else _load_if_valid(path)
+    # The versions of another release of Debian cannot be kept.
+    if keep_versions and before and before.is_of(wanted.suites[0].name):
         after = _resolve_keeping(wanted, catalogue, before).with_set_dates(before)
     else:
-        before = _load_if_valid(path)
         after = resolve_lock(wanted, catalogue, held(catalogue)).with_set_dates(before)
     _write(path, locks.dump(after))
     empty = Lock(0, (), (), {})
@@ -158,7 +157,8 @@ def is_locked(package_list: Path, architecture: str = NATIVE) -> bool:
     if not path.exists():
         return False
     locked = locks.load(path)
-    if package_lists.load(package_list, architecture).stale(locked.wanted):
+    wanted = package_lists.load(package_list, architecture)
+    if wanted.stale(locked.wanted) or not locked.is_of(wanted.suites[0].name):
         return False
     fingerprint = sources.load(path.with_name(sources.FILE)).packages
     # The source lock records a hash of the binary packages that it was written for. That is empty
@@ -223,6 +223,7 @@ def open_catalogue(
                 gpgv=programs["gpgv"],
                 note=note,
                 allow_expired=allow_expired,
+                snapshot=wanted.snapshot,
             )
             for suite in wanted.suites
         )

@@ -120,6 +120,10 @@ class Lock:
         """Names of all sets, sorted."""
         return tuple(sorted({name for package in self.packages for name in package.sets}))
 
+    def is_of(self, suite_name: str) -> bool:
+        """Return False if the lock was resolved without a suite, such as that of another Debian."""
+        return not self.suites or any(suite.name == suite_name for suite in self.suites)
+
     def subset(self, set_name: str) -> tuple[LockedPackage, ...]:
         """Return the packages of one set, sorted by name.
 

@@ -1,5 +1,9 @@
 """The package list, `packages.toml`: the packages of each set, and files to omit from the image.
 
+    debian                      the release of Debian whose table `[only.CODENAME]` applies; see
+                                `codenames`
+    snapshot                    a date: lock the archive as it was on that day, although its
+                                indices have expired since
     [[suite]]                   name, archive ("debian" or "debian-security"), and components
                                 (by default only "main")
     [groups.NAME.packages]      packages that several sets share: name = "reason"
@@ -18,6 +22,7 @@ A reason may be empty if it is obvious. A base set cannot itself extend another 
 
 from __future__ import annotations
 
+import datetime
 import hashlib
 import json
 import re
@@ -25,8 +30,9 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from services.lib.text import textfile, toml
+from services.lib.text import textfile
 from services.lib.text.toml import StringFormat, Table
+from tools.debian import codenames
 from tools.debian.errors import LockError
 from tools.debian.lock import ARCHITECTURES, ARCHIVES, NATIVE
 
@@ -81,6 +87,7 @@ class PackageList:
     sets: tuple[PackageSet, ...]
     drop: tuple[Drop, ...]
     architectures: tuple[str, ...] = (NATIVE,)
+    snapshot: datetime.date | None = None
 
     def stale(self, locked: Mapping[str, str]) -> tuple[str, ...]:
         """Return the sets that were added, changed or removed since the `locked` digests."""
@@ -100,8 +107,8 @@ def load(path: Path, architecture: str = NATIVE) -> PackageList:
     Raises:
         LockError: the file is unreadable or invalid.
     """
-    with toml.parse(textfile.read(path, LockError), str(path), LockError) as top:
-        top.ignore("conflict")
+    with codenames.parse(textfile.read(path, LockError), str(path), LockError) as top:
+        top.ignore("conflict", "snapshot")
         groups = {
             name: _Names.read(table)
             for name, table in top.table("groups", required=False).tables().items()
@@ -124,6 +131,7 @@ def load(path: Path, architecture: str = NATIVE) -> PackageList:
             architectures=tuple(
                 name for name in ARCHITECTURES if any(name in each for each in variants)
             ),
+            snapshot=top.date("snapshot") if "snapshot" in top else None,
         )
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, date, datetime, timedelta
 from email.utils import parsedate_to_datetime
 from types import MappingProxyType
 
@@ -54,7 +54,7 @@ def parse(text: str) -> SuiteRelease:
     fields = deb822.parse(text)
     try:
         codename, suite = fields["codename"], fields.get("suite", "")
-        date, sums = _date(fields["date"]), fields["sha256"]
+        made, sums = _date(fields["date"]), fields["sha256"]
         until = _date(fields["valid-until"]) if "valid-until" in fields else None
     except KeyError as error:
         raise SignatureError(f"the release file has no field {error.args[0]}") from error
@@ -65,7 +65,7 @@ def parse(text: str) -> SuiteRelease:
     return SuiteRelease(
         suite=suite,
         codename=codename,
-        date=date,
+        date=made,
         valid_until=until,
         files=MappingProxyType(_files(sums)),
         by_hash=fields.get("acquire-by-hash") == "yes",
@@ -74,12 +74,16 @@ def parse(text: str) -> SuiteRelease:
 
 
 def check(
-    release: SuiteRelease, suite_name: str, now: datetime, allow_expired: bool = False
+    release: SuiteRelease,
+    suite_name: str,
+    now: datetime,
+    allow_expired: bool = False,
+    snapshot: date | None = None,
 ) -> None:
     """Check that a Release file belongs to the suite `suite_name` and is valid at `now`.
 
     The signature alone does not stop a mirror from serving another suite's file or replaying an old
-    file.
+    file. With `snapshot`, the file must have been valid on that day instead.
 
     Raises:
         SignatureError: the file is for another suite, is dated in the future, or has expired.
@@ -89,6 +93,9 @@ def check(
             f"{suite_name}: the mirror returned the release file of {release.codename}",
             "use another mirror: set STRAKE_DEBIAN_MIRROR",
         )
+    if snapshot:
+        _check_snapshot(release, suite_name, snapshot)
+        return
     if release.date > now + CLOCK_SKEW:
         raise SignatureError(
             f"{suite_name}: release file is dated {release.date:%Y-%m-%d %H:%M} UTC, in the future",
@@ -98,6 +105,17 @@ def check(
         raise SignatureError(
             f"{suite_name}: release file expired on {release.valid_until:%Y-%m-%d %H:%M} UTC",
             "use a mirror that is up to date: set STRAKE_DEBIAN_MIRROR",
+        )
+
+
+def _check_snapshot(release: SuiteRelease, suite_name: str, day: date) -> None:
+    has_expired = release.valid_until is not None and release.valid_until.date() < day
+    if release.date.date() > day or has_expired:
+        raise SignatureError(
+            f"{suite_name}: the package list wants the archive of {day}, but the mirror has that"
+            f" of {release.date:%Y-%m-%d}",
+            "set STRAKE_DEBIAN_MIRROR to a copy of that day, or remove `snapshot` from the package"
+            " list and lock everything again",
         )
 
 

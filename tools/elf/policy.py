@@ -26,8 +26,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from services.lib.text import toml
 from services.lib.text.toml import StringFormat, Table
+from tools.debian import codenames
 from tools.elf.errors import PolicyError
 
 _PATH = StringFormat(r"/.+", "an absolute path")
@@ -49,13 +49,13 @@ class Policy:
     textrel: frozenset[str] = frozenset()
 
 
-def parse_policy(text: str, name: str) -> Policy:
-    """Parse a policy file. `name` identifies the file in error messages.
+def parse_policy(text: str, name: str, debian: str = "") -> Policy:
+    """Parse a policy file for the codename `debian`. `name` identifies the file in errors.
 
     Raises:
         PolicyError: the TOML is invalid, a key is unknown or missing, or a path is listed twice.
     """
-    with toml.parse(text, name, PolicyError) as top:
+    with codenames.parse(text, name, PolicyError, debian) as top:
         return Policy(
             setid={path: int(row.string("mode", _MODE), 8) for path, row in _rows(top, "setid")},
             drop=frozenset(path for path, _ in _rows(top, "drop")),

@@ -92,7 +92,7 @@ def _drivers(tree: Mapping[str, Node], release: str, step: guest.Step) -> Iterat
     The modules are those that `modules.toml` selects for the initrd, with their dependencies. They
     are also written to a scratch directory, in which depmod makes the indices.
     """
-    rules = module_rules(step)
+    rules = module_rules(step, tree)
     prefix, root = f"{MODULES}/{release}/kernel/", step.build / "modules"
     available = [path.removeprefix(prefix) for path in tree if path.endswith(".ko")]
     kept = modules.with_dependencies(

@@ -32,6 +32,7 @@ from tools.brand.image_files import SLOT_SIZES
 from tools.image import flavor
 from tools.image.disk import derive, layout
 from tools.image.errors import ImageError
+from tools.image.rootfs.config import codename
 from tools.image.tree import stack, tarball
 from tools.image.tree.nodes import Kind, Node, content
 from tools.sandbox import guest
@@ -49,13 +50,14 @@ login prompt by 0.9 s under emulation.
 def build(step: guest.Step, *, salt: bytes = b"") -> None:
     """Build root.slot and slot.json. By default, the dm-verity salt comes from the layout."""
     step = flavor.with_plain_inputs(step)
-    disk_layout = layout.load(step.inputs["layout.toml"])
+    base = stack.load_base(step.inputs["base"])
+    disk_layout = layout.load(step.inputs["layout.toml"], codename(base.tree()))
     if flavor.of(step) == flavors.METAL:
         disk_layout = replace(disk_layout, slot_budget=disk_layout.metal_slot_budget)
     slot = step.out / "root.slot"
     guest.progress("compress the root file system")
     labelled = step.build / "root.tar"
-    tree = stack.load(stack.load_base(step.inputs["base"]), step.inputs["tree-layer"])
+    tree = stack.load(base, step.inputs["tree-layer"])
     sizes = {}
     # A brand with its own slot size has two sizes in this file: that of new disks, and that of its
     # oldest installed machines. Updates must fit those machines too.

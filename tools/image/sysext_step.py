@@ -106,7 +106,8 @@ def compose(
     versions = {package["name"]: package["version"] for package in step.packages}
     tree = merge.merge(debs.read_all(step.debs, versions, spool, step.jobs), {})
     base = step.inputs["base"]
-    present = tarball.load_index(base / "base.json", base / "base.tar").members
+    index = tarball.load_index(base / "base.json", base / "base.tar")
+    present = index.members
     image_notices = licences.in_tree({path: entry.node for path, entry in present.items()})
     notices = licences.of_packages(tree, step.debs, step.inputs.get(licences.LOCKED), image_notices)
     merge.drop(tree, [*rules.drop, "etc/*", "var/*"])
@@ -122,7 +123,8 @@ def compose(
         divert(tree, overlay, name)
         apply.overlay(tree, overlay)
         if (links := source / "tree.toml").exists():
-            changes = config.parse(textfile.read(links), f"{name}/tree.toml")
+            debian, architecture = config.codename(index.tree()), flavor.architecture(step)
+            changes = config.parse(textfile.read(links), f"{name}/tree.toml", debian, architecture)
             stale_rules.require_none(apply.apply_tree_config(tree, changes))
     if customize is not None:
         customize(tree, step)

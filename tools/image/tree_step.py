@@ -100,9 +100,12 @@ def build(step: guest.Step) -> None:
 def _build(step: guest.Step, stale: list[str]) -> None:
     stale += stale_rules.read(step.inputs["base"])
     base = stack.load_base(step.inputs["base"])
-    rules = config.parse(textfile.read(step.inputs["tree.toml"]), apply.ORIGIN)
-    policy = parse_policy(textfile.read(step.inputs["setuid.toml"]), "setuid.toml")
     tree = base.tree()
+    debian, architecture = config.codename(tree), flavor.architecture(step)
+    rules = config.parse(
+        textfile.read(step.inputs["tree.toml"]), apply.ORIGIN, debian, architecture
+    )
+    policy = parse_policy(textfile.read(step.inputs["setuid.toml"]), "setuid.toml", debian)
     guest.progress(f"apply the overlay to {len(tree)} paths from packages")
     # The base, and then the flavor. Later files replace earlier ones.
     stale += apply.apply_tree_config(tree, rules)
@@ -112,7 +115,9 @@ def _build(step: guest.Step, stale: list[str]) -> None:
     apply.overlay(tree, (_rebranded(node, brand) for node in overlay))
     if "changes" in step.inputs:
         changes = step.inputs["changes"]
-        own = config.parse(textfile.read(changes / "tree.toml"), "os/metal/tree.toml")
+        own = config.parse(
+            textfile.read(changes / "tree.toml"), "os/metal/tree.toml", debian, architecture
+        )
         stale += apply.apply_tree_config(tree, own, base.tree())
         overlay = from_directory(changes / "overlay", "overlay")
         apply.overlay(tree, (_rebranded(node, brand) for node in overlay))
@@ -152,7 +157,7 @@ def _build(step: guest.Step, stale: list[str]) -> None:
     rules = replace(rules, modes={path: mode for path, mode in rules.modes.items() if path in tree})
     _add_accounts(tree, rules, step.epoch)
     apply.overlay(tree, list(certificates.nodes(tree)))
-    cache = linker_cache.nodes(tree | state, step.build / "libraries", flavor.architecture(step))
+    cache = linker_cache.nodes(tree | state, step.build / "libraries", architecture)
     apply.overlay(tree, list(cache))
     if layer:
         layer.finish(tree)

@@ -233,7 +233,7 @@ def _configure_base(tree: dict[str, Node], spec: StepSpec) -> str:
     Return Debian's static accounts, such as www-data, as the text of a sysusers.d file.
     """
     source = spec.inputs["base-config"]
-    changes = config.parse(textfile.read(source / "tree.toml"), "tree.toml")
+    changes = config.parse(textfile.read(source / "tree.toml"), "tree.toml", config.codename(tree))
     for path, node in list(tree.items()):
         if node.kind is Kind.HARDLINK:
             tree[path] = replace(tree[node.target], path=path)

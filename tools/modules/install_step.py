@@ -32,6 +32,7 @@ from tools.image.boot import authenticode, signatures
 from tools.image.metal_base_step import index_files, kernel_release
 from tools.image.rootfs import licences
 from tools.image.rootfs import modules as debian
+from tools.image.rootfs.config import codename
 from tools.image.rootfs.modules import FIRMWARE, MODULES, Needs, name_of
 from tools.image.tree import debs, tarball
 from tools.image.tree.nodes import Blob, Node, content, file, from_directory, symlink
@@ -128,7 +129,7 @@ def _kernel(base: Mapping[str, Node], rules_file: Path) -> conflicts.Kernel:
     release = kernel_release(base)
     prefix = f"{MODULES}/{release}/kernel/"
     paths = [each.removeprefix(prefix) for each in base if each.endswith(".ko")]
-    rules = debian.parse_rules(textfile.read(rules_file), rules_file.name)
+    rules = debian.parse_rules(textfile.read(rules_file), rules_file.name, debian=codename(base))
     in_initrd = debian.with_dependencies(
         debian.matching(paths, rules.initrd),
         paths,

@@ -25,7 +25,7 @@ from release.branding.brand.hold_check import HoldCheck
 from release.branding.brand.packages import debian_architectures, load_brand_lock, lock_is_stale
 from release.contents.drivers import lock as module_lock
 from tools.brand import Brand, load_brand
-from tools.debian import commands, local_files, source_lock
+from tools.debian import changeover, commands, local_files, source_lock
 from tools.debian.lock import NATIVE
 from tools.debian.lock import load as load_lock
 from tools.debian.sync import sync as sync_packages
@@ -44,10 +44,22 @@ from tools.workspace import repo_root, store_dir
     is_flag=True,
     help="Only add and remove the packages of edited lists. All others keep their versions.",
 )
+@click.option(
+    "--debian",
+    "codename",
+    metavar="CODENAME",
+    help="Change the image over to this release of Debian, with the versions locked for it.",
+)
 @click.option("--python", is_flag=True, help="Lock the Python packages of 3rdparty/python instead.")
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 def lock(
-    names: tuple[str, ...], check: bool, keep_versions: bool, python: bool, as_json: bool
+    *,
+    names: tuple[str, ...],
+    check: bool,
+    keep_versions: bool,
+    codename: str | None,
+    python: bool,
+    as_json: bool,
 ) -> None:
     """Resolve the Debian package lists and write their lock files.
 
@@ -56,6 +68,7 @@ def lock(
     ./strake lock                   lock the newest versions for all lists, using apt's solver
     ./strake lock packages          only os/packages/packages.toml (the image and its build tools)
     ./strake lock trixie            only 3rdparty/debian/trixie.toml (programs for tests)
+    ./strake lock --debian forky    build on Debian testing; see docs/release/next-debian.md
     ./strake lock --check           exit 1 if the mirror dropped a package or a list was edited
 
     Beside packages.lock, it also writes sources.lock and notices.json, for the source packages.
@@ -69,19 +82,34 @@ def lock(
     """
     if keep_versions and (check or python):
         raise click.UsageError("--keep-versions excludes --check and --python")
+    if codename and (names or check or python):
+        raise click.UsageError("--debian excludes NAME, --check and --python")
     if assembled_product() and not check:
-        if names or python:
+        if names or python or codename:
             raise click.UsageError(
                 "these locks belong to the base; a product locks only its own packages"
             )
         brand = load_brand(brand_dir(os.environ["STRAKE_BRAND"]))
         lock_brand(brand, as_json=as_json, keep_versions=keep_versions)
+    elif codename:
+        _change_over(codename, as_json)
     elif python:
         _lock_python()
     elif check:
         _check(names, as_json)
     else:
         _lock(names, as_json, keep_versions)
+
+
+def _change_over(codename: str, as_json: bool) -> None:
+    path = commands.package_list_path(repo_root())
+    with changeover.changed_to(path, codename):
+        _lock((path.stem,), as_json, keep_versions=True)
+    click.echo(f"the image is now built from Debian {codename}", err=True)
+    for brand in _brands():
+        if brand.packages or module_lock.is_needed(brand):
+            command = f"./strake brand lock {brand.directory.name}"
+            suggest(f"hint: lock the packages of {brand.name} for it", command=command, err=True)
 
 
 def _lock(names: tuple[str, ...], as_json: bool, keep_versions: bool) -> None:

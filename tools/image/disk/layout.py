@@ -17,8 +17,9 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from uuid import UUID
 
-from services.lib.text import textfile, toml
+from services.lib.text import textfile
 from services.lib.text.toml import StringFormat, Table
+from tools.debian import codenames
 from tools.image.errors import DataError
 
 MIB = 1 << 20
@@ -56,19 +57,19 @@ class Layout:
         return replace(self, partitions=partitions)
 
 
-def load(path: Path) -> Layout:
-    """Read and validate a layout file. Raises DataError."""
-    return parse(textfile.read(path, DataError), path.name)
+def load(path: Path, debian: str = "") -> Layout:
+    """Read and validate a layout file, for the codename `debian`. Raises DataError."""
+    return parse(textfile.read(path, DataError), path.name, debian)
 
 
-def parse(text: str, name: str) -> Layout:
+def parse(text: str, name: str, debian: str = "") -> Layout:
     """Parse the content of a layout file. `name` identifies the file in error messages.
 
     Raises:
         DataError: the TOML is invalid, a key is missing or unknown, a label is used twice, or there
             is not exactly one ESP and one root partition.
     """
-    with toml.parse(text, name, DataError) as top:
+    with codenames.parse(text, name, DataError, debian) as top:
         seed, budget = top.string("seed"), top.integer("slot_budget_mb")
         layout = Layout(
             seed=seed,

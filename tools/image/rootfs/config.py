@@ -9,21 +9,29 @@ express. Every entry needs a reason, and all paths are absolute. The tables are:
     [[change]]        replace `from` with `to` in the file `path`; it must occur exactly once
     [[mode]]          override the `mode` and `owner` ("user:group") of `path`
     [[dangling]]      allow symlinks that match `pattern` to have no target at build time
-    [[remove]]        remove unused files and directories that match `pattern`
+    [[remove]]        remove unused files and directories that match `pattern`, on all
+                      architectures or on the one that `architecture` names
     [[restore]]       for a flavor: use the packages' files that match `pattern` after all
     [ids]             the UID or GID of each user and group that has none in sysusers.d
+    [only.CODENAME]   any of these, for one release of Debian; see `tools.debian.codenames`
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from services.lib.text import toml
+from services.lib.release import architectures
+from services.lib.release.architectures import Architecture
 from services.lib.text.toml import StringFormat, Table
+from tools.debian import codenames
 from tools.image.errors import DataError
+from tools.image.tree.nodes import Node, content
 
+_OS_RELEASE = "usr/lib/os-release"
 _PATH = StringFormat(r"/.*", "an absolute path")
+_ARCHITECTURE = StringFormat("|".join(architectures.NAMES), " or ".join(architectures.NAMES))
 _MODE = StringFormat(r"[0-7]{1,4}", "an octal mode, such as 0755")
 _OWNER = StringFormat(r"[^:]+:[^:]+", "user:group")
 
@@ -62,13 +70,22 @@ class TreeConfig:
     name: str = "tree.toml"
 
 
-def parse(text: str, name: str) -> TreeConfig:
-    """Parse `tree.toml`. `name` identifies the file in error messages.
+def codename(packaged: Mapping[str, Node]) -> str:
+    """Return the release of Debian that a tree's packages are from, or "" if they do not say."""
+    text = content(packaged, _OS_RELEASE).decode() if _OS_RELEASE in packaged else ""
+    found = re.search(r"(?m)^VERSION_CODENAME=(\w+)", text)
+    return found[1] if found else ""
+
+
+def parse(
+    text: str, name: str, debian: str = "", architecture: Architecture = architectures.DEFAULT
+) -> TreeConfig:
+    """Parse `tree.toml` for a `codename`. `name` identifies the file in error messages.
 
     Raises:
         DataError: the TOML is invalid, or a table or entry does not match the schema.
     """
-    with toml.parse(text, name, DataError) as top:
+    with codenames.parse(text, name, DataError, debian) as top:
         return TreeConfig(
             alternatives={
                 row["path"]: row["target"] for row in _rows(top, "alternative", "target")
@@ -81,7 +98,7 @@ def parse(text: str, name: str) -> TreeConfig:
             directories=tuple(row["path"] for row in _rows(top, "directory")),
             modes={_path(row): _ownership(row) for row in top.table_array("mode", "path")},
             dangling=_patterns(top, "dangling"),
-            remove=_patterns(top, "remove"),
+            remove=_removals(top, architecture),
             ids=top.table("ids", required=False).integer_mapping(1, 65533),
             restore=_patterns(top, "restore"),
             name=name,
@@ -106,8 +123,8 @@ def parse_package_rules(text: str, name: str) -> PackageRules:
     Raises:
         DataError: the TOML is invalid, or an entry does not match the schema.
     """
-    with toml.parse(text, name, DataError) as top:
-        top.ignore("suite", "groups", "sets")
+    with codenames.parse(text, name, DataError) as top:
+        top.ignore("suite", "snapshot", "groups", "sets")
         drops = [(row.strings("paths"), row.string("reason")) for row in top.table_array("drop")]
         return PackageRules(
             tuple(pattern for patterns, _ in drops for pattern in patterns),
@@ -126,6 +143,15 @@ def _rows(top: Table, key: str, *columns: str) -> list[dict[str, str]]:
 def _patterns(top: Table, key: str) -> tuple[str, ...]:
     rows = [row.fields("pattern", "reason") for row in top.table_array(key, "pattern")]
     return tuple(row["pattern"].lstrip("/") for row in rows)
+
+
+def _removals(top: Table, architecture: Architecture) -> tuple[str, ...]:
+    patterns = []
+    for row in top.table_array("remove", "pattern"):
+        pattern = row.fields("pattern", "reason")["pattern"].lstrip("/")
+        if row.string("architecture", _ARCHITECTURE, architecture.name) == architecture.name:
+            patterns.append(pattern)
+    return tuple(patterns)
 
 
 def _path(row: Table) -> str:
