@@ -58,7 +58,7 @@ def image_target(
     """
     variant = variants.of(architecture, flavor or main_flavor(brand))
     if brand == "strake":
-        return IMAGE if variant == variants.DEFAULT else f"os/image:{variant}"
+        return IMAGE if variant == variants.LEAN else f"os/image:{variant}"
     # Imported lazily: booting the default brand does not need the release code.
     from cli.options.release_options import brand_dir
     from release.branding.brand import find_inconsistencies
@@ -77,7 +77,7 @@ def image_target(
     if variant not in selected.variants:
         kind = "flavor" if variant.is_x86 else "architecture"
         change = f'add {kind}s = ["{variant}"] to [add] in'
-        if variant == variants.DEFAULT:
+        if variant == variants.LEAN:
             change = "remove metal_only from"
         raise BrandError(
             f"{selected.name} has no {kind} {variant}",
@@ -177,7 +177,7 @@ def _needs_kernel(target: str) -> bool:
     # `os/brands/acme:image` gives `acme`. Other targets give no brand's name, and for those
     # `main_flavor` returns the default flavor.
     brand = target.partition(":")[0].removeprefix("os/brands/")
-    return bool(_NEEDS_KERNEL.fullmatch(target)) and main_flavor(brand) == flavors.DEFAULT
+    return bool(_NEEDS_KERNEL.fullmatch(target)) and main_flavor(brand) == flavors.LEAN
 
 
 def artifacts(built: pants.BuildResult) -> tuple[Artifact, ...]:

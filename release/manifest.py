@@ -44,7 +44,7 @@ from release.errors import ManifestError
 from services.lib.files import sha256
 from services.lib.release import architectures, variants
 from services.lib.release.architectures import X86_64, Architecture
-from services.lib.release.flavors import DEFAULT
+from services.lib.release.flavors import LEAN
 from services.lib.release.variants import Variant
 from services.lib.release.version import BRANCHES, Version, VersionError, parse_version
 from services.lib.trust.file_names import MANIFEST, is_file_name
@@ -131,7 +131,7 @@ class Manifest:
         others = tuple(kind.removesuffix(suffix) for kind in kinds if kind.endswith(suffix))
         # With the default flavor, another flavor's artifacts have twins of the plain kind.
         has_twins = any(f"{other}-{kind}" in kinds for other in others for kind in kinds)
-        return (DEFAULT, *others) if has_twins or not others else others
+        return (LEAN, *others) if has_twins or not others else others
 
     @property
     def architectures(self) -> tuple[str, ...]:

@@ -23,7 +23,7 @@ brand_option = click.option(
 
 flavor_option = click.option(
     "--flavor",
-    default=flavors.DEFAULT,
+    default=flavors.LEAN,
     show_default=True,
     type=click.Choice(flavors.ALL),
     help="The flavor of the image. metal has the drivers and tools for physical servers.",
@@ -78,5 +78,5 @@ def main_flavor(brand: str) -> str:
     """
     directory = repo_root() / "os/brands" / brand
     if brand == DEFAULT_BRAND or not (directory / "brand.toml").is_file():
-        return flavors.DEFAULT
+        return flavors.LEAN
     return load_brand(directory).main_flavor

@@ -146,7 +146,7 @@ def artifact_set(root: Path, brand: Brand, version: Version) -> ArtifactSet:
         if row.kind not in omitted and row.file.partition(".")[0] not in brand.removed.parts
     ]
     specs += _format_artifacts(brand, version, addresses["formats"], chosen)
-    for variant in variants.listed((flavors.DEFAULT,), brand.architectures):
+    for variant in variants.listed((flavors.LEAN,), brand.architectures):
         specs += _own_artifacts(brand, version, addresses, variant)
     if brand.directory.name == DEFAULT_BRAND:
         for kind, pattern in packages.items():
@@ -180,7 +180,7 @@ def _format_artifacts(
     """Yield the files of the brand's first variant in each of these formats."""
     for chosen in formats:
         # The certificate serves all flavors. As a file of the default variant, it gets no suffix.
-        variant = variants.DEFAULT if chosen.name == _CERTIFICATE else brand.variants[0]
+        variant = variants.LEAN if chosen.name == _CERTIFICATE else brand.variants[0]
         names = TemplateValues({"id": brand.id, "version": variant.suffixed(str(version))})
         for output, pattern in chosen.files.items():
             name = names.render(pattern, str(FORMATS_FILE))
@@ -211,7 +211,7 @@ def _rows_of(brand: Brand, rows: Sequence[_Row]) -> Iterator[_Row]:
         if row.kind == Kind.MANUAL and not brand.manual:
             continue
         has_metal_twin = variants.METAL.kind(row.kind) in kinds
-        is_shared = row.variant == variants.DEFAULT and not (has_metal_twin or row.needs_own_kernel)
+        is_shared = row.variant == variants.LEAN and not (has_metal_twin or row.needs_own_kernel)
         if is_shared or row.variant in brand.variants:
             yield row
     for variant in (variant for variant in brand.variants if not variant.is_x86):
@@ -304,7 +304,7 @@ def _load(path: Path) -> tuple[dict[str, str], list[_Row], dict[str, str]]:
                 target=row.string("target", target),
                 variant=variants.of(
                     architectures.named(row.string("architecture", default="x86-64")),
-                    row.string("flavor", default=flavors.DEFAULT),
+                    row.string("flavor", default=flavors.LEAN),
                 ),
                 every_architecture="every_architecture" in row
                 and row.boolean("every_architecture"),

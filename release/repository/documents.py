@@ -21,7 +21,7 @@ from tuf.api.metadata import DelegatedRole, Delegations, TargetFile, Targets
 
 from release.rules.fields import HISTORY, channel_fields
 from release.rules.model import ChannelState
-from services.lib.release.flavors import DEFAULT
+from services.lib.release.flavors import LEAN
 from services.lib.release.version import Version, parse_version
 from services.lib.trust.layout import (
     MAX_RECENT_RELEASES,
@@ -65,7 +65,7 @@ def delta_target(
     old: Version,
     root_hash: str,
     content: tuple[str, int],
-    flavor: str = DEFAULT,
+    flavor: str = LEAN,
 ) -> TargetFile:
     """Return the TUF target entry for a delta. `content` is the delta's SHA-256 and size."""
     file = file_target(channel, version, Blob(delta_name(old, flavor), *content))

@@ -30,7 +30,7 @@ from release.repository.repository import Repository
 from release.repository.state import State
 from release.repository.store import Store
 from release.repository.transaction import Copy, Transaction
-from services.lib.release.flavors import DEFAULT
+from services.lib.release.flavors import LEAN
 from services.lib.release.version import Version
 from services.lib.trust.file_names import MANIFEST, is_file_name
 from services.lib.trust.layout import (
@@ -109,7 +109,7 @@ def offer_of(manifest: Manifest, now: datetime.datetime) -> Offer:
         )
         for variant in manifest.variants
     ]
-    others = [files for files in all_files if files.flavor != DEFAULT]
+    others = [files for files in all_files if files.flavor != LEAN]
     return Offer(
         version=manifest.version,
         manifest=Blob(MANIFEST, manifest.digest, len(manifest.encode())),

@@ -42,7 +42,7 @@ from release.rules.checks import NO_WAIVER, Waiver
 from release.rules.decide import ApprovedChange
 from release.rules.record import QUALIFICATION, Record
 from release.rules.requests import AddRelease, ReleaseFacts
-from services.lib.release.flavors import DEFAULT
+from services.lib.release.flavors import LEAN
 from services.lib.release.version import Version
 from services.lib.trust.file_names import MANIFEST
 from services.lib.trust.layout import (
@@ -263,7 +263,7 @@ def _deltas_among(files: Mapping[str, TargetFile]) -> dict[tuple[Version, str], 
     for path, file in files.items():
         if origin := parse_delta(path, file.custom):
             old, root_hash = origin
-            variant = delta_flavor(path) or DEFAULT
+            variant = delta_flavor(path) or LEAN
             deltas[old, variant] = _Delta(old, variant, root_hash, file)
     return deltas
 

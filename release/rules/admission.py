@@ -113,7 +113,7 @@ def variant_losses(channel: ChannelState, offer: Offer, waived: Collection[str])
     """
     has = {files.variant.name for files in offer.all_files}
     if kept := sorted(name for name in has if variant_loss(name) in waived):
-        is_default = kept[0] == variants.DEFAULT.name
+        is_default = kept[0] == variants.LEAN.name
         change = "set metal_only in" if is_default else f"remove {kept[0]} from"
         raise RefusedError(
             f"{offer.version} has {kept[0]}, and a channel gets all of a release",
@@ -126,7 +126,7 @@ def variant_losses(channel: ChannelState, offer: Offer, waived: Collection[str])
             continue
         kind = FLAVOR if variant.is_x86 else ARCHITECTURE
         setting = f'with {kind}s = ["{variant}"] in [add] of brand.toml'
-        if variant == variants.DEFAULT:
+        if variant == variants.LEAN:
             setting = "without metal_only in brand.toml"
         yield Loss(
             name=variant_loss(variant.name),

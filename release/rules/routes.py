@@ -137,7 +137,7 @@ def named_versions(versions: Iterable[Version]) -> str:
 def _variants(channel: ChannelState) -> list[Variant]:
     """Return the flavors and architectures of the newest release. The first is the main one."""
     if not channel.offers:
-        return [variants.DEFAULT]
+        return [variants.LEAN]
     return [files.variant for files in channel.offers[0].all_files]
 
 
@@ -147,7 +147,7 @@ def _starts(channel: ChannelState, variant: Variant) -> list[Version]:
     Machines may still run a withdrawn release, but the channel no longer lists its variants. It is
     assumed to have had the default variant and the channel's main one, and no others.
     """
-    if variant in (variants.DEFAULT, _variants(channel)[0]):
+    if variant in (variants.LEAN, _variants(channel)[0]):
         lacking = {offer.version for offer in channel.offers if not offer.of_variant(variant)}
         return [version for version in channel.versions if version not in lacking]
     return [offer.version for offer in reversed(channel.offers) if offer.of_variant(variant)]

@@ -33,9 +33,9 @@ _WHEELS_FIRST = (
 """A brand's wheels hide Debian's modules, but not from Strake's programs, which run with `-s`."""
 
 
-def render_files(brand: Brand, version: Version, flavor: str = flavors.DEFAULT) -> dict[str, bytes]:
+def render_files(brand: Brand, version: Version, flavor: str = flavors.LEAN) -> dict[str, bytes]:
     """Return the branded files of an image by relative path. Reads the logo and the TUF root."""
-    variant = "" if flavor == flavors.DEFAULT else f'VARIANT_ID="{flavor}"\n'
+    variant = "" if flavor == flavors.LEAN else f'VARIANT_ID="{flavor}"\n'
     files = {
         "usr/lib/os-release": (os_release(brand, version) + variant).encode(),
         "etc/issue": render_issue(brand, version).encode(),

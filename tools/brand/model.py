@@ -168,7 +168,7 @@ class Brand:
     @property
     def variants(self) -> tuple[Variant, ...]:
         """The bootable systems of a release, those for x86-64 first."""
-        default = () if self.metal_only else (flavors.DEFAULT,)
+        default = () if self.metal_only else (flavors.LEAN,)
         return variants.listed((*default, *self.flavors), self.architectures)
 
     @property

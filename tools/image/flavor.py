@@ -12,7 +12,7 @@ from tools.sandbox.guest import Step
 
 def of(step: Step) -> str:
     """Return the flavor that a step builds, which is its parameter `flavor`."""
-    return str(step.params.get("flavor", flavors.DEFAULT))
+    return str(step.params.get("flavor", flavors.LEAN))
 
 
 def architecture(step: Step) -> Architecture:

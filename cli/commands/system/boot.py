@@ -161,7 +161,7 @@ def boot(
         raise click.UsageError("--direct and --firmware exclude each other")
     if netdev and cloud:
         raise click.UsageError("--netdev and --cloud exclude each other")
-    if image and flavor != flavors.DEFAULT:
+    if image and flavor != flavors.LEAN:
         raise click.UsageError("--image and --flavor exclude each other")
     if image and is_given("architecture"):
         raise click.UsageError("--image and --arch exclude each other; an image knows its own")

@@ -47,7 +47,7 @@ def check(config: bytes, brand: str, flavor: str, files_dir: Path | None = None)
     return result
 
 
-def load(brand: str, flavor: str = flavors.DEFAULT) -> Inventory:
+def load(brand: str, flavor: str = flavors.LEAN) -> Inventory:
     """Return the inventory of a brand's image. Raises BrandError or ConfigError."""
     directory = _directory(brand)
     inventory = _read(repo_root() / DEFAULT)
@@ -65,7 +65,7 @@ def load(brand: str, flavor: str = flavors.DEFAULT) -> Inventory:
         extensions += (f"-{name}" for name in selected.removed.parts if name in STANDARD)
     if extensions:
         scan.add_extensions(inventory, extensions)
-    if flavor == flavors.DEFAULT:  # The metal flavor has Debian's kernel.
+    if flavor == flavors.LEAN:  # The metal flavor has Debian's kernel.
         for fragments in (repo_root() / "os/kernel/fragments", directory / "kernel.d"):
             for fragment in sorted(fragments.glob("*.config")):
                 scan.add_kernel_features(inventory, textfile.read(fragment))
@@ -82,7 +82,7 @@ def _leave_out(inventory: Inventory, brand: Brand) -> None:
             inventory.contents.pop(path, None)
 
 
-def kernel_arguments(flavor: str = flavors.DEFAULT, brand: str = _DEFAULT_BRAND) -> str:
+def kernel_arguments(flavor: str = flavors.LEAN, brand: str = _DEFAULT_BRAND) -> str:
     """Return the kernel arguments that are the same in every release."""
     names = ["os/image/cmdline.toml"]
     if flavor == flavors.METAL:

@@ -51,7 +51,7 @@ _earlier_clone_option = click.option(
 def _flavor_option(help_text: str) -> Callable[[Callable[..., None]], Callable[..., None]]:
     choice = click.Choice(flavors.ALL)
     return click.option(
-        "--flavor", default=flavors.DEFAULT, show_default=True, type=choice, help=help_text
+        "--flavor", default=flavors.LEAN, show_default=True, type=choice, help=help_text
     )
 
 
@@ -109,7 +109,7 @@ def image(
     from tests.bench import boot as vm_bench
     from tools.vm import Image
 
-    is_default = flavor == flavors.DEFAULT
+    is_default = flavor == flavors.LEAN
     if cold and not is_default:
         raise click.UsageError(f"--cold compiles a kernel; for {flavor}, use `bench first-boot`")
     if baseline is not None:
@@ -342,7 +342,7 @@ def update(
     from tests.bench.updates import suite
     from tools.debian import commands, lock
 
-    is_default = flavor == flavors.DEFAULT
+    is_default = flavor == flavors.LEAN
     # An empty `parts` runs the whole benchmark.
     parts = [only] if only else []
     if not (parts or is_default):
@@ -541,7 +541,7 @@ def _of_flavor(row: Row, flavor: str) -> Row:
 
     The manual quotes recorded results by their names, so those of the two flavors must differ.
     """
-    return row if flavor == flavors.DEFAULT else replace(row, name=f"{flavor}: {row.name}")
+    return row if flavor == flavors.LEAN else replace(row, name=f"{flavor}: {row.name}")
 
 
 def _finish(rows: list[Row], as_json: bool) -> None:

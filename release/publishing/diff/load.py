@@ -70,7 +70,7 @@ class ReleaseContents:
 
 def kinds(variant: Variant) -> tuple[str, ...]:
     """Return the kinds of artifacts that a comparison of a variant reads."""
-    if variant == variants.DEFAULT:
+    if variant == variants.LEAN:
         return KINDS
     if variant.is_x86:  # A release with this flavor alone has the other kinds under plain names.
         own = ("files", "elf", "slot", "uki")
@@ -78,7 +78,7 @@ def kinds(variant: Variant) -> tuple[str, ...]:
     return tuple(map(variant.kind, (*KINDS, _KERNEL_CONFIG)))
 
 
-def from_directory(directory: Path, variant: Variant = variants.DEFAULT) -> ReleaseContents:
+def from_directory(directory: Path, variant: Variant = variants.LEAN) -> ReleaseContents:
     """Load a release from a directory that contains manifest.json and the artifacts.
 
     Raises:
@@ -92,7 +92,7 @@ def from_build(
     name: str,
     version: Version,
     files: Mapping[str, Path],
-    variant: Variant = variants.DEFAULT,
+    variant: Variant = variants.LEAN,
     sboms: Iterable[Path] = (),
 ) -> ReleaseContents:
     """Load an unreleased build. `files` maps each of `kinds` to a build output.
@@ -115,7 +115,7 @@ def from_targets(
     targets: Path,
     channel: str,
     differences: Mapping[Version, int],
-    variant: Variant = variants.DEFAULT,
+    variant: Variant = variants.LEAN,
 ) -> ReleaseContents:
     """Load a release of a channel from the `targets` directory of a repository.
 
@@ -133,7 +133,7 @@ def from_targets(
 
 
 def find(
-    repository: Repository, version: Version | None, variant: Variant = variants.DEFAULT
+    repository: Repository, version: Version | None, variant: Variant = variants.LEAN
 ) -> ReleaseContents:
     """Load a published release, or the newest release if `version` is None.
 
@@ -193,7 +193,7 @@ def _contents(
     def read(kind: str) -> Any:
         return _json(manifest.by_kind(kind), locate(manifest.by_kind(kind)))
 
-    if variant == variants.DEFAULT:
+    if variant == variants.LEAN:
         kernel = read("kernel-facts")["symbols"]
     else:  # Debian compiled this kernel, so there is only its configuration.
         config = manifest.by_kind(_KERNEL_CONFIG)

@@ -72,7 +72,7 @@ def test_one_version_and_one_promotion_cover_both_architectures(tree, tmp_path):
     assert not list(report.problems)
     x86 = f"root of {FIRST} > root of {new}".encode()
     assert found == {
-        variants.DEFAULT: x86,
+        variants.LEAN: x86,
         variants.METAL: x86,
         variants.ARM64: f"root of {FIRST} for arm64 > root of {new} for arm64".encode(),
     }

@@ -57,7 +57,7 @@ class ReleaseFiles:
     directory: Path
     manifest: Manifest
     boot_test: BootTest
-    variant: Variant = variants.DEFAULT
+    variant: Variant = variants.LEAN
     _json_cache: dict[str, Any] = field(default_factory=dict, init=False, repr=False, compare=False)
 
     def artifact(self, kind: str) -> Artifact:
@@ -301,7 +301,7 @@ def run_checks(
 def errors_in_any_flavor(check: Check[ReleaseFiles], files: ReleaseFiles) -> Iterator[str]:
     """Run a check on each variant of a finished release. A missing artifact is an error too."""
     for variant in files.manifest.variants:
-        prefix = "" if variant == variants.DEFAULT else f"{variant}: "
+        prefix = "" if variant == variants.LEAN else f"{variant}: "
         try:
             yield from (prefix + error for error in check.run(replace(files, variant=variant)))
         except ManifestError as error:

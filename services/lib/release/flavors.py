@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from pathlib import Path
 
-DEFAULT = "default"
+LEAN = "default"
 """For virtual machines. Its kernel is built from source, and has no modules."""
 METAL = "metal"
 """For physical servers. It has Debian's kernel, firmware and tools for storage."""
-ALL = (DEFAULT, METAL)
+ALL = (LEAN, METAL)
 
 _ARGUMENT = "strake.flavor="
 
@@ -16,7 +16,7 @@ _ARGUMENT = "strake.flavor="
 def of_command_line(command_line: str) -> str:
     """Return the flavor that a kernel command line boots."""
     words = [word for word in command_line.split() if word.startswith(_ARGUMENT)]
-    return words[0].removeprefix(_ARGUMENT) if words else DEFAULT
+    return words[0].removeprefix(_ARGUMENT) if words else LEAN
 
 
 def running(root: Path = Path("/")) -> str:
@@ -24,14 +24,14 @@ def running(root: Path = Path("/")) -> str:
     try:
         return of_command_line((root / "proc/cmdline").read_text(errors="replace"))
     except OSError:
-        return DEFAULT
+        return LEAN
 
 
 def qualified(name: str, flavor: str) -> str:
     """Return a flavor's name for a kind of artifact or a build target, such as `metal-slot`."""
-    return name if flavor == DEFAULT else f"{flavor}-{name}"
+    return name if flavor == LEAN else f"{flavor}-{name}"
 
 
 def suffixed(text: str, flavor: str) -> str:
     """Return a part of a flavor's file name, such as `324.0.0-metal` for a version."""
-    return text if flavor == DEFAULT else f"{text}-{flavor}"
+    return text if flavor == LEAN else f"{text}-{flavor}"

@@ -46,7 +46,7 @@ class Variant(NamedTuple):
     @property
     def image_role(self) -> str:
         """The role of the build target of its disk image."""
-        return "image" if self == DEFAULT else self.name
+        return "image" if self == LEAN else self.name
 
     def as_json(self) -> dict[str, str]:
         """Return the fields that name it in the output of a command."""
@@ -80,16 +80,16 @@ class Variant(NamedTuple):
     @property
     def base(self) -> Variant:
         """The variant that has what the flavors of its architecture share, such as extensions."""
-        return DEFAULT if self.is_x86 else self
+        return LEAN if self.is_x86 else self
 
 
-DEFAULT = Variant(architectures.X86_64, flavors.DEFAULT)
+LEAN = Variant(architectures.X86_64, flavors.LEAN)
 METAL = Variant(architectures.X86_64, flavors.METAL)
 ARM64 = Variant(architectures.ARM64, flavors.METAL)
-ALL = (DEFAULT, METAL, ARM64)
+ALL = (LEAN, METAL, ARM64)
 
 
-def of(architecture: Architecture, flavor: str = flavors.DEFAULT) -> Variant:
+def of(architecture: Architecture, flavor: str = flavors.LEAN) -> Variant:
     """Return a flavor's variant on x86-64, or the only variant of another architecture."""
     is_x86 = architecture == architectures.DEFAULT
     return Variant(architecture, flavor if is_x86 else flavors.METAL)

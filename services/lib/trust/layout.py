@@ -59,7 +59,7 @@ from tuf.api.metadata import Root, TargetFile, Targets
 
 from services.lib.release import architectures
 from services.lib.release.architectures import Architecture
-from services.lib.release.flavors import DEFAULT, qualified
+from services.lib.release.flavors import LEAN, qualified
 from services.lib.release.variants import Variant
 from services.lib.release.version import BRANCHES, STABLE, Version, VersionError, parse_version
 from services.lib.text.times import RFC3339, rfc3339
@@ -160,7 +160,7 @@ class Offer:
         """The files of every flavor for x86-64, the default one first if the release has it."""
         if any(files.slot == self.slot for files in self.flavors):
             return self.flavors
-        return (FlavorFiles(DEFAULT, self.slot, self.uki), *self.flavors)
+        return (FlavorFiles(LEAN, self.slot, self.uki), *self.flavors)
 
     @property
     def all_files(self) -> tuple[FlavorFiles, ...]:
@@ -304,7 +304,7 @@ def supplement_role(channel: str, kind: str) -> str:
     return f"{channel}-{kind}"
 
 
-def delta_name(old: Version, flavor: str = DEFAULT) -> str:
+def delta_name(old: Version, flavor: str = LEAN) -> str:
     """Return the file name of a delta from version `old`. `flavor` is a `Variant.name`."""
     return f"from-{old}.{qualified('difference', _DELTA_LABELS.get(flavor, flavor))}"
 
@@ -312,7 +312,7 @@ def delta_name(old: Version, flavor: str = DEFAULT) -> str:
 def delta_flavor(path: str) -> str | None:
     """Return the `Variant.name` of the delta with this path, or None if it is not a delta's."""
     match = _DELTA.fullmatch(path)
-    label = match and (match["flavor"] or DEFAULT)
+    label = match and (match["flavor"] or LEAN)
     return next((name for name, own in _DELTA_LABELS.items() if own == label), label)
 
 

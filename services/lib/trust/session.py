@@ -33,7 +33,7 @@ from tuf.ngclient.fetcher import FetcherInterface
 
 from services.lib.files import atomic_writer
 from services.lib.release import variants
-from services.lib.release.flavors import DEFAULT
+from services.lib.release.flavors import LEAN
 from services.lib.release.version import Version
 from services.lib.trust.cache import Cache
 from services.lib.trust.errors import (
@@ -134,7 +134,7 @@ class Delta:
     @property
     def variant(self) -> variants.Variant:
         """The flavor and the architecture of both releases."""
-        return variants.named(delta_flavor(self.target.path) or DEFAULT)
+        return variants.named(delta_flavor(self.target.path) or LEAN)
 
 
 @contextmanager

@@ -75,7 +75,7 @@ class Snapshot:
     expired: origin.Acceptance | None = None
     """Set if the metadata that the machine accepted last had expired."""
     server_state: ServerState = field(default_factory=ServerState)
-    flavor: str = flavors.DEFAULT
+    flavor: str = flavors.LEAN
     support_end: datetime.date | None = None
     modified: str = ""
     """What `./strake push` has changed; see `development.modification`."""
@@ -252,7 +252,7 @@ def _lines(snapshot: Snapshot, now: datetime.datetime) -> Iterator[tuple[str, st
     yield "version", snapshot.version
     yield "modified", _MODIFIED.get(snapshot.modified, "")
     yield "base", base.DATE
-    yield "flavor", "" if snapshot.flavor == flavors.DEFAULT else snapshot.flavor
+    yield "flavor", "" if snapshot.flavor == flavors.LEAN else snapshot.flavor
     yield "channel", _channel(snapshot)
     yield "server", "".join(_server(snapshot))
     update_server = _update_server(snapshot) or {}

@@ -59,7 +59,7 @@ class Downloader:
         offer: Offer,
         work: Path,
         report: ReportProgress,
-        flavor: str = flavors.DEFAULT,
+        flavor: str = flavors.LEAN,
     ) -> None:
         self.uki_path = work / _UKI
         self._counter = ranges.ByteCounter()

@@ -59,13 +59,13 @@ def of_variant(variant: str) -> str:
 
 def counted_as(variant: str) -> str:
     """Return the variant whose files a machine gets: the default flavor, if `variant` is empty."""
-    return variant or flavors.DEFAULT
+    return variant or flavors.LEAN
 
 
 def builds(catalog: Catalog, source: str, version: str) -> list[str]:
     """Return the variants of a signed version."""
     offer = catalog.offer(source, version)
-    default = [flavors.DEFAULT] if _has_default_flavor(catalog, source, version) else []
+    default = [flavors.LEAN] if _has_default_flavor(catalog, source, version) else []
     return [*default, *offer.flavors, *offer.architectures]
 
 

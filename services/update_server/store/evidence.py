@@ -251,7 +251,7 @@ def _has_updated(rollout: Rollout, counts: Sequence[machine_counts.StateCount]) 
 
 def _counted_as(variant: sa.ColumnElement[str]) -> sa.ColumnElement[str]:
     """Return a variant's name. A machine that reports none has the default flavor."""
-    return sa.func.coalesce(sa.func.nullif(variant, ""), flavors.DEFAULT)
+    return sa.func.coalesce(sa.func.nullif(variant, ""), flavors.LEAN)
 
 
 def _in_share(

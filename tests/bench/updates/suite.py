@@ -60,7 +60,7 @@ def rows(
         packages = None
         if isinstance(old, Lock):
             # The default flavor's kernel comes from no package that could be compared.
-            if (flavor := BootableRelease.load(new).flavor) != flavors.DEFAULT:
+            if (flavor := BootableRelease.load(new).flavor) != flavors.LEAN:
                 current = load(repo_root() / builds.LOCK)
                 packages = builds.changed_bytes(current, old, ("image", flavor))
             work = stack.enter_context(part("the image with the earlier packages"))

@@ -41,7 +41,7 @@ _SETTINGS = ("", "default", "metal", "arm64", "ARM64", "arm", "aarch64", "arm64-
 
 def system(directory: Path, version: Version, variant: Variant) -> SmallRelease:
     """Return the root slot and the UKI of a variant."""
-    words = "" if variant == variants.DEFAULT else f" strake.flavor={variant.flavor} {variant}"
+    words = "" if variant == variants.LEAN else f" strake.flavor={variant.flavor} {variant}"
     return small_release(directory, str(version), arguments=words)
 
 
@@ -87,7 +87,7 @@ def check(commit: str, work: Path) -> str:
     expect(not foreign, f"the agent read {', '.join(foreign)}")
     expect(any(name.endswith(".difference") for name in found["read"]), "no delta was read")
     for setting, outcome in found["booted"].items():
-        flavor = (setting or flavors.DEFAULT) if found["has_flavors"] else flavors.DEFAULT
+        flavor = (setting or flavors.LEAN) if found["has_flavors"] else flavors.LEAN
         if flavor in flavors.ALL:
             expected = system(work, NEW, variants.named(flavor)).command_line
             expect(outcome == expected, f"with FLAVOR={setting}, the result is {outcome}")

@@ -45,7 +45,7 @@ class BootableRelease:
     salt: str
     erofs_bytes: int
     extensions: Mapping[str, Path] = field(default_factory=dict)
-    flavor: str = flavors.DEFAULT
+    flavor: str = flavors.LEAN
     brand_id: str = "strake"
     architecture: Architecture = architectures.DEFAULT
 

@@ -50,7 +50,7 @@ def publish(
         name = f"{release.brand_id}_{release.version}"
         artifacts = []
         own = release.variant
-        for variant in dict.fromkeys((variants.DEFAULT, own)):
+        for variant in dict.fromkeys((variants.LEAN, own)):
             slot, kernel = (folder / f"{variant.suffixed(name)}.{x}" for x in ("root", "efi"))
             shutil.copyfile(release.slot if variant == own else os.devnull, slot)
             kernel.write_bytes(release.uki if variant == own else b"")

@@ -164,7 +164,7 @@ class PublishedSubject(Subject):
         by_name = {artifact.name: artifact for artifact in self.manifest.artifacts}
         found: dict[str, dict[str, Artifact]] = {}
         specs = artifact_set(_SOURCE, renamed, self.version).specs
-        if flavors.DEFAULT not in self.manifest.flavors:
+        if flavors.LEAN not in self.manifest.flavors:
             specs += artifact_set(_SOURCE, replace(renamed, metal_only=True), self.version).specs
         for spec in specs:
             if spec.name in by_name:

@@ -186,7 +186,7 @@ def _expect_signed(keys: list[str], *roles: str) -> None:
 
 def _vex_statuses(vendor: Vendor, version: str) -> set[str]:
     """Return what the signed VEX document of a release in stable says about the CVE."""
-    name = names.openvex(names.document_id(BRAND, parse_version(version), flavors.DEFAULT))
+    name = names.openvex(names.document_id(BRAND, parse_version(version), flavors.LEAN))
     with vendor.public_session() as session:
         published = session.supplement("stable", ADVISORIES)
         expect(name in published, f"the advisories of stable lack {name}")
