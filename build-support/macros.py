@@ -1,7 +1,8 @@
 """BUILD file macros that define the targets of a brand.
 
-`brand_image` defines all targets in a brand's directory. The default brand does not use it: its
-targets are defined next to their inputs, in os/ and release/sbom.
+`brand_targets` defines all targets in a brand's directory. The Pants plugin calls it with each
+brand.toml but the default brand's, whose targets are defined next to their inputs, in os/ and
+release/sbom.
 
 A `strake_step` is a hermetic build step. It runs the module `program` in a sandbox made of the
 package set `tools`, reads `dependencies` and the package sets in `debs`, and writes `outputs`. The
@@ -177,30 +178,40 @@ def kernel_step():
     )
 
 
-def image_formats(image, uki, slot, tree, brand, version="release:version", *, metal_kernel=None):
-    """Define the targets `initrd` and `live`, and one per format. The arguments are addresses.
+def image_formats(
+    image, uki, slot, tree, brand, *, kernel=None, prefix="", variant=None, efi=(), only=None
+):
+    """Define the targets `initrd` and `live`, and one per format, from the given addresses.
 
-    An image of the metal flavor needs its `metal_kernel`, whose modules go into the initrd.
+    Args:
+        kernel: Debian's kernel, whose modules go into the initrd. The lean flavor has none.
+        prefix: the start of each target's name, such as `metal-`.
+        variant: the parameters that name the flavor and the architecture.
+        efi: the package sets with the EFI programs of another architecture than x86-64. Only x86-64
+            boots with a BIOS.
+        only: the formats to define, if not all.
     """
-    data = ["os/image/formats:formats.toml", "os/image/formats:templates"]
-    kernel = [metal_kernel] if metal_kernel else []
-    flavor = {"flavor": "metal"} if metal_kernel else {}
+    variant, release = variant or {}, [brand, "release:version"]
+    templates = "os/image/formats:templates"
+    if only is None or "pxe" in only:
+        strake_step(  # noqa: F821
+            name=f"{prefix}initrd",
+            program="tools.formats.initrd_step",
+            tools="os/packages:mkimage",
+            dependencies=[tree, slot, *([kernel] if kernel else []), templates],
+            params=variant,
+            outputs=["root.cpio.zst"],
+        )
     strake_step(  # noqa: F821
-        name="initrd",
-        program="tools.formats.initrd_step",
-        tools="os/packages:mkimage",
-        dependencies=[tree, slot, *kernel, "os/image/formats:templates"],
-        params=flavor,
-        outputs=["root.cpio.zst"],
-    )
-    strake_step(  # noqa: F821
-        name="live",
+        name=f"{prefix}live",
         program="tools.formats.live_step",
         tools="os/packages:mkimage",
-        dependencies=[tree, slot, uki, brand, version, "os/image/formats:templates"],
-        params=flavor,
+        debs=efi,
+        dependencies=[tree, slot, uki, *release, templates],
+        params=variant,
         outputs=list(LIVE_OUTPUTS),
     )
+    bios = [] if efi else ["os/image:bios"]
     for name, outputs, tools, extra_inputs in (
         ("qcow2", ["disk.qcow2"], "formats", []),
         ("vmdk", ["disk.vmdk"], "formats", []),
@@ -210,18 +221,20 @@ def image_formats(image, uki, slot, tree, brand, version="release:version", *, m
         ("gce", ["disk.tar.gz"], "formats", []),
         ("gz", ["disk.raw.gz"], "formats", []),
         ("vagrant", ["vagrant.box"], "mkimage", []),
-        ("pxe", ["vmlinuz", "root.cpio.zst", "boot.ipxe"], "formats", [":initrd"]),
-        ("iso", ["system.iso"], "formats", [":live", uki, "os/image:bios"]),
+        ("pxe", ["vmlinuz", "root.cpio.zst", "boot.ipxe"], "formats", [f":{prefix}initrd"]),
+        ("iso", ["system.iso"], "formats", [f":{prefix}live", uki, *bios]),
         ("certificate", list(CERTIFICATE_OUTPUTS), "formats", []),
     ):
-        strake_step(  # noqa: F821
-            name=name,
-            program="tools.formats.step",
-            tools=f"os/packages:{tools}",
-            dependencies=[image, brand, version, *data, *extra_inputs],
-            params={"format": name, **flavor},
-            outputs=outputs,
-        )
+        if only is None or name in only:
+            inputs = [image, *release, "os/image/formats:formats.toml", templates, *extra_inputs]
+            strake_step(  # noqa: F821
+                name=prefix + name,
+                program="tools.formats.step",
+                tools=f"os/packages:{tools}",
+                dependencies=inputs,
+                params={"format": name, **variant},
+                outputs=outputs,
+            )
 
 
 def release_sbom(
@@ -315,43 +328,41 @@ def manual_step(name, brand, look):
     )
 
 
-def brand_image(
-    packages=False,
-    kernel=False,
-    debs=("os/packages:image",),
-    extensions=(),
-    *,
-    containerfile=False,
-    images=(),
-    flavors=(),
-    architectures=(),
-    modules=False,
-    module_packages=False,
-    metal_only=False,
-    without=(),
-    drivers=(),
-):
-    """Define all targets of a brand in the current directory.
+def brand_image(packages=False, kernel=False, debs=("os/packages:image",), *_, images=(), **__):
+    """Accept the call in the BUILD file of a brand that `./strake brand lock` has not migrated."""
+    if list(debs) != ["os/packages:image"] or any(":" in image for image in images):
+        name = build_file_dir().name  # noqa: F821
+        raise ValueError(f"these settings belong in brand.toml: run ./strake brand lock {name}")
+
+
+def unique(names):
+    """Return the names in their order, each once."""
+    return list(dict.fromkeys(names))
+
+
+def brand_flavors(settings):
+    """Return the flavors in a brand.toml, which may have the former keys for them."""
+    former = ["metal"] if settings.get("metal_only") else ["lean"]
+    return [*settings.get("flavors", former), *settings.get("add", {}).get("flavors", ())]
+
+
+def brand_targets(settings, *, has_containerfile):
+    """Define all targets of the brand in the current directory. `settings` is its brand.toml.
 
     The base tree and the kernel are shared with the default brand unless the brand changes them.
-
-    Args:
-        packages: whether the brand has its own packages.lock, with a set named `brand`.
-        kernel: whether the brand has config fragments in kernel.d, and so needs its own kernel.
-        debs: the addresses of the package sets in the image.
-        extensions: the names of the brand's own system extensions, which are in extensions/.
-        containerfile: whether the brand has a Containerfile that extends its root file system.
-        images: the container images that releases carry: names of directories in images/, or
-            addresses of `container_image` targets.
-        flavors: the flavors to build besides the default one. There is only `metal`.
-        architectures: the architectures to build for besides x86-64. There is only `arm64`.
-        modules: whether the brand has kernel modules of its own, for the metal flavor on x86-64.
-        module_packages: whether those modules need the Debian packages in modules/packages.lock.
-        metal_only: whether the brand has the metal flavor in place of the default one. `image`,
-            `qcow2` and the other targets are then of that flavor, and none compiles a kernel.
-        without: the optional parts that the brand removes, such as `etcd` or `docker`.
-        drivers: the modules of Debian's kernel that the brand adds.
+    `image`, `qcow2` and the other targets without a prefix are those of the lean flavor, if the
+    brand has it, and otherwise those of the metal flavor.
     """
+    add, modules = settings.get("add", {}), settings.get("kernel_module", ())
+    drivers, kernel = unique(add.get("drivers", ())), bool(add.get("kernel_fragments"))
+    packages = bool(add.get("packages") or drivers)  # Drivers bring the packages of their firmware.
+    debs = ["os/packages:image", *add.get("package_sets", ())]
+    architectures = unique(add.get("architectures", ()))
+    of_modules = [module["extension"] for module in modules if "extension" in module]
+    extensions = unique([*add.get("extensions", ()), *of_modules])
+    images = settings.get("container_image", ())
+    without = sorted({*settings.get("remove", {}).get("parts", ())})
+    flavors = brand_flavors(settings)
     # A brand needs no overlay. The steps report a required file that is missing.
     optional_files(  # noqa: F821
         name="brand",
@@ -374,7 +385,7 @@ def brand_image(
     )
     files(name="look", sources=["*.toml"])  # noqa: F821
     manual_step("manual", ":brand", ":look")
-    debs, base, own_kernel = list(debs), "os/image:base", "os/kernel:kernel"
+    base, own_kernel = "os/image:base", "os/kernel:kernel"
     # Keyword arguments for `container_steps`, which passes them on to the tree step: the output of
     # dpkg's installation, if there is one, and the parts to leave out.
     additions = {"inputs": [], "without": tuple(without)}
@@ -396,18 +407,19 @@ def brand_image(
         )
         kernel_step()
     metal = metal_base(debs, drivers)  # noqa: F821
-    own_modules = module_steps(debs, module_packages, metal) if modules else []  # noqa: F821
+    own_modules = module_steps(debs, modules, metal) if modules else []  # noqa: F821
+    metal_only = "lean" not in flavors
     flavor = {"flavor": "metal"} if metal_only else {}
     if metal_only:
-        inputs, params = container_steps(base, containerfile, images, **additions)
+        inputs, params = container_steps(base, has_containerfile, images, **additions)
         base = metal
         part_steps(base, ":brand", params=flavor)
         parts_sbom(":brand", extensions=extensions, drivers=own_modules, without=without)
     else:
         inputs, params = image_steps(
-            base, own_kernel, debs, containerfile, images, extensions, own_modules, **additions
+            base, own_kernel, debs, has_containerfile, images, extensions, own_modules, **additions
         )
-    if metal_only or "metal" in flavors:
+    if "metal" in flavors:
         metal_steps(  # noqa: F821
             ":brand", debs, [*inputs, *own_modules], params, is_only=metal_only, drivers=drivers
         )
@@ -508,8 +520,8 @@ def container_steps(base, containerfile, images, inputs=(), without=()):
     The returned inputs are the given `inputs`, followed by the container builds. There are up to
     two parameters. `without` has the parts that the brand removes. `images` maps each container
     image that the release carries to the name of the target that builds it. The directory
-    images/agent gives {"agent": "image-agent"}, and the address `./app:agent` gives
-    {"agent": "agent"}.
+    images/agent gives {"agent": "image-agent"}, and `target = "./app:main"` gives
+    {"agent": "main"}. The argument `images` has the `[[container_image]]` tables.
     """
     params = {"without": list(without)} if without else {}
     if containerfile:
@@ -517,19 +529,17 @@ def container_steps(base, containerfile, images, inputs=(), without=()):
         tree_step("base-tree", base, ["root.tar"], inputs, {**params, "unchecked": True})
     inputs, carried = list(inputs), {}
     for image in images:
-        if ":" in image:
-            address = image
-        else:  # a directory in images/, which needs a target
-            address, folder = f":image-{image}", f"images/{image}"
+        name, address = image["name"], image.get("target")
+        if not address:  # a directory in images/, which needs a target
+            address, folder = f":image-{name}", f"images/{name}"
             container_image(  # noqa: F821
-                name=f"image-{image}",
+                name=f"image-{name}",
                 context=folder,
                 sources=[f"{folder}/**"],
-                tag=f"localhost/{image}:latest",
+                tag=f"localhost/{name}:latest",
             )
         inputs.append(address)
-        image_name, target_name = image.rpartition(":")[2], address.rpartition(":")[2]
-        carried[image_name] = target_name
+        carried[name] = address.rpartition(":")[2]
     if images:
         inputs.append("os/image:carried")
     if containerfile:

@@ -1,7 +1,7 @@
-"""The BUILD file macro for a brand's own kernel modules. `brand_image` calls it."""
+"""The BUILD file macro for a brand's own kernel modules. `brand_targets` calls it."""
 
 
-def module_steps(debs, packages, base):
+def module_steps(debs, drivers, base):
     """Define the steps that build a brand's kernel modules. Return `[":modules"]`.
 
     `modules-compiled` compiles them. `modules` signs them, and adds what a machine needs to load
@@ -10,12 +10,14 @@ def module_steps(debs, packages, base):
 
     Args:
         debs: the addresses of the package sets in the brand's image.
-        packages: whether the modules need Debian packages, which are in modules/packages.lock.
+        drivers: the `[[kernel_module]]` tables of brand.toml.
         base: the address of the brand's base with Debian's kernel.
     """
     files(name="module-sources", sources=["brand.toml", "modules/**"])  # noqa: F821
     tools, dkms_packages = ["os/packages:dkms"], []
-    if packages:
+    names = (driver.get("package", "") for driver in drivers)
+    has_debian_driver = any(name and not name.endswith(".deb") for name in names)
+    if has_debian_driver or any(driver.get("build_packages") for driver in drivers):
         lock = "modules/packages.lock"
         debian_packages(name="module-tools", lock=lock, set="module-tools")  # noqa: F821
         tools.append(":module-tools")

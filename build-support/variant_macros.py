@@ -93,8 +93,8 @@ def metal_steps(
 
     `brand` is the address of the brand's files, and `debs` are the package sets of its image.
     `tree_inputs` and `tree_params` are what the brand adds to its tree step. `architecture` is None
-    for x86-64. `is_only` means that the brand has no default flavor. The metal flavor then gets
-    every image format, and takes over the default flavor's names:
+    for x86-64. `is_only` means that the brand has no lean flavor. The metal flavor then takes over
+    that flavor's names:
 
         arguments               disk     other targets
         (neither)               metal    metal-tree, metal-iso, ...
@@ -121,11 +121,11 @@ def metal_steps(
     prefix = "" if is_only else f"{disk}-"
     special_names = {"base": f"{disk}-base", "image": "image" if is_only else disk}
 
-    def step(name, program, dependencies, outputs, tools="mkimage", debs=(), **params):
+    def step(name, program, dependencies, outputs, debs=(), **params):
         strake_step(
             name=special_names.get(name, prefix + name),
             program=program,
-            tools=f"os/packages:{tools}",
+            tools="os/packages:mkimage",
             debs=debs,
             dependencies=dependencies,
             params={**variant_params, **params},
@@ -195,7 +195,7 @@ def metal_steps(
         [*IMAGE_OUTPUTS, "initrd"],
     )
     # A brand's image may have container images built in. Their SBOMs are the same for all flavors,
-    # so the metal flavor writes them only if the brand has no default flavor.
+    # so the metal flavor writes them only if the brand has no lean flavor.
     carried = sorted((tree_params or {}).get("images", ())) if is_only else []
     sbom_inputs = ["3rdparty/python:locks", f"{packages_dir}:notices.json", *package_files(debs)]
     step(
@@ -207,27 +207,18 @@ def metal_steps(
         shipped=dict(SHIPPED_WHEELS),
         images=carried,
     )
-    if is_only:
-        image_formats(":image", uki, slot, tree, brand, metal_kernel=kernel)
-        return
-    templates = "os/image/formats:templates"
-    if not architecture:  # Only PXE needs the initrd, and only x86-64 has a PXE format.
-        parts = [tree, slot, kernel, templates]
-        step("initrd", "tools.formats.initrd_step", parts, ["root.cpio.zst"])
-    live = [tree, slot, uki, *release, templates]
-    step("live", "tools.formats.live_step", live, list(LIVE_OUTPUTS), debs=boot_debs)
-    inputs = [f":{disk}", *release, "os/image/formats:formats.toml", templates]
-    # Each format has a name, its inputs besides those above, and its outputs.
-    formats = [
-        ("ec2", [], ["register.sh"]),
-        ("iso", [f":{disk}-live", uki, *bios], ["system.iso"]),
-    ]
-    if architecture:
-        formats.append(("qcow2", [], ["disk.qcow2"]))
-    else:
-        formats.append(("pxe", [f":{disk}-initrd"], ["vmlinuz", "root.cpio.zst", "boot.ipxe"]))
-    for name, extra_inputs, outputs in formats:
-        step(name, "tools.formats.step", inputs + extra_inputs, outputs, "formats", format=name)
+    image_formats(
+        f":{special_names['image']}",
+        uki,
+        slot,
+        tree,
+        brand,
+        kernel=kernel,
+        prefix=prefix,
+        variant=variant_params,
+        efi=boot_debs,
+        only=("ec2", "iso", "qcow2") if architecture else None,
+    )
 
 
 def architecture_steps(

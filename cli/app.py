@@ -89,12 +89,9 @@ def strake(context: click.Context) -> None:
 
     \b
     ./strake doctor                         check that this host can build and boot
-    ./strake boot --flavor metal            build the image, boot it, and log in
-    ./strake brand new acme --metal-only    give the system your own name
+    ./strake boot                           build the image, boot it, and log in
+    ./strake brand new acme                 give the system your own name
     ./strake cut alpha --brand acme         publish a release of the current commit
-
-    The metal flavor has Debian's kernel, and builds in minutes. The first build of the default
-    flavor compiles a kernel, which takes about an hour of CPU time.
 
     Build results are cached by content in $XDG_CACHE_HOME/strake (~/.cache/strake). The cache can
     be deleted at any time.

@@ -14,11 +14,11 @@ import click
 
 from cli import remote
 from cli.caches import scratch_cleanup
-from cli.options.image_variant import main_flavor
+from cli.options.image_variant import flavor_of
 from cli.paths import assembled_product
 from cli.progress.builds import Durations, Progress
 from services.lib.files import sha256
-from services.lib.release import architectures, flavors, variants
+from services.lib.release import architectures, variants
 from services.lib.release.architectures import Architecture
 from services.lib.text.plural import counted
 from tools.brand import Brand, BrandError, load_brand
@@ -31,7 +31,7 @@ IMAGE = "os/image:strake"
 _NEEDS_KERNEL = re.compile(
     r"os/image:(strake|uki)|os/image/formats:.+|os/.+:(development|image|kernel)"
 )
-"""The targets that need a compiled kernel, unless their brand has only the metal flavor."""
+"""The targets that need a compiled kernel, unless their brand lacks the lean flavor."""
 _KERNEL_CPU_MINUTES, _OTHER_MINUTES = 60, 5
 """Estimates for a first build: the kernel, which all CPUs share, and everything else."""
 
@@ -46,43 +46,32 @@ class Artifact:
 
 
 def image_target(
-    brand: str, flavor: str = "", architecture: Architecture = architectures.DEFAULT
+    brand: str, flavor: str | None = None, architecture: Architecture = architectures.DEFAULT
 ) -> str:
     """Return the target of a brand's disk image, by default that of its first flavor.
 
     The brand is checked first. Problems that do not prevent a build are printed as warnings.
 
     Raises:
-        BrandError: the brand has no such image, lists a package that is not locked, or has a
+        BrandError: the brand has no such image, its locks do not match its settings, or it has a
             symlink among its files.
     """
-    variant = variants.of(architecture, flavor or main_flavor(brand))
+    variant = variants.of(architecture, flavor_of(brand, flavor))
     if brand == "strake":
         return IMAGE if variant == variants.LEAN else f"os/image:{variant}"
     # Imported lazily: booting the default brand does not need the release code.
     from cli.options.release_options import brand_dir
     from release.branding.brand import find_inconsistencies
-    from release.branding.brand.packages import unlocked
 
     selected = load_brand(brand_dir(brand))
-    if missing := unlocked(repo_root(), selected):
-        raise BrandError(
-            f"the image would lack what brand.toml lists but is not locked: {', '.join(missing)}",
-            "lock the brand's packages",
-            command=f"./strake brand lock {brand} --keep-versions",
-        )
-    _check_overlay(selected)
+    _check_brand(selected)
     for line in find_inconsistencies(repo_root(), selected):
         click.echo(f"warning: {line}", err=True)
     if variant not in selected.variants:
-        kind = "flavor" if variant.is_x86 else "architecture"
-        change = f'add {kind}s = ["{variant}"] to [add] in'
-        if variant == variants.LEAN:
-            change = "remove metal_only from"
-        raise BrandError(
-            f"{selected.name} has no {kind} {variant}",
-            f"{change} brand.toml, and lock the brand again",
-        )
+        hint = f'add "{variant.label}" to flavors in brand.toml'
+        if not variant.is_x86:
+            hint = f'add architectures = ["{variant}"] to [add] in brand.toml, and lock the brand'
+        raise BrandError(f"{selected.name} has no {variant.title}", hint)
     # A brand's first variant is always `image`, even if that is the metal flavor. Any other has its
     # own name, such as `metal` or `arm64`.
     name = "image" if variant == selected.variants[0] else variant.image_role
@@ -90,20 +79,22 @@ def image_target(
 
 
 def check_target(address: str) -> None:
-    """Check the overlay of the brand that has this target, if any. Raises BrandError."""
+    """Check the brand that has this target, if any. Raises BrandError."""
     found = re.match(r"(?://)?(os/brands/[^/:]+):", product_target(address))
     if found and (repo_root() / found[1]).is_dir():
-        _check_overlay(load_brand(repo_root() / found[1]))
+        _check_brand(load_brand(repo_root() / found[1]))
 
 
-def _check_overlay(brand: Brand) -> None:
-    """Raise BrandError if the brand's overlay has symlinks, which Pants does not carry.
+def _check_brand(brand: Brand) -> None:
+    """Raise BrandError if the brand's locks are stale, or it has symlinks, which Pants drops.
 
     Also warn of files that are private in the overlay, but that all users of a machine could read.
     """
     # Imported lazily: booting the default brand does not need the release code.
     from release.branding.brand.consistency import exposed_files, symlinks
+    from release.branding.brand.packages import require_locked
 
+    require_locked(repo_root(), brand)
     if links := symlinks(brand):
         raise BrandError("\n".join(links))
     for line in exposed_files(brand):
@@ -167,17 +158,17 @@ def first_build_notice(targets: Iterable[str], store: Path) -> str:
     cpus = len(os.sched_getaffinity(0))
     minutes = round(_KERNEL_CPU_MINUTES / cpus) + _OTHER_MINUTES
     return (
-        f"note: the first build compiles the kernel, and takes about {minutes} minutes with "
+        f"note: the lean flavor compiles a kernel, which takes about {minutes} minutes with "
         f"{counted(cpus, 'CPU')}.\n"
-        "hint: for a quick look, run `./strake boot --flavor metal`, which uses Debian's kernel"
+        "hint: for a quick look, use the metal flavor, which has Debian's kernel"
     )
 
 
 def _needs_kernel(target: str) -> bool:
-    # `os/brands/acme:image` gives `acme`. Other targets give no brand's name, and for those
-    # `main_flavor` returns the default flavor.
-    brand = target.partition(":")[0].removeprefix("os/brands/")
-    return bool(_NEEDS_KERNEL.fullmatch(target)) and main_flavor(brand) == flavors.LEAN
+    if not _NEEDS_KERNEL.fullmatch(target):
+        return False
+    directory = repo_root() / target.partition(":")[0]
+    return not (directory / "brand.toml").is_file() or load_brand(directory).has_own_kernel
 
 
 def artifacts(built: pants.BuildResult) -> tuple[Artifact, ...]:

@@ -85,7 +85,7 @@ def test_documented_commands_parse(page: str, text: str) -> None:
 
 
 def test_commands_are_found() -> None:
-    assert "./strake boot --flavor metal" in _commands(_pages()["README.md"])
+    assert "./strake boot" in _commands(_pages()["README.md"])
     assert "./strake doctor" in _commands(_pages()["README.md"])
     commands = _commands(_pages()["docs/start/quick-start.md"])
-    assert "./strake config check --flavor metal dist/demo.bu" in commands
+    assert "./strake config check dist/demo.bu" in commands

@@ -90,7 +90,7 @@ def strake() -> None:
 
     \b
     strake run etcd --data-dir /tmp/one
-    strake boot --flavor metal  build the system with Debian's kernel, and log in to it
+    strake boot                 build the system, and log in to it
     strake product new acme     create a product; all commands are available inside it
     """
 

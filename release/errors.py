@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from services.lib.errors import StrakeError
 
-FIRST_CUT = "a first cut, which compiles a kernel unless the brand has only the metal flavor"
+FIRST_CUT = "a first cut, which compiles a kernel if the brand has the lean flavor"
 """The end of a hint that suggests a first cut, as in f"create one with {FIRST_CUT}".
 
 It warns of the kernel, because compiling one can take an hour.

@@ -52,6 +52,6 @@ def test_a_bad_table_is_refused(tmp_path, row, words):
 
 def test_modules_need_the_metal_flavor(tmp_path):
     path = brand_with(tmp_path / "brand", TABLES).directory / "brand.toml"
-    path.write_text(path.read_text().replace('flavors = ["metal"]', "flavors = []"))
+    path.write_text(path.read_text().replace('"metal", ', ""))
     with pytest.raises(BrandError, match="only the metal flavor"):
         load_brand(path.parent)

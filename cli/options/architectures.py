@@ -1,4 +1,4 @@
-"""The options that name architectures, for the commands that publish or read releases."""
+"""The options that name architectures and flavors, for the commands that handle releases."""
 
 from __future__ import annotations
 
@@ -18,7 +18,17 @@ class _Architecture(click.Choice[str]):
         return super().convert(architectures.named(str(value)).name, param, ctx)
 
 
+class _Flavor(click.Choice[str]):
+    """Accepts a flavor's label or its stored name, and converts it to the stored name."""
+
+    def convert(
+        self, value: object, param: click.Parameter | None, ctx: click.Context | None
+    ) -> str:
+        return flavors.stored(super().convert(flavors.label(str(value)), param, ctx))
+
+
 ARCHITECTURE = _Architecture(architectures.NAMES)
+FLAVOR = _Flavor(flavors.LABELS)
 
 _drop_architecture = click.option(
     "--drop-architecture",
@@ -33,7 +43,7 @@ _drop_flavor = click.option(
     "--drop-flavor",
     "dropped_flavors",
     multiple=True,
-    type=click.Choice(flavors.ALL),
+    type=FLAVOR,
     help="The same as --waive flavor:NAME, but needs no reason.",
 )
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 from click.core import ParameterSource
 
-from cli.options.architectures import ARCHITECTURE
+from cli.options.architectures import ARCHITECTURE, FLAVOR
 from cli.options.completers import complete_brands
 from services.lib.release import architectures, flavors
 from services.lib.release.architectures import Architecture
@@ -23,10 +23,8 @@ brand_option = click.option(
 
 flavor_option = click.option(
     "--flavor",
-    default=flavors.LEAN,
-    show_default=True,
-    type=click.Choice(flavors.ALL),
-    help="The flavor of the image. metal has the drivers and tools for physical servers.",
+    type=FLAVOR,
+    help="The flavor of the image. lean compiles a kernel.  [default: the brand's first]",
 )
 
 
@@ -55,28 +53,18 @@ def is_given(name: str) -> bool:
     return click.get_current_context().get_parameter_source(name) is ParameterSource.COMMANDLINE
 
 
-def flavor_of(brand: str, option: str) -> str:
-    """Return the value of `--flavor` if it was given, and else the brand's `main_flavor`."""
-    return option if is_given("flavor") else main_flavor(brand)
-
-
-def require_flavor_of(architecture: Architecture, flavor: str) -> None:
-    """Raise click.UsageError if `--flavor` names a flavor that the architecture lacks.
-
-    arm64 has only the metal flavor. `--arch arm64` alone is accepted, although `flavor` then has
-    the option's default value. `--arch arm64 --flavor default` is an error.
-    """
-    if architecture != architectures.DEFAULT and is_given("flavor") and flavor != flavors.METAL:
+def require_flavor_of(architecture: Architecture, flavor: str | None) -> None:
+    """Raise click.UsageError if `--flavor` names a flavor that the architecture lacks."""
+    if architecture != architectures.DEFAULT and flavor == flavors.LEAN:
         raise click.UsageError(f"{architecture} has only the metal flavor")
 
 
-def main_flavor(brand: str) -> str:
-    """Return the flavor that commands use for a brand unless told otherwise.
+def flavor_of(brand: str, option: str | None = None) -> str:
+    """Return the value of `--flavor` if it was given, and else the brand's first flavor.
 
-    That is the first flavor that the brand builds. A brand that does not exist is no error here,
-    and gets the default flavor.
+    A brand that does not exist is no error here, and gets the metal flavor.
     """
     directory = repo_root() / "os/brands" / brand
-    if brand == DEFAULT_BRAND or not (directory / "brand.toml").is_file():
-        return flavors.LEAN
+    if option or brand == DEFAULT_BRAND or not (directory / "brand.toml").is_file():
+        return option or flavors.METAL
     return load_brand(directory).main_flavor

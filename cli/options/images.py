@@ -6,16 +6,21 @@ from collections.abc import Callable, Sequence
 
 import click
 
-from release.branding.brand.new import ImageChoice
+from cli.options.architectures import FLAVOR
+from release.branding.brand.new import USUAL_IMAGES, ImageChoice
 from release.contents.artifacts import FORMATS_FILE, chosen_formats
+from services.lib.release import flavors
 from tools.formats import table
 from tools.workspace import repo_root
 
-_metal_only = click.option(
-    "--metal-only",
-    is_flag=True,
-    help="Build only the metal flavor. It uses Debian's kernel, so none is compiled.",
+_flavors = click.option(
+    "--flavor",
+    "listed_flavors",
+    type=FLAVOR,
+    multiple=True,
+    help="Build this flavor. Repeatable. lean compiles a kernel.  [default: metal]",
 )
+_metal_only = click.option("--metal-only", is_flag=True, hidden=True)
 _formats = click.option(
     "--format",
     "formats",
@@ -26,14 +31,19 @@ _formats = click.option(
 
 
 def image_options(function: Callable[..., None]) -> Callable[..., None]:
-    """Add `--metal-only` and `--format`."""
-    return _metal_only(_formats(function))
+    """Add `--flavor` and `--format`, and `--metal-only`, which is the same as `--flavor metal`."""
+    return _flavors(_metal_only(_formats(function)))
 
 
-def image_choice(metal_only: bool, formats: Sequence[str]) -> ImageChoice:
+def image_choice(
+    listed_flavors: Sequence[str], formats: Sequence[str], *, metal_only: bool
+) -> ImageChoice:
     """Return what the options choose. Raises ReleaseError for an unknown format."""
+    if metal_only and flavors.LEAN in listed_flavors:
+        raise click.UsageError("--metal-only and --flavor lean exclude each other")
+    chosen = tuple(dict.fromkeys(listed_flavors)) or USUAL_IMAGES.flavors
     if not formats:
-        return ImageChoice(metal_only)
+        return ImageChoice(chosen)
     names = tuple(dict.fromkeys(name.strip() for text in formats for name in text.split(",")))
     chosen_formats(table.load(repo_root() / FORMATS_FILE), names)  # Only to validate the names.
-    return ImageChoice(metal_only, names)
+    return ImageChoice(chosen, names)

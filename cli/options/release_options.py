@@ -177,7 +177,7 @@ def brand_dir(brand: str) -> Path:
         raise BrandError(
             f"there is no brand {brand}",
             f"{known}; or create it",
-            command=f"./strake brand new {shlex.quote(brand)} --metal-only",
+            command=f"./strake brand new {shlex.quote(brand)}",
         )
     return repo_root() / BRANDS / brand
 

@@ -4,7 +4,7 @@ _BRAND = """\
 - A *brand* is a directory with the name, keys and additions that make the system a distribution of
   your own. The default brand is `strake`."""
 _FLAVOR = """\
-- A *flavor* is a kind of image: `default` for virtual machines, or `metal` for physical servers."""
+- A *flavor* is a kind of image: `metal` with Debian's kernel, or `lean` with Strake's own."""
 _CHANNEL = """\
 - A *channel* is a stream of releases that machines follow, such as alpha, beta or stable.
 - To *cut* a release is to build, check, sign and publish it. To *promote* it is to publish it

@@ -127,11 +127,11 @@ def checks() -> str:
 def artifact_list(root: Path) -> str:
     """Return the reference of the files of a release."""
     default = load_brand(root / artifacts.BRANDS / artifacts.DEFAULT_BRAND)
-    # The tables come from three made-up brands: a plain one, one with the metal flavor, and one
+    # The tables come from three made-up brands: a lean one, one with both flavors, and one
     # with arm64. The tables for metal and arm64 list only the files that the plain brand lacks.
-    plain = replace(default, id="ID", flavors=(), architectures=(), manual=True)
+    plain = replace(default, id="ID", flavors=(flavors.LEAN,), architectures=(), manual=True)
     usual = artifacts.artifact_set(root, plain, _VERSION).specs
-    metal = artifacts.artifact_set(root, replace(plain, flavors=(flavors.METAL,)), _VERSION).specs
+    metal = artifacts.artifact_set(root, replace(plain, flavors=flavors.ALL), _VERSION).specs
     arm64 = artifacts.artifact_set(root, replace(plain, architectures=("arm64",)), _VERSION).specs
     about = {
         image_format.name: image_format.about
@@ -167,7 +167,9 @@ def artifact_list(root: Path) -> str:
         "## System, images and SBOMs",
         listed([spec for spec in usual if spec.address != artifacts.PACKAGES]),
         "## With the metal flavor",
-        "A brand that adds the metal flavor, the image for physical servers, also has these files.",
+        "The table above is for the lean flavor. A brand with both flavors also has these files."
+        " One with only the metal flavor has them in place of the lean flavor's, and has every"
+        " other image format with `-metal` after the version.",
         listed([spec for spec in metal if spec not in usual]),
         "## With arm64",
         "A brand that adds arm64 also has these files.",

@@ -3,6 +3,7 @@
 The rules only declare the inputs and outputs of sandboxes. The work is done in `tools/`.
 
 - `step` and `target_types`: `strake_step`, a hermetic build step that runs in a tools tree.
+- `brands`: the targets of each vendor's brand, from its brand.toml.
 - `packages`: `debian_packages`, one package set of a Debian lock.
 - `optional_files`: like `files`, for globs that may match nothing.
 - `wheels`: locked Python packages for steps and for protoc.

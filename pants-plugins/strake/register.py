@@ -13,6 +13,7 @@ from pants.engine.target import Target
 from pants.engine.unions import UnionRule
 
 from strake import (
+    brands,
     compiled,
     container,
     packages,
@@ -48,6 +49,7 @@ def target_types() -> Iterable[type[Target]]:
 def rules() -> Iterable[Rule | UnionRule]:
     return [
         *pytest_venv.replace_in(python_backend.rules()),
+        *brands.rules(),
         *compiled.rules(),
         *container.rules(),
         *packages.rules(),

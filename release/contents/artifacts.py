@@ -8,7 +8,7 @@ A *role* is the name that artifacts.toml gives to a Pants target, such as `uki` 
 each brand has its own target for it. The role `papers` builds the SBOMs.
 
 A brand's *first variant* is the one that is published in every image format. That is normally the
-default flavor on x86-64. A brand with `metal_only` has no default flavor, and its first variant is
+lean flavor on x86-64. If a brand has no lean flavor, its first variant is
 metal. The role `metal-tree` then means that brand's target `tree`.
 """
 
@@ -52,7 +52,7 @@ class _Row:
     Attributes:
         target: the role of the target that builds it.
         every_architecture: whether a brand that is also built for arm64 has such a file for arm64.
-        needs_own_kernel: whether it needs the kernel that the default flavor compiles.
+        needs_own_kernel: whether it needs the kernel that the lean flavor compiles.
     """
 
     target: str
@@ -201,10 +201,10 @@ def role_of(variant: Variant, role: str) -> str:
 def _rows_of(brand: Brand, rows: Sequence[_Row]) -> Iterator[_Row]:
     """Yield the entries that a brand publishes, with those of its further architectures.
 
-    A brand publishes the entries of its variants. A brand with `metal_only` lacks the default
-    variant, but still publishes some of its entries: those that all flavors share, such as
+    A brand publishes the entries of its variants. A brand without the lean flavor
+    still publishes some of that flavor's entries: those that all flavors share, such as
     docker.raw. An entry is shared if metal has no entry of the same kind, and it does not need the
-    default flavor's kernel.
+    lean flavor's kernel.
     """
     kinds = {row.kind for row in rows}
     for row in rows:
@@ -272,9 +272,9 @@ def _addresses(default: Mapping[str, str], brand: Brand) -> dict[str, str]:
 
     - `formats` is the directory os/brands/acme, which has a target for each format.
     - `bios`, the BIOS loader, is the default brand's target.
-    - `kernel` is the default brand's target, unless the brand has kernel fragments or `metal_only`.
+    - `kernel` is the default brand's target, unless the brand has kernel fragments or is not lean.
 
-    With `metal_only`, the roles of metal point to the targets without a prefix: `metal-uki` to
+    Without lean, the roles of metal point to the targets without a prefix: `metal-uki` to
     os/brands/acme:uki, and `metal-iso` to the format's target, os/brands/acme:iso.
     """
     addresses = dict(default)
@@ -282,9 +282,9 @@ def _addresses(default: Mapping[str, str], brand: Brand) -> dict[str, str]:
         folder = BRANDS / brand.directory.name
         addresses = {role: f"{folder}:{role}" for role in default}
         addresses["formats"], addresses["bios"] = str(folder), default["bios"]
-        if not brand.kernel_fragments and not brand.metal_only:
+        if not brand.kernel_fragments and brand.has_own_kernel:
             addresses["kernel"] = default["kernel"]
-    if brand.metal_only:
+    if not brand.has_own_kernel:
         addresses[variants.METAL.image_role] = addresses["image"]
         prefix = variants.METAL.role("")
         for role in default:

@@ -30,8 +30,6 @@ from release.rules.model import ChannelState, PublishedState
 from release.rules.policy import ALL, DAYS, EXEMPT, REBUILDERS, RESERVED
 from release.rules.record import Finding, Record, Status
 from release.rules.requests import (
-    ARCHITECTURE,
-    FLAVOR,
     LINE,
     AddRelease,
     Loss,
@@ -113,25 +111,23 @@ def variant_losses(channel: ChannelState, offer: Offer, waived: Collection[str])
     """
     has = {files.variant.name for files in offer.all_files}
     if kept := sorted(name for name in has if variant_loss(name) in waived):
-        is_default = kept[0] == variants.LEAN.name
-        change = "set metal_only in" if is_default else f"remove {kept[0]} from"
+        label = variants.named(kept[0]).label
         raise RefusedError(
-            f"{offer.version} has {kept[0]}, and a channel gets all of a release",
-            f"do not drop it, or {change} brand.toml and cut again",
+            f"{offer.version} has {label}, and a channel gets all of a release",
+            f"do not drop it, or remove {label} from brand.toml and cut again",
         )
     if (previous := upgraded_from(channel.listing, offer.version)) is None:
         return
     for variant in (files.variant for files in previous.all_files):
         if variant.name in has:
             continue
-        kind = FLAVOR if variant.is_x86 else ARCHITECTURE
-        setting = f'with {kind}s = ["{variant}"] in [add] of brand.toml'
-        if variant == variants.LEAN:
-            setting = "without metal_only in brand.toml"
+        setting = f'with architectures = ["{variant}"] in [add] of brand.toml'
+        if variant.is_x86:
+            setting = f'with "{variant.label}" in the flavors of brand.toml'
         yield Loss(
             name=variant_loss(variant.name),
-            summary=f"lacks {variant}, which {previous.version} in {channel.name} has, so the "
-            f"{variant} machines on {channel.name} would get no more updates",
+            summary=f"lacks {variant.label}, which {previous.version} in {channel.name} has, so "
+            f"the {variant.label} machines on {channel.name} would get no more updates",
             remedy=f"cut a release {setting}",
             release=previous.version,
         )

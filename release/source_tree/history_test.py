@@ -383,7 +383,7 @@ def test_artifacts_of_the_default_brand_and_of_another(tree: FakeTree) -> None:
     places = {each.address.partition(":")[0] for each in acme.specs}
     assert places == {"os/brands/acme", "os/image", "os/kernel"}
     assert acme.by_kind("metal-slot").address == "os/brands/acme:metal"
-    plain = artifact_set(tree.root, replace(load_brand(other), flavors=()), version)
+    plain = artifact_set(tree.root, replace(load_brand(other), flavors=("default",)), version)
     assert not any("metal" in target for target in plain.targets)
     assert acme.by_kind("qcow2").name == "acme_324.0.0.qcow2"
     assert not any("strake" in each.name for each in acme.specs)

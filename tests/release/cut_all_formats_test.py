@@ -10,7 +10,7 @@ ENDINGS = (".vmdk", ".ova", "-azure.vhd.zst", "-gce.tar.gz", ".raw.gz", "-vagran
 @pytest.mark.time_limit(3000)
 def test_every_format_is_published_as_the_brand_and_qualified_for_beta(tmp_path):
     with first_release(tmp_path / "tree") as tree:
-        assert_published_as_acme(tree, *ENDINGS)
+        assert_published_as_acme(tree, *ENDINGS, flavor="-metal")
         (version,) = releases(tree, "alpha")
         promotion = run(tree, "./strake", "promote", version, "beta", *BRAND)
         assert "qualification: passed: keys, boot, update" in promotion.stderr

@@ -1,4 +1,4 @@
-"""A real cut of a new brand. `cut_all_formats_test` adds the formats that this leaves out."""
+"""A real cut of a new lean brand. `cut_all_formats_test` has the metal flavor and all formats."""
 
 import pytest
 
@@ -12,7 +12,8 @@ FURTHER_DISKS = ("azure", "gce", "gz", "ova", "vagrant", "vmdk")
 
 @pytest.fixture(scope="module")
 def tree(tmp_path_factory):
-    with first_release(tmp_path_factory.mktemp("cut") / "tree", FURTHER_DISKS) as root:
+    directory = tmp_path_factory.mktemp("cut") / "tree"
+    with first_release(directory, "--flavor", "lean", without_formats=FURTHER_DISKS) as root:
         yield root
 
 

@@ -33,7 +33,6 @@ def add_extension(tree: Path) -> None:
     internal = brand / "extensions/tools/overlay/usr/lib/strake"
     internal.mkdir(parents=True)
     (internal / "tools.conf").write_text("colour=blue\n")
-    run(tree, "./strake", "brand", "lock", "acme")
 
 
 def remove_formats(tree: Path, names: Collection[str]) -> None:
@@ -45,7 +44,9 @@ def remove_formats(tree: Path, names: Collection[str]) -> None:
 
 
 @contextmanager
-def first_release(root: Path, without_formats: Collection[str] = ()) -> Iterator[Path]:
+def first_release(
+    root: Path, *options: str, without_formats: Collection[str] = ()
+) -> Iterator[Path]:
     """Yield a clone with the brand Acme, whose first release is in alpha."""
     copy_source_tree(Path("source-tree"), root)
     remove_vendor_brands(root)
@@ -55,7 +56,7 @@ def first_release(root: Path, without_formats: Collection[str] = ()) -> Iterator
     run(root, "git", "config", "user.email", "releases@acme.example.org")
     try:
         title, domain = ("--title", "Acme OS"), ("--domain", "acme.example.org")
-        run(root, "./strake", "brand", "new", "acme", *title, *domain)
+        run(root, "./strake", "brand", "new", "acme", *title, *domain, *options)
         add_extension(root)
         run(root, "./strake", "keys", "init", "--generate", *BRAND)
         run(root, "./strake", "keys", "sign", "--all", *BRAND)
@@ -76,11 +77,12 @@ def releases(tree: Path, channel: str) -> list[str]:
     return [release["version"] for release in channels[channel]["releases"]]
 
 
-def assert_published_as_acme(tree: Path, *more_endings: str) -> None:
+def assert_published_as_acme(tree: Path, *more_endings: str, flavor: str = "") -> None:
     (version,) = releases(tree, "alpha")
     run(tree, "./strake", "verify", *BRAND)
     published = [file.name for file in (tree / "dist/repository-acme/targets").rglob("*")]
     parts = ("-cockpit.raw", "-tools.raw", "-toolbox.tar")
-    for end in (".raw.zst", ".efi", ".iso", ".qcow2", ".spdx.json", *parts, *more_endings):
+    images = (".raw.zst", ".efi", ".iso", ".qcow2", ".spdx.json", *more_endings)
+    for end in (*parts, *(f"{flavor}{end}" for end in images)):
         assert any(name.endswith(f"acme_{version}{end}") for name in published), end
     assert [name for name in published if "strake" in name] == [], published

@@ -7,6 +7,7 @@ import ast
 import os
 import re
 import sys
+import tomllib
 from pathlib import Path
 
 import click
@@ -15,9 +16,14 @@ import pytest
 from cli.commands.testing.torture import torture
 from cli.commands.testing.try_ import try_
 from cli.hints import resolve_command
+from release.branding.brand import create
+from release.contents.artifacts import artifact_set
+from release.contents.drivers import lock as module_lock
 from release.workflows.cut.checks import CHECKS as RELEASE_CHECKS
 from release.workflows.qualify import table
 from services.lib.proc import run
+from services.lib.release.version import Version
+from tools.brand import load_brand
 
 ROOT = Path("source-tree") if Path("source-tree").is_dir() else Path()
 CHECKS = table.load()
@@ -58,17 +64,53 @@ def address(spec, owner):
     return f"{directory or owner.partition(':')[0]}:{name or directory.rpartition('/')[2]}"
 
 
+def macros():
+    symbols = Symbols()
+    for path in (ROOT / "build-support").glob("*macros.py"):
+        exec(path.read_text(), symbols)
+    return symbols
+
+
 @pytest.fixture(scope="module")
 def targets():
-    symbols = Symbols()
-    for name in ("macros.py", "testing_macros.py", "variant_macros.py"):
-        exec((ROOT / "build-support" / name).read_text(), symbols)
+    symbols = macros()
     for directory, children, files in os.walk(ROOT):
         children[:] = [name for name in children if name != "dist" and name[0] != "."]
         if "BUILD" in files:
             symbols.directory = str(Path(directory).relative_to(ROOT)).removeprefix(".")
             exec(Path(directory, "BUILD").read_text(), symbols)
     return symbols.targets
+
+
+@pytest.mark.parametrize(
+    ("flavors", "more"),
+    [
+        ('flavors = ["metal"]', '[[kernel_module]]\nname = "fan"\nextension = "fans"'),
+        ('flavors = ["lean"]', '[[container_image]]\nname = "a"\n[remove]\nparts = ["docker"]'),
+        ('flavors = ["metal", "lean"]', '[[kernel_module]]\nname = "z"\npackage = "zfs-dkms"'),
+        ("metal_only = true", ""),
+        ("", ""),
+    ],
+)
+def test_brand_toml_gives_the_targets_that_a_release_needs(tmp_path, targets, flavors, more):
+    path = create(tmp_path, "acme").directory / "brand.toml"
+    text = re.sub(r"(?m)^flavors = .*", flavors, path.read_text())
+    text = text.replace("\npackages = []", '\npackages = ["jq"]')
+    path.write_text(text.replace("architectures = []", 'architectures = ["arm64"]') + more)
+    symbols, brand = macros(), load_brand(path.parent)
+    symbols.directory = "os/brands/acme"
+    symbols["brand_targets"](tomllib.loads(path.read_text()), has_containerfile=False)
+    known = targets | symbols.targets
+    needed, todo = set(), list(artifact_set(ROOT, brand, Version(400, 0, 0)).targets)
+    while todo:
+        needed.add(name := todo.pop())
+        if known[name]["kind"] == "strake_step":
+            inputs = (*known[name].get("dependencies", ()), *known[name].get("debs", ()))
+            todo += {address(spec, name) for spec in inputs} - needed
+    assert ("os/kernel:kernel" in needed) == brand.has_own_kernel
+    assert ("os/brands/acme:modules" in needed) == bool(brand.kernel_modules)
+    assert ("os/brands/acme:module-debs" in needed) == module_lock.is_needed(brand)
+    assert "os/brands/acme:arm64-installed" in needed
 
 
 def fields_by_test_file(targets):

@@ -153,10 +153,10 @@ def announcement(checks: Sequence[Check], tier: Tier, cpus: int) -> str:
     if needs & {"lab", "namespaces"}:
         builds.append("the root file system, for the labs")
     if "vm" in needs:
-        builds.append("the disk image of `./strake boot --flavor metal`")
+        builds.append("the disk image of `./strake boot`")
     if tier is Tier.MERGE and any(check.tier is Tier.MERGE for check in checks):
         minutes = round(_KERNEL_CPU_MINUTES / cpus)
-        builds.append(f"the default flavor, whose kernel takes about {minutes} minutes to compile")
+        builds.append(f"the lean flavor, whose kernel takes about {minutes} minutes to compile")
     elif builds:
         builds.append("no kernel")
     if not builds:

@@ -15,6 +15,8 @@ from tools import module_settings as modules
 from tools.package_settings import AptArchive, FirstBoot, Removed
 
 DEFAULT_BRAND = "strake"
+IMAGE_PACKAGES = "os/packages:image"
+"""The package set that every image has."""
 DEFAULT_SLOT_MIB = 1024
 """The size of a root slot in os/image/layout.toml, which a brand can change."""
 
@@ -83,10 +85,14 @@ class ScanRules:
 
 @dataclass(frozen=True, slots=True)
 class CarriedImage:
-    """A container image that comes with every release. `tag` is its name on a machine."""
+    """A container image that comes with every release. `tag` is its name on a machine.
+
+    `target` is the address of the target that builds it, or empty if it is built from images/NAME.
+    """
 
     name: str
     tag: str
+    target: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,8 +110,8 @@ class Brand:
         kernel_fragments: kernel config fragments to apply after the base's fragments.
         extensions: the names of the brand's own system extensions, which are in `extensions/`.
         images: the container images that releases carry, which are built from `images/`.
-        flavors: the flavors that releases have, other than the default one.
-        metal_only: whether releases lack the default flavor, so that no kernel is compiled.
+        flavors: the stored names of the flavors that releases have. Commands use the first.
+        package_sets: the addresses of further package sets, which are unpacked into the image.
         formats: the image formats that releases have besides the raw disk, or None for all.
         architectures: the architectures that releases have besides x86-64.
         kernel_modules: the drivers that are compiled for the metal flavor on x86-64.
@@ -145,14 +151,14 @@ class Brand:
     licence: str = ""
     extensions: tuple[str, ...] = ()
     images: tuple[CarriedImage, ...] = ()
-    flavors: tuple[str, ...] = ()
+    flavors: tuple[str, ...] = (flavors.METAL,)
     manual: bool = False
     security: Security = Security()
     lines: Mapping[str, Line] = field(default_factory=dict)
     line: str = ""
     architectures: tuple[str, ...] = ()
     kernel_modules: tuple[modules.Driver, ...] = ()
-    metal_only: bool = False
+    package_sets: tuple[str, ...] = ()
     formats: tuple[str, ...] | None = None
     archives: tuple[AptArchive, ...] = ()
     first_boot: tuple[FirstBoot, ...] = ()
@@ -167,14 +173,18 @@ class Brand:
 
     @property
     def variants(self) -> tuple[Variant, ...]:
-        """The bootable systems of a release, those for x86-64 first."""
-        default = () if self.metal_only else (flavors.LEAN,)
-        return variants.listed((*default, *self.flavors), self.architectures)
+        """The bootable systems of a release, in the order of `variants.ALL`."""
+        return variants.listed(sorted(self.flavors, key=flavors.ALL.index), self.architectures)
+
+    @property
+    def has_own_kernel(self) -> bool:
+        """Whether it has the lean flavor, for which a kernel is compiled."""
+        return flavors.LEAN in self.flavors
 
     @property
     def main_flavor(self) -> str:
         """The flavor that commands use unless they are given one."""
-        return self.variants[0].flavor
+        return self.flavors[0]
 
     def support_end(self, channel: str) -> datetime.date | None:
         """Return the first day on which a channel has no support, if the brand states one."""

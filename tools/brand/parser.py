@@ -56,7 +56,9 @@ _EXTENSION = StringFormat(
     r"(?!(cockpit|docker|kubernetes)$)[a-z][a-z0-9-]{0,31}",
     "up to 32 lowercase letters, digits and -, other than cockpit, docker and kubernetes",
 )
-_FLAVOR = StringFormat(flavors.METAL, flavors.METAL)
+_FLAVOR = StringFormat("|".join(flavors.LABELS), " or ".join(flavors.LABELS))
+_METAL = StringFormat(flavors.METAL, flavors.METAL)
+_ADDRESS = StringFormat(r"[^\s:]*:[^\s:]+", "the address of a target, such as ./app:agent")
 _ARCHITECTURE = StringFormat(
     architectures.ARM64.name, f"{architectures.ARM64} (every release has {architectures.DEFAULT})"
 )
@@ -139,26 +141,21 @@ def read_brand(top: Table, directory: Path) -> Brand:
     lines = read_lines(channels)
     drivers = modules.read(top)
     extensions = (*add.strings("extensions", _EXTENSION, ()), *modules.extensions(drivers))
-    # These keys are read only if present. `ignore` marks them as known all the same, so that the
-    # error about a misspelt key lists them.
-    top.ignore("metal_only", "formats")
-    metal_only = "metal_only" in top and top.boolean("metal_only")
-    more_flavors = add.strings("flavors", _FLAVOR, ())
-    if metal_only:
-        more_flavors = (flavors.METAL,)
-    if metal_only and add.strings("kernel_fragments", LINE, ()):
+    top.ignore("formats")  # so that the error about a misspelt key lists it
+    listed_flavors = _flavors(top, add)
+    if add.strings("kernel_fragments", LINE, ()) and flavors.LEAN not in listed_flavors:
         top.fail(
-            "kernel_fragments would have no effect: with metal_only, Debian compiles the kernel",
-            "remove the fragments, or remove metal_only to build the default flavor too",
+            "kernel_fragments would have no effect: the metal flavor has Debian's kernel",
+            'set flavors = ["lean"] or ["lean", "metal"] at the top, or remove the fragments',
         )
-    if drivers and flavors.METAL not in more_flavors:
+    if drivers and flavors.METAL not in listed_flavors:
         top.fail(
             "only the metal flavor's kernel can load a [[kernel_module]]",
-            'set flavors = ["metal"] in the [add] table',
+            'add "metal" to flavors at the top',
         )
     debian_drivers = add.strings("drivers", _DRIVER, ())
-    if debian_drivers and flavors.METAL not in more_flavors:
-        top.fail("drivers are for Debian's kernel", 'set flavors = ["metal"] in the [add] table')
+    if debian_drivers and flavors.METAL not in listed_flavors:
+        top.fail("drivers are for Debian's kernel", 'add "metal" to flavors at the top')
     packages = add.strings("packages", package_settings.PACKAGE, ())
     packages += _FREE_FIRMWARE if debian_drivers else ()
     slot_mib = _slot_size(top, "slot_size_mib", DEFAULT_SLOT_MIB)
@@ -195,8 +192,8 @@ def read_brand(top: Table, directory: Path) -> Brand:
         extensions=tuple(dict.fromkeys(extensions)),
         kernel_modules=drivers,
         images=_images(top),
-        flavors=tuple(dict.fromkeys(more_flavors)),
-        metal_only=metal_only,
+        flavors=listed_flavors,
+        package_sets=add.strings("package_sets", _ADDRESS, ()),
         formats=top.strings("formats", LINE, ()) if "formats" in top else None,
         architectures=tuple(dict.fromkeys(add.strings("architectures", _ARCHITECTURE, ()))),
         manual="manual" in top and top.boolean("manual"),
@@ -209,6 +206,19 @@ def read_brand(top: Table, directory: Path) -> Brand:
         slot_mib=slot_mib,
         oldest_slot_mib=min(slot_mib, _slot_size(top, "oldest_slot_size_mib", slot_mib)),
     )
+
+
+def _flavors(top: Table, add: Table) -> tuple[str, ...]:
+    """Read `flavors`, and the two keys that it replaced. Without any, a brand is lean."""
+    top.ignore("flavors", "metal_only")
+    metal_only = top.boolean("metal_only") if "metal_only" in top else None
+    former = (flavors.METAL,) if metal_only else (flavors.LEAN,)
+    listed = tuple(map(flavors.stored, top.strings("flavors", _FLAVOR, former)))
+    if not listed:
+        top.fail("flavors is empty", 'list at least one, as in flavors = ["metal"]')
+    if metal_only is not None and metal_only == (flavors.LEAN in listed):
+        top.fail("metal_only contradicts flavors", "remove metal_only")
+    return tuple(dict.fromkeys((*listed, *add.strings("flavors", _METAL, ()))))
 
 
 def _kernel_arguments(top: Table) -> tuple[str, ...]:
@@ -262,7 +272,7 @@ def _images(top: Table) -> tuple[CarriedImage, ...]:
         tag = row.string("tag", _TAG, f"localhost/{name}:latest")
         if any(name == other.name or tag == other.tag for other in found):
             row.fail("another image has the same name or tag")
-        found.append(CarriedImage(name, tag))
+        found.append(CarriedImage(name, tag, row.string("target", _ADDRESS, "")))
     return tuple(found)
 
 

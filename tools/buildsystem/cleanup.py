@@ -94,11 +94,12 @@ def _outputs(tree: Path) -> Iterator[Path]:
     """Yield the directories in `dist/` that the build has written, as opposed to the user.
 
     Pants names an output after its source directory: the outputs of `os/image` are in
-    `dist/os.image`. So that directory is the build's if `os/image/BUILD` exists.
+    `dist/os.image`. So that directory is the build's if os/image has a BUILD file or brand.toml.
     """
     for path in filter(_is_directory, sorted(tree.glob("dist/[!.]*"))):
-        build_file = tree / path.name.replace(".", "/") / "BUILD"
-        if path.name in _OTHER_OUTPUTS or ("." in path.name and build_file.exists()):
+        source = tree / path.name.replace(".", "/")
+        has_targets = (source / "BUILD").exists() or (source / "brand.toml").exists()
+        if path.name in _OTHER_OUTPUTS or ("." in path.name and has_targets):
             yield path
 
 

@@ -95,7 +95,7 @@ def running(base: Path, name: str = DEFAULT_NAME) -> VmState:
         raise NoSuchVm(
             f"no machine named {name} is running",
             f"select a running machine with --name: {others}" if others else "start one",
-            command="" if others else "./strake boot --flavor metal",
+            command="" if others else "./strake boot",
         )
     try:
         values = json.loads((directory / "state.json").read_text(encoding="utf-8"))

@@ -19,7 +19,7 @@ python_tests(
         ("cut_test.py", "promote_test.py", "qualify_test.py"): {
             "dependencies": ["os/brands/strake:brand", "release:data", "release:version"],
         },
-        "metal_only_test.py": {
+        "flavors_test.py": {
             "dependencies": [
                 "//:build-tool",
                 "os/brands/strake:brand",

@@ -25,7 +25,7 @@ import click
 
 from cli.builds import run_build
 from cli.hints import shell_path, with_caller_options
-from cli.options.architectures import ARCHITECTURE
+from cli.options.architectures import ARCHITECTURE, FLAVOR
 from cli.options.feeds import FeedFlags, feed_options, open_feeds
 from cli.options.release_options import brand_dir, complete_versions, keys_option, now, pinned_root
 from cli.options.repository_reader import history_session, location_option, root_option
@@ -40,7 +40,7 @@ from release.manifest import Artifact, Kind, Manifest, describe_file
 from release.repository import RepositoryError
 from release.signing.keys import KeysError
 from release.source_tree import versions
-from services.lib.release import flavors, variants
+from services.lib.release import variants
 from services.lib.release.version import LINE_NAME, Version, parse_version
 from services.lib.trust import Session, TrustError
 from services.lib.trust.layout import CHANNELS
@@ -72,7 +72,7 @@ def _complete(context: click.Context, parameter: click.Parameter, prefix: str) -
 @click.argument(
     "names", metavar="[CHANNEL|VERSION|DIRECTORY]...", nargs=-1, shell_complete=_complete
 )
-@click.option("--flavor", type=click.Choice(flavors.ALL), help="Audit only this flavor.")
+@click.option("--flavor", type=FLAVOR, help="Audit only this flavor.")
 @click.option("--arch", type=ARCHITECTURE, help="Audit only this architecture.")
 @click.option(
     "--cve",
@@ -190,7 +190,7 @@ def _variant_names(flavor: str | None, arch: str | None) -> tuple[str, ...]:
         if flavor in (None, variant.flavor) and arch in (None, variant.architecture.name)
     )
     if not names:
-        raise click.UsageError(f"{arch} has no {flavor} flavor: leave out --flavor")
+        raise click.UsageError(f"{arch} has only the metal flavor: leave out --flavor")
     return names if flavor or arch else ()
 
 

@@ -179,36 +179,21 @@ def _mask_a_unit(folder: Path) -> None:
     (folder / "overlay/usr/lib/systemd/x.timer").symlink_to("/dev/null")
 
 
-def _build_packages(folder: Path) -> None:
-    _more_packages(folder)
-    (folder / "BUILD").write_text("brand_image(packages=True)\n")
-
-
-def _fragment(folder: Path, name: str, build: str = "kernel=True", named: bool = True) -> None:
-    """Add a kernel config fragment and update brand.toml and BUILD."""
+def _fragment(folder: Path, name: str, named: bool = True) -> None:
+    """Add a kernel config fragment, and list it in brand.toml if it is `named`."""
     (folder / name).parent.mkdir(exist_ok=True)
     (folder / name).write_text("CONFIG_CUSE=y  # devices made by programs\n")
     path, line = folder / "brand.toml", "kernel_fragments = []"
-    if named:
-        path.write_text(path.read_text().replace(line, f'kernel_fragments = ["{name}"]'))
-    (folder / "BUILD").write_text(f"brand_image({build})\n")
+    text = path.read_text().replace('flavors = ["metal"]', 'flavors = ["lean"]')
+    path.write_text(text.replace(line, f'kernel_fragments = ["{name}"]') if named else text)
 
 
 @pytest.mark.parametrize(
     ("change", "fault"),
     [
-        (_more_packages, "brand.toml has packages, but BUILD does not set packages=True"),
-        (_build_packages, "packages.lock does not match brand.toml: ./strake brand lock"),
-        (
-            lambda folder: _fragment(folder, "kernel.d/1.config", build=""),
-            "brand.toml has kernel_fragments, but BUILD does not set kernel=True",
-        ),
+        (_more_packages, "packages.lock does not match brand.toml: ./strake brand lock"),
         (
             lambda folder: _fragment(folder, "kernel.d/1.config", named=False),
-            "BUILD sets kernel=True, but brand.toml has no kernel_fragments",
-        ),
-        (
-            lambda folder: _fragment(folder, "kernel.d/1.config", build="", named=False),
             "kernel.d/1.config exists, but is not listed in kernel_fragments",
         ),
         (
@@ -216,7 +201,6 @@ def _fragment(folder: Path, name: str, build: str = "kernel=True", named: bool =
             "more.config is listed, but only kernel.d/*.config files are built",
         ),
         (_mask_a_unit, "overlay/usr/lib/systemd/x.timer is a symlink"),
-        (lambda folder: (folder / "BUILD").unlink(), "BUILD is missing"),
     ],
 )
 def test_an_inconsistent_brand_is_rejected(

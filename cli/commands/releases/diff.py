@@ -117,7 +117,7 @@ def _contents(
 def _unreleased(name: str, variant: Variant) -> differences.ReleaseContents:
     """Build the artifacts of the working tree that a diff needs."""
     root, brand = repo_root(), load_brand(brand_dir(name))
-    variant = variants.of(variant.architecture, brand.main_flavor)
+    variant = variants.of(variant.architecture, brand.variants[0].flavor)
     if variant not in brand.variants:
         raise click.UsageError(f"{brand.name} has no build for {variant}: leave out --arch")
     version = load(root).version

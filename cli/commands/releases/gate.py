@@ -32,6 +32,7 @@ from release.workflows.qualify import runs, subjects
 from release.workflows.qualify.definitions import jobs_for, require_committed
 from release.workflows.qualify.plan import Job
 from release.workflows.qualify.signer import qualifier
+from services.lib.release import flavors
 from services.lib.release.version import Version
 
 _Command = TypeVar("_Command", bound=Callable[..., object])
@@ -61,7 +62,8 @@ def parse_waiver(waive: Sequence[str], why: str, losses: Sequence[str] = ()) -> 
     """
     if why and not (waive or losses):
         raise click.UsageError("--why is the reason for --waive")
-    names = tuple(name.strip() for listed in waive for name in listed.split(","))
+    given = (name.strip() for listed in waive for name in listed.split(","))
+    names = tuple(variant_loss(flavors.LEAN) if name == "flavor:lean" else name for name in given)
     waiver = Waiver((*names, *losses), published_reason(why))
     for name in names:
         kind, colon, what = name.partition(":")

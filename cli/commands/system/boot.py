@@ -27,7 +27,7 @@ from cli.progress.builds import log
 from cli.work_tree_images import build_disk
 from services.lib.cli.table import table_lines
 from services.lib.proc import Output, run
-from services.lib.release import architectures, flavors, variants
+from services.lib.release import architectures, variants
 from services.lib.release.architectures import Architecture
 from tests.harness.mocks.clouds import Instance
 from tests.harness.mocks.clouds.guest import GUESTS, mock_cloud
@@ -114,7 +114,7 @@ def boot(
     disk_size: int | None,
     image: Path | None,
     brand: str,
-    flavor: str,
+    flavor: str | None,
     architecture: Architecture,
     firmware: str,
     config: Path | None,
@@ -129,20 +129,21 @@ def boot(
     """Build the image, boot it, and log in as core on its serial console.
 
     \b
-    ./strake boot --flavor metal  exit with Ctrl-], or run poweroff in the machine
+    ./strake boot                 exit with Ctrl-], or run poweroff in the machine
     ./strake ssh                  log in from another terminal
     ./strake boot --check         report boot times, memory and failed units
     ./strake boot --namespaces    start in seconds, without a virtual machine
     ./strake boot --accel tcg     boot without hardware virtualisation
     ./strake boot --brand acme    boot the image of os/brands/acme
+    ./strake boot --flavor lean   boot the image with Strake's own kernel
     ./strake boot --arch arm64    boot the image for arm64, under emulation
     ./strake boot --firmware bios boot with a BIOS instead of UEFI
     ./strake boot --config FILE   provision the machine with FILE
     ./strake boot --tpm --config FILE          with a TPM, so that FILE can encrypt STATE
     ./strake boot --cloud ec2 --config FILE    pass FILE as EC2 user data
 
-    The metal flavor has Debian's kernel, and builds in minutes. The first build of the default
-    flavor compiles a kernel, which takes about an hour of CPU time.
+    The first build takes minutes. That of the lean flavor compiles a kernel, which takes about an
+    hour of CPU time.
 
     With --check, the exit status is 1 if the machine is not healthy. Each run starts from a fresh
     disk, unless you pass --keep, which keeps /etc and /var even if the image has changed. To see a
@@ -161,7 +162,7 @@ def boot(
         raise click.UsageError("--direct and --firmware exclude each other")
     if netdev and cloud:
         raise click.UsageError("--netdev and --cloud exclude each other")
-    if image and flavor != flavors.LEAN:
+    if image and flavor:
         raise click.UsageError("--image and --flavor exclude each other")
     if image and is_given("architecture"):
         raise click.UsageError("--image and --arch exclude each other; an image knows its own")

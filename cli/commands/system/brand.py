@@ -28,6 +28,7 @@ from release.branding.brand import (
     find_traces,
     holds,
     lock_packages,
+    migration,
     replace_test_key,
 )
 from release.branding.brand.hold_check import HoldCheck
@@ -55,7 +56,7 @@ def brand() -> None:
     """Rebrand the system. All files of a brand are in os/brands/NAME.
 
     \b
-    ./strake brand new acme --metal-only    create editable name, logo, texts, keys and units
+    ./strake brand new acme                 create editable name, logo, texts, keys and units
     ./strake brand lock acme                resolve and lock the brand's extra packages
     ./strake build os/brands/acme:image     build its image
     ./strake brand check acme               check that no trace of the base brand is left
@@ -69,20 +70,26 @@ def brand() -> None:
 @click.option("--title", default="", help="Display name, such as 'Acme OS'.")
 @click.option("--domain", default="", help="Domain for its URLs, such as acme.example.org.")
 @image_options
-def new(name: str, title: str, domain: str, metal_only: bool, formats: tuple[str, ...]) -> None:
+def new(
+    name: str,
+    title: str,
+    domain: str,
+    listed_flavors: tuple[str, ...],
+    metal_only: bool,
+    formats: tuple[str, ...],
+) -> None:
     """Create a brand in os/brands/NAME.
 
     \b
-    ./strake brand new acme --title "Acme OS" --domain acme.example.org --metal-only
-    ./strake brand new acme --metal-only --format qcow2 --format iso
-
-    Without --metal-only, the brand has the default flavor, whose first build compiles a kernel.
-    That takes about an hour of CPU time.
+    ./strake brand new acme --title "Acme OS" --domain acme.example.org
+    ./strake brand new acme --format qcow2 --format iso
+    ./strake brand new acme --flavor metal --flavor lean
     """
     if assembled_product():
         raise click.UsageError("a product has exactly one brand; create a new product instead")
     root = repo_root()
-    created = create(root, name, title, domain, image_choice(metal_only, formats))
+    images = image_choice(listed_flavors, formats, metal_only=metal_only)
+    created = create(root, name, title, domain, images)
     path = created.directory.relative_to(root)
     click.echo(f"created {created.name} in {path}")
     click.echo(f"edit {path}/brand.toml; {_commit_hint(created, f'Add {created.name}')}")
@@ -177,6 +184,9 @@ def lock(selected: Brand, keep_versions: bool) -> None:
     The packages are also installed once, as a test. The users and groups that they create get fixed
     IDs in install.lock, and the command names those of their services that no systemd preset
     enables.
+
+    A brand from an earlier version of Strake is migrated: its settings move from BUILD to
+    brand.toml.
     """
     lock_brand(selected, keep_versions=keep_versions)
 
@@ -188,6 +198,10 @@ def lock_brand(selected: Brand, *, as_json: bool = False, keep_versions: bool = 
     kernel modules. A *hold* in holds.toml keeps a package at its version. If the new locks would
     break a hold, `relocking` restores the old ones and fails.
     """
+    migrated = migration.migrate(selected)
+    for line in migrated:
+        click.echo(f"note: {line}", err=True)
+    selected = load_brand(selected.directory)
     before, modules_before = load_brand_lock(selected), module_lock.load(selected)
     hold_check = HoldCheck(repo_root(), log, assembled_product(), selected.directory.name)
     all_holds = hold_check.load()
@@ -220,7 +234,7 @@ def lock_brand(selected: Brand, *, as_json: bool = False, keep_versions: bool = 
     for line in notes:
         click.echo(f"note: {line}", err=True)
     click.echo(f"{count} packages of {selected.name} are locked, {len(changed)} changed")
-    if (found, modules) != (before, modules_before):
+    if migrated or (found, modules) != (before, modules_before):
         click.echo(_commit_hint(selected, f"Lock the packages of {selected.name}"))
 
 

@@ -11,7 +11,6 @@ from cli.options.completers import complete_targets
 from cli.options.image_variant import (
     architecture_option,
     brand_option,
-    flavor_of,
     flavor_option,
     is_given,
     require_flavor_of,
@@ -28,20 +27,20 @@ from tools.workspace import repo_root
 @architecture_option
 @click.option("--json", "as_json", is_flag=True, help="Print the artifacts as JSON.")
 def build(
-    target: str | None, brand: str, flavor: str, architecture: Architecture, as_json: bool
+    target: str | None, brand: str, flavor: str | None, architecture: Architecture, as_json: bool
 ) -> None:
     """Build TARGET, a Pants target address, and list its artifacts.
 
     \b
-    ./strake build --flavor metal        the disk image with Debian's kernel
+    ./strake build                       the disk image, with Debian's kernel
     ./strake build os/image:metal-iso    its installation image
     ./strake build --arch arm64          the disk image for arm64
     ./strake build --brand acme          the disk image of os/brands/acme
-    ./strake build                       the disk image of the default flavor
+    ./strake build --flavor lean         the disk image with Strake's own kernel
 
-    The first build of the default flavor compiles a kernel, which takes about an hour of CPU time.
+    The first build of the lean flavor compiles a kernel, which takes about an hour of CPU time.
     """
-    if target and is_given("flavor"):
+    if target and flavor:
         raise click.UsageError(
             "TARGET and --flavor exclude each other; targets of the metal flavor have names such "
             "as os/image:metal-iso"
@@ -54,7 +53,7 @@ def build(
     require_flavor_of(architecture, flavor)
     if target:
         check_target(target)
-    target = target or image_target(brand, flavor_of(brand, flavor), architecture)
+    target = target or image_target(brand, flavor, architecture)
     found = artifacts(run_build(target))
     root = repo_root()
     rows = [

@@ -14,7 +14,7 @@ def test_the_first_build_says_how_long_it_takes_and_names_the_quick_way(
     for target in ("os/image:strake", "os/brands/acme:image", "os/image/formats:iso"):
         notice = first_build_notice([target], tmp_path)
         assert text in notice
-        assert "./strake boot --flavor metal" in notice
+        assert "use the metal flavor" in notice
 
 
 def test_a_build_that_compiles_no_kernel_says_nothing(tmp_path):
@@ -26,7 +26,9 @@ def test_a_build_that_compiles_no_kernel_says_nothing(tmp_path):
 @pytest.mark.parametrize(
     ("arguments", "status", "printed"),
     [
-        ("", 0, '"os/image:strake"'),
+        ("", 0, '"os/image:metal"'),
+        ("--flavor lean", 0, '"os/image:strake"'),
+        ("--flavor default", 0, '"os/image:strake"'),
         ("--flavor metal", 0, '"os/image:metal"'),
         ("--flavor metal --arch arm64", 0, '"os/image:arm64"'),
         ("--flavor default --arch arm64", 2, "arm64 has only the metal flavor"),

@@ -11,7 +11,7 @@ import click
 from cli.builds import run_build
 from cli.commands.system import image_inventory
 from cli.groups import SubcommandGroup
-from cli.options.architectures import ARCHITECTURE
+from cli.options.architectures import ARCHITECTURE, FLAVOR
 from cli.options.image_variant import brand_option, flavor_of, flavor_option
 from cli.paths import CallerPath
 from services.config import butane, ctl, userdata
@@ -53,13 +53,18 @@ _files_dir = click.option(
     help="With --json, include the texts of files, units and scripts, which may hold secrets.",
 )
 def check(
-    file: Path, files_dir: Path | None, brand: str, flavor: str, as_json: bool, show_contents: bool
+    file: Path,
+    files_dir: Path | None,
+    brand: str,
+    flavor: str | None,
+    as_json: bool,
+    show_contents: bool,
 ) -> None:
     """Validate a config and predict what a new machine does with it.
 
     \b
-    ./strake config check --flavor metal user-data
-    ./strake boot --flavor metal --config user-data      try it in a virtual machine
+    ./strake config check user-data
+    ./strake boot --config user-data      try it in a virtual machine
 
     Exits with status 1 if the config has errors. On a machine, `strakectl config check --dry-run`
     also lists the changes that the config would make. See docs/configure/config-check.md.
@@ -73,19 +78,19 @@ def check(
 
 @config.command()
 @brand_option
-@flavor_option
+@click.option("--flavor", type=FLAVOR, help="With metal, record what that flavor adds.")
 @click.option(
     "--root-tar",
     type=CallerPath(dir_okay=False, exists=True),
     help="Read this root.tar instead of building the root tree.",
 )
-def inventory(brand: str, flavor: str, root_tar: Path | None) -> None:
+def inventory(brand: str, flavor: str | None, root_tar: Path | None) -> None:
     """Record the image's programs, units and users for `config check`.
 
     Run this after you change the image or add packages to a brand, and commit the result.
     """
-    # Each brand has an inventory of its default flavor. The metal flavor has a single inventory for
-    # all brands, which lists only what that flavor adds to the image.
+    # Each brand has one inventory. The metal flavor has a further one for all brands, which lists
+    # only what that flavor adds to the image.
     is_metal = flavor == flavors.METAL
     if is_metal and brand != "strake":
         raise click.UsageError("all brands share the inventory of a flavor: omit --brand")

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import click
 
-from cli.builds import IMAGE, image_target, run_build
+from cli.builds import image_target, run_build
 from cli.machines import find_machine, ssh_destination, vm_programs, wait_for_ssh
 from cli.options.image_variant import brand_option
 from cli.progress.builds import spinner
@@ -134,10 +134,9 @@ def _enable(tunnel: Tunnel, brand: str | None) -> None:
 
 def built_extension(brand: str = "strake") -> Path:
     """Build a brand's extension, and return the directory of its outputs."""
-    image = image_target(brand)
-    # Strake's own extension is `_TARGET`. Another brand's is in the same BUILD file as its image.
-    directory, _, _ = image.partition(":")
-    target = _TARGET if image == IMAGE else f"{directory}:cockpit"
+    # Strake's own extension is `_TARGET`. Another brand's is in the same directory as its image.
+    directory, _, _ = image_target(brand).partition(":")
+    target = _TARGET if brand == "strake" else f"{directory}:cockpit"
     output = run_build(target).artifacts[0]
     return output if output.is_dir() else output.parent
 

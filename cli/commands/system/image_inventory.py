@@ -114,7 +114,7 @@ def regenerate(brand: str, root_tar: Path) -> tuple[Path, bool]:
     if brand != _DEFAULT_BRAND:
         # A brand's file has only what the shared inventories lack.
         inventory, path = inventory.without(_read(path)), _directory(brand) / "inventory.json"
-        if load_brand(path.parent).metal_only:
+        if not load_brand(path.parent).has_own_kernel:
             inventory = inventory.without(_read(repo_root() / _METAL))
     return _write(inventory, path)
 

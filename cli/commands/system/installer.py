@@ -9,7 +9,7 @@ import click
 
 from cli.commands.system import image_inventory
 from cli.hints import shell_path
-from cli.options.image_variant import brand_option, flavor_of, flavor_option, is_given
+from cli.options.image_variant import brand_option, flavor_of, flavor_option
 from cli.paths import CallerPath
 from services.config import ctl
 from services.config.desired import BOOT_DISK, DesiredState
@@ -73,7 +73,7 @@ def installer(
     erase: bool,
     output: Path,
     brand: str,
-    flavor: str,
+    flavor: str | None,
 ) -> None:
     """Make a copy of ISO that installs itself, without a question or a network.
 
@@ -96,8 +96,11 @@ def installer(
     if output.exists() and not output.is_file():
         raise click.UsageError(f"{output} is not a file; write the finished ISO to a stick with dd")
     # The flavor decides what the config is checked against. Without --flavor, the name of the ISO
-    # tells it: acme_400.0.0-metal.iso and acme_400.0.0-arm64.iso both have the metal flavor.
-    is_metal = not is_given("flavor") and iso.stem.endswith(("-metal", "-arm64"))
+    # tells it: acme_400.0.0-metal.iso and acme_400.0.0-arm64.iso both have the metal flavor,
+    # and acme_400.0.0.iso has the lean one.
+    if not flavor and re.search(r"_\d+\.\d+\.\d+$", iso.stem):
+        flavor = flavors.LEAN
+    is_metal = not flavor and iso.stem.endswith(("-metal", "-arm64"))
     flavor = flavors.METAL if is_metal else flavor_of(brand, flavor)
     data, desired = _checked(config, brand, flavor) if config else (b"", DesiredState())
     mirrors = _mirrors(disks, mirrors, desired, flavor)

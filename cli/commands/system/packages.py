@@ -22,7 +22,7 @@ from cli.progress.builds import log
 from cli.progress.download_bar import download_bar
 from release.branding.brand import holds
 from release.branding.brand.hold_check import HoldCheck
-from release.branding.brand.packages import debian_architectures, load_brand_lock, lock_is_stale
+from release.branding.brand.packages import debian_architectures, has_stale_lock, load_brand_lock
 from release.contents.drivers import lock as module_lock
 from tools.brand import Brand, load_brand
 from tools.debian import changeover, commands, local_files, source_lock
@@ -186,7 +186,7 @@ def _check(names: tuple[str, ...], as_json: bool) -> None:
         found = commands.check(repo_root(), store_dir(), progress, names=names)
     has_edited_list = bool(found.stale)
     # The brands' own locks are checked too, unless the user has named particular lists.
-    stale_brands = (brand.id for brand in _brands() if _has_stale_lock(brand))
+    stale_brands = (brand.id for brand in _brands() if has_stale_lock(repo_root(), brand))
     found = dataclasses.replace(found, stale=(*found.stale, *(() if names else stale_brands)))
     if as_json:
         gone = [f"{package.name} {package.version}" for package in found.missing]
@@ -209,13 +209,6 @@ def _brands() -> list[Brand]:
     return [load_brand(brand_dir(name)) for name in brand_names(repo_root())]
 
 
-def _has_stale_lock(brand: Brand) -> bool:
-    """Return whether the lock of a brand's packages, or of its kernel modules, is out of date."""
-    if brand.packages and lock_is_stale(repo_root(), brand):
-        return True
-    return module_lock.is_needed(brand) and module_lock.is_stale(brand)
-
-
 def _lock_python() -> None:
     from tools import pylock
 
@@ -233,7 +226,7 @@ def mirror() -> None:
 
     \b
     ./strake mirror sync /srv/strake
-    STRAKE_MIRROR=/srv/strake ./strake build --flavor metal
+    STRAKE_MIRROR=/srv/strake ./strake build
     """
 
 

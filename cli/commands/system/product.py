@@ -76,27 +76,25 @@ def new(
     domain: str,
     brand: str | None,
     sources: str | None,
+    listed_flavors: tuple[str, ...],
     metal_only: bool,
     formats: tuple[str, ...],
 ) -> None:
     """Create a product: a new git repository that contains only your own files.
 
     \b
-    ./strake product new ../acme --title "Acme OS" --metal-only
+    ./strake product new ../acme --title "Acme OS"
     ./strake product new --from os/brands/acme        creates acme next to the clone
 
     The product's strake.toml pins its base, which is the version of Strake that runs this command.
     Use `./strake base update` to move to a newer base.
-
-    Without --metal-only, the product has the default flavor, whose first build compiles a kernel.
-    That takes about an hour of CPU time.
     """
     moved = _brand_directory(brand) if brand else None
     if moved and (title or domain):
         raise click.UsageError("--from takes the title and domain from the brand's brand.toml")
-    if moved and (metal_only or formats):
+    if moved and (listed_flavors or metal_only or formats):
         raise click.UsageError("--from takes the flavors and formats from the brand's brand.toml")
-    images = image_choice(metal_only, formats)
+    images = image_choice(listed_flavors, formats, metal_only=metal_only)
     if directory is None:
         # With `--from CLONE/os/brands/acme`, the default is the directory acme next to CLONE.
         if moved is None or moved.parent.parts[-2:] != BRANDS.parts:
@@ -113,8 +111,8 @@ def new(
     )
     click.echo("  ./strake boot        to build it and log in to it in a virtual machine")
     click.echo("  ./strake cut alpha   to release it")
-    if not created.metal_only:
-        click.echo("its first build compiles a kernel, which takes about an hour of CPU time")
+    if created.has_own_kernel:
+        click.echo("its lean flavor compiles a kernel, which takes about an hour of CPU time")
     if not url:
         click.echo(_PUSH_TAGS_NOTE)
     if moved:

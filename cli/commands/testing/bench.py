@@ -14,6 +14,7 @@ from pathlib import Path
 import click
 
 from cli.groups import SubcommandGroup
+from cli.options.architectures import FLAVOR
 from cli.paths import CallerPath, assembled_product
 from cli.progress.builds import log
 from services.lib.release import flavors
@@ -49,10 +50,7 @@ _earlier_clone_option = click.option(
 
 
 def _flavor_option(help_text: str) -> Callable[[Callable[..., None]], Callable[..., None]]:
-    choice = click.Choice(flavors.ALL)
-    return click.option(
-        "--flavor", default=flavors.LEAN, show_default=True, type=choice, help=help_text
-    )
+    return click.option("--flavor", default="lean", show_default=True, type=FLAVOR, help=help_text)
 
 
 @click.group(cls=SubcommandGroup)
@@ -537,7 +535,7 @@ def container_build(rounds: int, files: int, as_json: bool) -> None:
 
 
 def _of_flavor(row: Row, flavor: str) -> Row:
-    """Prefix a row's name with its flavor, as in `metal: NAME`, except for the default flavor.
+    """Prefix a row's name with its flavor, as in `metal: NAME`, except for the lean flavor.
 
     The manual quotes recorded results by their names, so those of the two flavors must differ.
     """

@@ -129,7 +129,9 @@ def _of_discoveries(
 
 
 def _which(names: Sequence[str]) -> str:
-    flavors = " and ".join(name for name in names if variants.named(name).is_x86)
+    flavors = " and ".join(
+        variant.label for variant in map(variants.named, names) if variant.is_x86
+    )
     others = "".join(f", on {name}" for name in names if not variants.named(name).is_x86)
     return f", flavor {flavors}{others}" if flavors else others
 

@@ -36,6 +36,7 @@ _ID = StringFormat(fields.ID, "an ID such as CVE-2026-12345")
 _PACKAGE = StringFormat(
     "(pypi/)?[a-z0-9][a-z0-9.+-]+", "the name of a Debian package, or pypi/NAME"
 )
+_FLAVOR = StringFormat("|".join((*flavors.LABELS, flavors.LEAN)), " or ".join(flavors.LABELS))
 _VERSION = StringFormat("[0-9][0-9A-Za-z.+:~-]*", "a Debian version")
 
 
@@ -219,7 +220,7 @@ def _decision(row: Table) -> Decision:
         justification=row.string("justification", _one_of(*JUSTIFICATIONS), default=""),
         versions=row.strings("versions", _VERSION, default=()),
         binaries=row.strings("binaries", _PACKAGE, default=()),
-        flavors=row.strings("flavors", _one_of(*flavors.ALL), default=()),
+        flavors=tuple(map(flavors.stored, row.strings("flavors", _FLAVOR, default=()))),
         architectures=row.strings("architectures", _one_of(*architectures.NAMES), default=()),
         expires=row.date("expires") if "expires" in row else None,
     )

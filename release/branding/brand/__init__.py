@@ -3,12 +3,13 @@
 The parts, from top to bottom:
 
     new                 creates `os/brands/NAME/` from templates
-    consistency         checks that the brand's BUILD file and overlay match its brand.toml
+    consistency         checks that the brand's files match its brand.toml
     traces              scans an image and its artifacts for leftovers of another brand
     secureboot_service  moves a brand's Secure Boot key to a key service, which also signs the new
                         certificate
     secureboot          generates the brand's Secure Boot key pair
     packages            writes the locks of the brand's extra Debian packages
+    migration           moves the settings of an earlier brand from BUILD to brand.toml
     trial               installs them twice, and records their accounts
     resolution          resolves them on top of the base image
     wheels              turns the brand's Python libraries into such packages

@@ -30,7 +30,6 @@ from release.branding.brand.packages import (
     lock_is_stale,
     lock_packages,
     require_current_format,
-    update_build_file,
 )
 from release.branding.brand.resolution import digests
 from release.branding.brand.secureboot import PRIVATE
@@ -42,7 +41,7 @@ from services.update.extensions.host import assignments
 from services.update.extensions.matching import os_release_of
 from tools.brand import BrandError, ScanRules, load_brand
 from tools.brand.image_files import PINNED_ROOT, rebrand, render_files
-from tools.debian.lock import Lock, LockedPackage, dump
+from tools.debian.lock import Lock, LockedPackage, LockedSuite, dump
 
 CLEAN = ScanRules(("strake",), ("usr/lib/strake", "strake-"))
 
@@ -400,27 +399,9 @@ VIM = replace(BASH, name="vim", version="9", sets=("brand",))
 
 def test_lock_is_removed_with_the_last_package(tmp_path: Path) -> None:
     brand = create(tmp_path, "acme")
-    (brand.directory / "BUILD").write_text("# mine\nbrand_image(packages=True)\n")
     (brand.directory / "packages.lock").write_text(dump(Lock(5, (), (VIM,), {"brand": "y"})))
     assert lock_packages(tmp_path, tmp_path, brand, print).packages == ()
-    assert (brand.directory / "BUILD").read_text() == "# mine\nbrand_image()\n"
     assert not (brand.directory / "packages.lock").exists()
-
-
-@pytest.mark.parametrize(
-    ("text", "problems"),
-    [
-        ("\ufeff# not packages=True\r\nbrand_image(\r\n    kernel = False,\r\n)\r\n", []),
-        ("brand_image(kernel = True)\n", ["BUILD sets kernel=True"]),
-        ("brand_image(\nflavors=[] + MORE)", ["BUILD, line 2: cannot compare flavors=[] + MORE"]),
-        ("\nbrand_image(kernel=True\n", ["BUILD, line 2: "]),
-    ],
-)
-def test_the_build_file_is_read_as_python(tmp_path, text, problems):
-    brand = create(tmp_path, "acme")
-    (brand.directory / "BUILD").write_text(text)
-    found = find_inconsistencies(tmp_path, brand)
-    assert all(line.startswith(start) for line, start in zip(found, problems, strict=True))
 
 
 def test_a_symlink_in_the_overlay_is_reported_with_the_line_that_replaces_it(tmp_path):
@@ -454,16 +435,13 @@ def test_a_symlink_in_an_extension_gets_advice_that_works_there(tmp_path):
     assert "Upholds=" in find_inconsistencies(tmp_path, brand)[-1]
 
 
-def test_own_extensions_must_be_listed_built_and_present(tmp_path: Path) -> None:
+def test_own_extensions_must_be_listed_and_present(tmp_path: Path) -> None:
     brand = replace(create(tmp_path, "acme"), extensions=("gpu-tools",))
     (brand.directory / "extensions/forgotten/overlay").mkdir(parents=True)
-    unbuilt, absent, unlisted = find_inconsistencies(tmp_path, brand)
-    assert 'extensions=["gpu-tools"]' in unbuilt
+    absent, unlisted = find_inconsistencies(tmp_path, brand)
     assert "gpu-tools is listed" in absent
     assert "forgotten exists" in unlisted
     (brand.directory / "extensions/forgotten").rename(brand.directory / "extensions/gpu-tools")
-    lock_packages(tmp_path, tmp_path, brand, print)
-    assert 'brand_image(extensions=["gpu-tools"])' in (brand.directory / "BUILD").read_text()
     assert find_inconsistencies(tmp_path, brand) == []
     files = render_files(brand, Version(324, 0, 0))
     assert files["usr/lib/strake/published-extensions"] == b"gpu-tools\n"
@@ -498,16 +476,23 @@ def test_lock_is_stale_when_the_package_list_changes(tmp_path: Path) -> None:
     assert lock_is_stale(tmp_path, replace(brand, packages=()))
 
 
-@pytest.mark.parametrize("own", ["", 'debs=["x:y"], '])
-def test_a_brand_of_an_earlier_base_is_refused_until_it_is_locked(tmp_path: Path, own: str) -> None:
-    (tmp_path / "os/brands").mkdir(parents=True)
+def test_a_brand_of_an_earlier_base_is_refused_until_it_is_locked(tmp_path: Path) -> None:
     brand = replace(create(tmp_path, "acme"), packages=("vim-tiny",))
-    (brand.directory / "BUILD").write_text(f"brand_image({own}dpkg=True, packages=True)\n")
-    with pytest.raises(BrandError, match="earlier version"):
-        require_current_format(brand)
-    update_build_file(brand)
-    assert (brand.directory / "BUILD").read_text() == f"brand_image({own}packages=True)\n"
-    require_current_format(brand)
+    require_current_format(tmp_path, brand)
     (brand.directory / "packages.lock").write_text(dump(Lock(5, (), (VIM,), {"brand": "0" * 16})))
     with pytest.raises(BrandError, match="earlier version"):
-        require_current_format(brand)
+        require_current_format(tmp_path, brand)
+
+
+def test_a_lock_for_another_debian_is_refused(tmp_path: Path) -> None:
+    def lock_for(suite: str) -> str:
+        return dump(Lock(5, (LockedSuite(suite, "ab" * 32, 5),), (VIM,), {"brand-tools": "x"}))
+
+    brand = replace(create(tmp_path, "acme"), packages=("vim",))
+    (tmp_path / "os/packages").mkdir()
+    (tmp_path / "os/packages/packages.lock").write_text(lock_for("forky"))
+    (brand.directory / "packages.lock").write_text(lock_for("forky"))
+    require_current_format(tmp_path, brand)
+    (brand.directory / "packages.lock").write_text(lock_for("trixie"))
+    with pytest.raises(BrandError, match="for Debian trixie, but the base is forky"):
+        require_current_format(tmp_path, brand)

@@ -1,21 +1,11 @@
-"""Consistency checks between a brand's brand.toml, BUILD file, lock file and overlay.
-
-Pants does not read brand.toml, so a brand's BUILD file repeats some settings as arguments of the
-macro `brand_image()`. For example, `packages = ["htop"]` in brand.toml needs `packages=True` in
-BUILD, or the image would silently lack htop. Below, `built` is what BUILD says, `listed` is what
-brand.toml says, and `present` is what the brand's directory has.
-"""
+"""Check that the files in a brand's directory are those that its brand.toml lists."""
 
 from __future__ import annotations
 
-import ast
-import json
 import os
 import shlex
 import stat
-from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
 
 from release.branding.brand.packages import (
     CONTAINERFILE,
@@ -44,86 +34,29 @@ def find_inconsistencies(root: Path, brand: Brand) -> list[str]:
         LockError: the brand's lock file or the package list under `root` cannot be read.
         BrandError: the brand was locked by an earlier base.
     """
-    require_current_format(brand)
-    try:
-        call = _macro_arguments((brand.directory / "BUILD").read_text("utf-8-sig", "replace"))
-    except FileNotFoundError:
-        return ["BUILD is missing, so the brand has no build targets"]
-    except SyntaxError as error:
-        return [f"BUILD, line {error.lineno}: {error.msg}"]
-    arguments = call or {}
+    require_current_format(root, brand)
     return [
-        *_check_packages(root, brand, built=bool(arguments.get("packages"))),
-        *_check_removed(brand, call),
-        *_check_kernel(brand, built=bool(arguments.get("kernel"))),
-        *_check_extensions(brand, arguments),
-        *_check_containers(brand, arguments),
-        # The default brand has no call of `brand_image`: its targets are defined elsewhere.
-        *(() if call is None else _check_variants(brand, call)),
-        *_check_metal_only(brand, call),
-        *modules.inconsistencies(brand, arguments),
+        *_check_packages(root, brand),
+        *_check_kernel(brand),
+        *_check_extensions(brand),
+        *_check_containers(brand),
+        *modules.inconsistencies(brand),
         *_check_architectures(brand),
         *symlinks(brand),
         *_check_default_config(brand),
     ]
 
 
-def _macro_arguments(build_file: str) -> dict[str, Any] | None:
-    """Return the keyword arguments of the call of `brand_image`, or None if there is no call.
-
-    `debs` is left out, because no check compares it and so it need not be a literal. Raises
-    SyntaxError.
-    """
-    for node in ast.walk(ast.parse(build_file)):
-        if isinstance(node, ast.Call) and ast.unparse(node.func) == "brand_image":
-            return {
-                keyword.arg or "": _value(keyword)
-                for keyword in node.keywords
-                if keyword.arg != "debs"
-            }
-    return None
-
-
-def _value(keyword: ast.keyword) -> object:
-    try:
-        return ast.literal_eval(keyword.value)
-    except ValueError:
-        message = f"cannot compare {ast.unparse(keyword)} with brand.toml: write the value out"
-        raise SyntaxError(message, ("BUILD", keyword.lineno, None, None)) from None
-
-
-def _names(arguments: Mapping[str, Any], key: str) -> set[str]:
-    value = arguments.get(key)
-    return set(map(str, value)) if isinstance(value, list | tuple) else set()
-
-
-def _check_packages(root: Path, brand: Brand, *, built: bool) -> list[str]:
-    if brand.packages and not built:
-        return [
-            "brand.toml has packages, but BUILD does not set packages=True: "
-            f"./strake brand lock {brand.directory.name}"
-        ]
-    if built and lock_is_stale(root, brand):
+def _check_packages(root: Path, brand: Brand) -> list[str]:
+    if brand.packages and lock_is_stale(root, brand):
         return [f"{FILE} does not match brand.toml: ./strake brand lock {brand.directory.name}"]
     return []
 
 
-def _check_removed(brand: Brand, call: Mapping[str, Any] | None) -> list[str]:
-    if _names(call or {}, "without") == set(brand.removed.parts):
-        return []
-    remedy = f"./strake brand lock {brand.directory.name}"
-    return [f"brand.toml and BUILD remove different parts: {remedy}"]
-
-
-def _check_kernel(brand: Brand, *, built: bool) -> list[str]:
-    """Report kernel config fragments that are listed but not built, or built but not listed."""
+def _check_kernel(brand: Brand) -> list[str]:
     listed = set(brand.kernel_fragments)
     present = set((brand.directory / _FRAGMENTS).glob(f"*{_SUFFIX}"))
     problems = []
-    if listed and not built:
-        problems.append("brand.toml has kernel_fragments, but BUILD does not set kernel=True")
-    if built and not listed:
-        problems.append("BUILD sets kernel=True, but brand.toml has no kernel_fragments")
     for path in sorted(listed - present):
         where = path.relative_to(brand.directory)
         problems.append(f"{where} is listed, but only {_FRAGMENTS}/*{_SUFFIX} files are built")
@@ -133,14 +66,10 @@ def _check_kernel(brand: Brand, *, built: bool) -> list[str]:
     return problems
 
 
-def _check_extensions(brand: Brand, arguments: Mapping[str, Any]) -> list[str]:
-    """Report system extensions on which brand.toml, BUILD and the directory disagree."""
-    built, listed = _names(arguments, "extensions"), set(brand.extensions)
+def _check_extensions(brand: Brand) -> list[str]:
+    listed = set(brand.extensions)
     present = {path.parent.name for path in brand.directory.glob(f"{_EXTENSIONS}/*/overlay")}
     problems = []
-    if built != listed:
-        wanted = json.dumps(brand.extensions)
-        problems.append(f"brand.toml and BUILD list different extensions: set extensions={wanted}")
     for name in sorted(listed - present):
         problems.append(f"the extension {name} is listed, but has no {_EXTENSIONS}/{name}/overlay")
     for name in sorted(present - listed):
@@ -150,51 +79,19 @@ def _check_extensions(brand: Brand, arguments: Mapping[str, Any]) -> list[str]:
     return problems
 
 
-def _check_containers(brand: Brand, arguments: Mapping[str, Any]) -> list[str]:
-    """Report a Containerfile or an image on which brand.toml, BUILD and the directory disagree."""
-    remedy = f"./strake brand lock {brand.directory.name}"
+def _check_containers(brand: Brand) -> list[str]:
     problems = []
-    exists = (brand.directory / CONTAINERFILE).exists()
-    if exists and not arguments.get("containerfile"):
-        problems.append(
-            f"{CONTAINERFILE} exists, but BUILD does not set containerfile=True: {remedy}"
-        )
-    if not exists and arguments.get("containerfile"):
-        problems.append(f"BUILD sets containerfile=True, but there is no {CONTAINERFILE}: {remedy}")
-    if not exists and (brand.directory / "Dockerfile").exists():
+    if (brand.directory / "Dockerfile").exists() and not (brand.directory / CONTAINERFILE).exists():
         problems.append(f"Dockerfile is not built: rename it to {CONTAINERFILE}")
-    # BUILD gives an image as a plain name, "agent", which is built from images/agent, or as the
-    # address of a target that the vendor has defined, "path:agent", which needs no such directory.
-    built, listed = _names(arguments, "images"), {image.name for image in brand.images}
-    if {address.rpartition(":")[2] for address in built} != listed:
-        problems.append(f"brand.toml and BUILD list different container images: {remedy}")
     files = (brand.directory.glob(f"{_IMAGES}/*/{name}") for name in (CONTAINERFILE, "Dockerfile"))
     present = {path.parent.name for found in files for path in found}
-    own_targets = {address.rpartition(":")[2] for address in built if ":" in address}
-    for name in sorted(listed - present - own_targets):
+    for name in sorted({image.name for image in brand.images if not image.target} - present):
         problems.append(f"the image {name} is listed, but has no {_IMAGES}/{name}/{CONTAINERFILE}")
-    for name in sorted(present - listed):
+    for name in sorted(present - {image.name for image in brand.images}):
         problems.append(
             f"{_IMAGES}/{name} exists, but brand.toml has no [[container_image]] for it"
         )
     return problems
-
-
-def _check_variants(brand: Brand, arguments: Mapping[str, Any]) -> list[str]:
-    return [
-        f"brand.toml and BUILD list different {key}: ./strake brand lock {brand.directory.name}"
-        for key, listed in (("flavors", brand.flavors), ("architectures", brand.architectures))
-        if _names(arguments, key) != set(listed)
-    ]
-
-
-def _check_metal_only(brand: Brand, call: Mapping[str, Any] | None) -> list[str]:
-    if brand.metal_only == bool((call or {}).get("metal_only")):
-        return []
-    if call is None:
-        return ["metal_only needs a BUILD file with brand_image(): create a brand of your own"]
-    remedy = f"./strake brand lock {brand.directory.name}"
-    return [f"only one of brand.toml and BUILD sets metal_only: {remedy}"]
 
 
 def _check_architectures(brand: Brand) -> list[str]:

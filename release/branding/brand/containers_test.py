@@ -1,13 +1,11 @@
-"""A brand's Containerfile and carried images: brand.toml, BUILD and the SBOM."""
+"""A brand's Containerfile and carried images: brand.toml and the SBOM."""
 
 import json
-from pathlib import Path
 
 import pytest
 
 from release.branding.brand.consistency import find_inconsistencies
 from release.branding.brand.new import create
-from release.branding.brand.packages import lock_packages
 from release.sbom import images
 from release.sbom.model import Role
 from tools.brand import BrandError, load_brand
@@ -25,28 +23,20 @@ def append(folder, text):
         settings.write(text)
 
 
-def test_lock_updates_the_build_file(tmp_path, folder):
+def test_an_image_needs_its_table_and_nothing_else(tmp_path, folder):
     (folder / "images/agent").mkdir(parents=True)
     for name in ("Containerfile", "images/agent/Containerfile"):
         (folder / name).write_text("FROM strake\n")
-    unbuilt, unlisted = find_inconsistencies(tmp_path, load_brand(folder))
-    assert "containerfile=True: ./strake brand lock acme" in unbuilt
+    (unlisted,) = find_inconsistencies(tmp_path, load_brand(folder))
     assert "images/agent exists, but brand.toml has no" in unlisted
-
     append(folder, '[[container_image]]\nname = "agent"\n')
-    lock_packages(tmp_path, Path(), load_brand(folder), print)
-    assert 'brand_image(containerfile=True, images=["agent"])' in (folder / "BUILD").read_text()
     assert find_inconsistencies(tmp_path, load_brand(folder)) == []
-
-    (folder / "Containerfile").unlink()
-    lock_packages(tmp_path, Path(), load_brand(folder), print)
-    assert 'brand_image(images=["agent"])' in (folder / "BUILD").read_text()
 
 
 def test_an_image_may_be_a_target_of_the_vendor(tmp_path, folder):
     append(folder, '[[container_image]]\nname = "agent"\n')
-    (folder / "BUILD").write_text('brand_image(images=["./app:agent"])\n')
-    lock_packages(tmp_path, Path(), load_brand(folder), print)
+    assert "has no images/agent" in find_inconsistencies(tmp_path, load_brand(folder))[0]
+    append(folder, 'target = "./app:agent"\n')
     assert find_inconsistencies(tmp_path, load_brand(folder)) == []
 
 

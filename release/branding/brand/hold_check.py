@@ -111,8 +111,8 @@ class HoldCheck:
     def relocking(self) -> Iterator[None]:
         """Wrap a block that writes locks, and check the new locks against the holds.
 
-        If the block raises a StrakeError, or the new locks break a hold, the old locks and BUILD
-        files are restored.
+        If the block raises a StrakeError, or the new locks break a hold, the old locks are
+        restored.
         """
         self.require_current()
         paths = (
@@ -121,7 +121,7 @@ class HoldCheck:
             for name in (path.name, sources.FILE, source_lock.NOTICES)
         )
         brands = self._brands(self.root)
-        others = (brand / name for brand in brands for name in (install_lock.FILE, "BUILD"))
+        others = (brand / install_lock.FILE for brand in brands)
         saved = {path: path.read_bytes() if path.exists() else None for path in (*paths, *others)}
         try:
             yield

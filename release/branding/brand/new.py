@@ -17,6 +17,7 @@ from release.contents.artifacts import BRANDS, DEFAULT_BRAND
 from release.errors import ReleaseError
 from release.rules.policy import QualificationPolicy
 from release.signing.keys import KeyDirectory, KeysError, make_test_keyring, write_keyring
+from services.lib.release import flavors
 from services.lib.text import toml
 from tools.brand import Brand, load_brand
 from tools.brand.parser import LINE
@@ -36,7 +37,7 @@ class BrandCreationError(ReleaseError):
 class ImageChoice:
     """The images that a new brand builds. The fields are those of `Brand`."""
 
-    metal_only: bool = False
+    flavors: tuple[str, ...] = (flavors.METAL,)
     formats: tuple[str, ...] | None = None
 
 
@@ -127,9 +128,7 @@ def _validated_values(name: str, title: str, domain: str) -> TemplateValues:
 
 def _files(values: TemplateValues) -> dict[str, str]:
     preset = f"overlay/usr/lib/systemd/system-preset/05-{values.id}.preset"
-    arguments = 'flavors=["metal"], metal_only=True' if values.images.metal_only else ""
     return {
-        "BUILD": _BUILD.replace("NAME", values.id).replace("ARGUMENTS", arguments),
         "brand.toml": _brand_toml(values),
         "logo.svg": _logo(values.name),
         "keys/README.md": _KEYS_README.replace("BRAND", values.id).replace(
@@ -166,9 +165,9 @@ logo = "logo.svg"
 usb_updates = false
 # With true, releases carry the manual as a site with your name and colours.
 manual = false
-# With true, releases have only the metal flavor. It uses Debian's kernel, so none is compiled.
-# After a change, run ./strake brand lock {values.id}.
-metal_only = {json.dumps(images.metal_only)}
+# "metal" has Debian's kernel, and runs on any machine. "lean" is smaller and only for virtual
+# machines, and its kernel takes an hour of CPU time to compile. Commands use the first.
+flavors = {json.dumps([flavors.label(flavor) for flavor in images.flavors])}
 # The image formats that releases have besides the raw disk. Without this key, they have all.
 {formats}
 # Further kernel arguments, and the config of a machine whose owner gives it none.
@@ -240,18 +239,15 @@ overlay = ["overlay"]
 packages = []
 # More of Debian's drivers, such as "iwlwifi" or "can". After a change, lock again too.
 drivers = []
-# Kernel config fragments in kernel.d. After a change, run ./strake brand lock {values.id}.
+# Kernel config fragments in kernel.d, for the lean flavor.
 kernel_fragments = []
-# Extensions in extensions/NAME/overlay. After a change, run ./strake brand lock {values.id}.
+# Extensions in extensions/NAME/overlay.
 extensions = []
-# ["metal"] adds images for physical servers. After a change, run ./strake brand lock {values.id}.
-flavors = {json.dumps(["metal"] if images.metal_only else [])}
-# ["arm64"] adds that architecture. After a change, run ./strake brand lock {values.id}.
+# ["arm64"] adds that architecture. If you have packages, run ./strake brand lock {values.id}.
 architectures = []
 
 # A Containerfile beside this file extends the system with FROM {DEFAULT_BRAND}.
 # Releases can also carry container images, each built from images/NAME/Containerfile.
-# After you add either, run ./strake brand lock {values.id}.
 # [[container_image]]
 # name = "agent"
 
@@ -270,8 +266,8 @@ architectures = []
 # Cutting a release fails if a published file contains one of these words (case-insensitive).
 words = ["{DEFAULT_BRAND}"]
 # Exceptions to that check, in addition to the internal names in release/branding/brand/names.py.
-# This entry is the suffix of `uname -r` in the kernel that all brands share. To change the suffix,
-# remove the entry and add a kernel fragment with `override CONFIG_LOCALVERSION="-{values.id}"`.
+# This entry is the suffix of `uname -r` in the lean flavor. To change the suffix, remove
+# the entry and add a kernel fragment with `override CONFIG_LOCALVERSION="-{values.id}"`.
 allow = ["{_KERNEL_SUFFIX}"]
 """
 
@@ -293,12 +289,6 @@ def _write_keys(directory: Path, values: TemplateValues, now: datetime.datetime)
     (directory / "secure-boot.key").write_bytes(private)
     (directory / "secure-boot.crt").write_bytes(certificate)
 
-
-_BUILD = """\
-# Defines all targets of this brand; see build-support/macros.py.
-# To build the image, run ./strake build os/brands/NAME:image.
-brand_image(ARGUMENTS)
-"""
 
 _LOGO = """\
 <svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 96 96" role="img" aria-label="NAME">

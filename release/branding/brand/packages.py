@@ -1,4 +1,4 @@
-"""Lock a brand's Debian packages: write its lock files, and make its BUILD file match.
+"""Lock a brand's Debian packages.
 
 packages.lock has the packages for x86-64, and each further architecture has a packages.lock in a
 subdirectory. install.lock has the UIDs and GIDs of the packages' accounts, for all architectures.
@@ -9,19 +9,16 @@ that are the lock's set `brand-tools`.
 
 from __future__ import annotations
 
-import json
-import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from release.branding.brand import holds, resolution, trial, wheels
+from release.branding.brand import holds, migration, resolution, trial, wheels
 from release.branding.brand.resolution import Resolved
+from release.contents.drivers import lock as module_lock
 from release.contents.drivers import targets as modules
-from release.source_tree import settings
 from services.lib import files
 from services.lib.release import architectures
-from services.lib.text import textfile
 from tools import install_lock, package_settings
 from tools.brand import Brand, BrandError
 from tools.debian import commands, fetch
@@ -34,15 +31,6 @@ FILE = "packages.lock"
 CONTAINERFILE = "Containerfile"
 
 _EMPTY_LOCK = Lock(0, (), (), {})
-_PLAIN_CALL = re.compile(
-    r"^brand_image\((?:\s*(?:"
-    r"(?:packages|kernel|containerfile|modules|module_packages|metal_only)=\w+"
-    r"|(?:extensions|flavors|architectures|without|drivers)=\[[^\]]*\]|images=\[[^\]:]*\]),?)*\s*\)",
-    re.MULTILINE,
-)
-"""A call that has only the arguments which `update_build_file` writes."""
-_DPKG_ARGUMENT = re.compile(r"\bdpkg\s*=\s*(True|False)\b,?[ \t]*")
-"""An argument that `brand_image` had up to base 2027-01-05. `update_build_file` removes it."""
 
 
 def lock_packages(
@@ -53,7 +41,7 @@ def lock_packages(
     keep_versions: bool = False,
     all_holds: Sequence[holds.PackageHold] = (),
 ) -> Lock:
-    """Resolve the brand's packages, and write its locks and BUILD file. Return the x86-64 lock.
+    """Resolve the brand's packages, and write its locks. Return the x86-64 lock.
 
     With `keep_versions`, packages are only added and removed. `note` receives what the vendor
     should know, such as the services that no preset enables.
@@ -85,7 +73,7 @@ def lock_packages(
             files.write(path, locks.dump(new[name]).encode())
         else:
             path.unlink(missing_ok=True)
-    update_build_file(brand)
+    modules.update_extensions(brand)
     return new.get(NATIVE, _EMPTY_LOCK)
 
 
@@ -127,29 +115,6 @@ def load_brand_lock(brand: Brand, architecture: str = NATIVE) -> Lock:
         return _EMPTY_LOCK
 
 
-def update_build_file(brand: Brand) -> None:
-    """Make the `brand_image()` call in BUILD match brand.toml, unless the vendor customised it."""
-    path = brand.directory / "BUILD"
-    flags = {"packages": brand.packages, "kernel": brand.kernel_fragments}
-    image_names = [image.name for image in brand.images]
-    has_containerfile = (brand.directory / CONTAINERFILE).exists()
-    arguments = [f"{name}=True" for name in flags if flags[name]]
-    arguments += [f"extensions={json.dumps(brand.extensions)}"] if brand.extensions else []
-    arguments += ["containerfile=True"] if has_containerfile else []
-    arguments += [f"images={json.dumps(image_names)}"] if brand.images else []
-    arguments += [f"flavors={json.dumps(brand.flavors)}"] if brand.flavors else []
-    arguments += [f"architectures={json.dumps(brand.architectures)}"] if brand.architectures else []
-    arguments += ["metal_only=True"] if brand.metal_only else []
-    arguments += [f"without={json.dumps(brand.removed.parts)}"] if brand.removed.parts else []
-    arguments += [f"drivers={json.dumps(brand.drivers)}"] if brand.drivers else []
-    arguments += modules.arguments(brand)
-    modules.update_extensions(brand)
-    call = f"brand_image({', '.join(arguments)})"
-    before = textfile.read(path)
-    if (after := _PLAIN_CALL.sub(call, _DPKG_ARGUMENT.sub("", before))) != before:
-        settings.rewrite(path, after)
-
-
 def lock_is_stale(root: Path, brand: Brand) -> bool:
     """Return whether the brand's lock is missing or was generated for a different package list.
 
@@ -166,21 +131,51 @@ def lock_is_stale(root: Path, brand: Brand) -> bool:
     return any(locks.load(path).wanted != wanted for path in paths)
 
 
-def require_current_format(brand: Brand) -> None:
-    """Raise BrandError if the brand was locked by an earlier base, and so cannot be built."""
-    build_file = brand.directory / "BUILD"
-    has_old_call = build_file.exists() and _DPKG_ARGUMENT.search(textfile.read(build_file))
-    lock = load_brand_lock(brand)
-    has_old_lock = brand.packages and lock.wanted and TOOLS not in lock.wanted
-    if has_old_call or has_old_lock:
+def require_current_format(root: Path, brand: Brand) -> None:
+    """Raise BrandError if the brand was locked for another base, and so cannot be built."""
+    migration.require_complete_settings(brand)
+    lock = load_brand_lock(brand) if brand.packages else _EMPTY_LOCK
+    command = f"./strake brand lock {brand.directory.name}"
+    if lock.wanted and TOOLS not in lock.wanted:
         raise BrandError(
             f"{brand.name} was locked by an earlier version of Strake",
             "lock the brand again",
-            command=f"./strake brand lock {brand.directory.name} --keep-versions",
+            command=f"{command} --keep-versions",
         )
+    for own in (lock, module_lock.load(brand)):
+        if own.suites and not own.is_of(
+            suite := locks.load(commands.lock_path(root)).suites[0].name
+        ):
+            raise BrandError(
+                f"{brand.name} was locked for Debian {own.suites[0].name}, but the base is {suite}",
+                "lock the brand again",
+                command=command,
+            )
 
 
-def unlocked(root: Path, brand: Brand) -> list[str]:
+def require_locked(root: Path, brand: Brand) -> None:
+    """Raise BrandError unless a build would have exactly the packages that brand.toml asks for."""
+    require_current_format(root, brand)
+    if missing := _unlocked(root, brand):
+        problem = (
+            f"the image would lack what brand.toml lists but is not locked: {', '.join(missing)}"
+        )
+    elif has_stale_lock(root, brand):
+        problem = f"the locks of {brand.name} do not match its brand.toml"
+    else:
+        return
+    command = f"./strake brand lock {brand.directory.name} --keep-versions"
+    raise BrandError(problem, "lock the brand's packages", command=command)
+
+
+def has_stale_lock(root: Path, brand: Brand) -> bool:
+    """Return whether the lock of a brand's packages, or of its kernel modules, is out of date."""
+    if brand.packages and lock_is_stale(root, brand):
+        return True
+    return module_lock.is_needed(brand) and module_lock.is_stale(brand)
+
+
+def _unlocked(root: Path, brand: Brand) -> list[str]:
     """Return the packages and files that brand.toml lists, but that a build would leave out.
 
     Raises:

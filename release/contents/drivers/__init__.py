@@ -2,7 +2,7 @@
 
 The parts, from top to bottom:
 
-    targets     keeps the brand's BUILD file and directories in line with brand.toml
+    targets     keeps the brand's directories in line with brand.toml
     lock        resolves the DKMS packages, and what their build needs, into modules/packages.lock
     signatures  reads which modules a cut has to sign
 """

@@ -32,7 +32,6 @@ def tree(tmp_path):
     tree = make_tree(tmp_path / "tree")
     brand_with(tree.root / BRAND, '[[kernel_module]]\nname = "fan"\n')
     tree.write(f"{BRAND}/modules/fan/Kbuild", "obj-m := fan.o\n")
-    tree.write(f"{BRAND}/BUILD", 'brand_image(flavors=["metal"], modules=True)\n')
     tree.take_own_key()
     return tree
 
@@ -80,13 +79,6 @@ def test_a_module_that_changes_with_each_build_is_not_cut(tree):
     assert tree.git("status", "--porcelain") == ""
 
 
-def test_a_module_that_the_build_would_omit_is_not_cut(tree):
-    tree.write(f"{BRAND}/BUILD", 'brand_image(flavors=["metal"])  # modules=True\n')
-    tree.git("commit", "-qam", "Forget the module")
-    with pytest.raises(CutError, match="disagree about kernel modules"):
-        cut(tree.request(), tree.effects())
-
-
 def test_sources_and_tables_must_match(tree):
     assert find_inconsistencies(tree.root, tree.brand) == []
     (tree.root / BRAND / "modules/fan").rename(tree.root / BRAND / "modules/fans")
@@ -99,9 +91,7 @@ def test_sources_and_tables_must_match(tree):
 def test_a_dkms_package_needs_no_lock_for_packages_of_the_brand(tree, monkeypatch):
     brand_with(tree.root / BRAND, '[[kernel_module]]\nname = "cam"\npackage = "cam-dkms"\n')
     monkeypatch.setattr(lock, "is_stale", lambda _: False)
-    tree.write(f"{BRAND}/BUILD", "# It has no kernel=True.\nbrand_image()\n")
     lock_packages(tree.root, tree.root, tree.brand, print)
-    assert "module_packages=True" in (tree.root / BRAND / "BUILD").read_text()
     assert find_inconsistencies(tree.root, tree.brand) == []
 
 

@@ -1,9 +1,9 @@
-"""Keep a brand's BUILD file and directories in line with its `[[kernel_module]]` tables."""
+"""Keep a brand's directories in line with its `[[kernel_module]]` tables."""
 
 from __future__ import annotations
 
 import shutil
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from pathlib import Path
 
 from release.contents.drivers import lock
@@ -13,11 +13,6 @@ from tools.brand import Brand
 from tools.modules import sources
 
 _PLACEHOLDER = ".gitkeep"
-
-
-def arguments(brand: Brand) -> list[str]:
-    """Return the arguments that `brand_image` needs for the brand's modules."""
-    return [f"{name}=True" for name, is_needed in _flags(brand).items() if is_needed]
 
 
 def update_extensions(brand: Brand) -> None:
@@ -37,16 +32,10 @@ def update_extensions(brand: Brand) -> None:
             shutil.rmtree(folder)
 
 
-def inconsistencies(brand: Brand, given: Mapping[str, object]) -> Iterator[str]:
-    """Yield a message for each module that the build would omit, or could not find.
-
-    `given` holds the arguments of `brand_image` in the brand's BUILD file.
-    """
-    remedy = f"./strake brand lock {brand.directory.name}"
-    if any(bool(given.get(name)) != is_needed for name, is_needed in _flags(brand).items()):
-        yield f"brand.toml and BUILD disagree about kernel modules: {remedy}"
-    elif lock.is_needed(brand) and lock.is_stale(brand):
-        yield f"{lock.FILE} does not match brand.toml: {remedy}"
+def inconsistencies(brand: Brand) -> Iterator[str]:
+    """Yield a message for each module that the build would omit, or could not find."""
+    if lock.is_needed(brand) and lock.is_stale(brand):
+        yield f"{lock.FILE} does not match brand.toml: ./strake brand lock {brand.directory.name}"
     listed = {driver.path: driver.name for driver in brand.kernel_modules if driver.path}
     for path, name in listed.items():
         if not (brand.directory / path).exists():
@@ -100,7 +89,3 @@ def _is_input(path: Path, top: Path) -> bool:
         or any(map(path.match, (*sources.LEFTOVERS, "Module.symvers")))
         or (top / path).with_name(f".{path.name}.cmd").exists()  # Kbuild made it.
     )
-
-
-def _flags(brand: Brand) -> dict[str, bool]:
-    return {"modules": bool(brand.kernel_modules), "module_packages": lock.is_needed(brand)}

@@ -199,7 +199,7 @@ def test_a_hotfix_needs_only_what_its_brand_has_archived(world, in_bucket):
     other = shutil.copytree(tree.brand.directory, tree.brand.directory.with_name("other"))
     text = (other / "brand.toml").read_text()
     (other / "brand.toml").write_text(text.replace("[add]\n", '[add]\npackages = ["htop"]\n'))
-    (tree.brand.directory / "brand.toml").write_text(text.replace('flavors = ["metal"]', ""))
+    (tree.brand.directory / "brand.toml").write_text(text.replace('"metal", ', ""))
     tree.git("add", "-A")
     tree.git("commit", "-q", "-m", "Have two brands")
     world.mirror = world.old

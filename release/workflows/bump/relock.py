@@ -362,7 +362,6 @@ def record_installations(root: Path, store: Path, relocked: Sequence[Relocked]) 
         written = {name: brand_packages.load_brand_lock(brand, name) for name in names}
         replaced = {name for lock in relocked if lock.brand is brand for name in lock.replaced}
         notes += brand_packages.record_installation(root, store, brand, written, replaced)
-        brand_packages.update_build_file(brand)
     return notes
 
 

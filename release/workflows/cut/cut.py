@@ -558,7 +558,7 @@ def _require_complete_brand(root: Path, brand: Brand) -> None:
     if wrong := find_inconsistencies(root, brand):
         problems = "\n  ".join(wrong)
         raise CutError(
-            f"the build targets of {brand.name} omit part of the brand:\n  {problems}",
+            f"the build of {brand.name} would omit part of the brand:\n  {problems}",
             "correct this, commit, and cut again",
         )
 

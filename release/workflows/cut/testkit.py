@@ -300,7 +300,6 @@ def make_tree(root: Path) -> FakeTree:
     lock = {"version": 1, "epoch": 1_795_000_000, "suites": [], "packages": [_PACKAGE]}
     tree.write("os/packages/packages.lock", json.dumps(lock))
     shutil.copytree(ROOT / "os/brands/strake", root / "os/brands/strake")
-    tree.write("os/brands/strake/BUILD", "")  # Pants does not give BUILD files to tests.
     make_keys(root.parent / "keys", NOW)
     shutil.copyfile(root.parent / "keys/1.root.json", tree.brand.root)
     for path in root.rglob("*"):

@@ -37,7 +37,7 @@ class Vendor:
         kept = (row for row in rows if not _NOT_NEEDED.search(row))
         made.tree.write(str(ARTIFACTS_FILE), "[[artifact]]".join(kept))
         file = made.tree.brand.directory / "brand.toml"
-        file.write_text(file.read_text().replace('flavors = ["metal"]', ""))
+        file.write_text(file.read_text().replace('"metal", ', ""))
         made.tree.take_own_key()
         return made
 

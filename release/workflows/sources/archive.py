@@ -54,8 +54,8 @@ def unused_sets(brand: Brand) -> set[str]:
     unused = set(TEST_SETS)
     if flavors.METAL not in brand.flavors:
         unused.add("metal")
-    elif brand.metal_only:
-        unused.add("kbuild")  # Only the default flavor has a kernel that is compiled here.
+    if not brand.has_own_kernel:
+        unused.add("kbuild")
     if not brand.images and not (brand.directory / "Containerfile").exists():
         unused.add("buildkit")
     if not brand.architectures:

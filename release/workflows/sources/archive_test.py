@@ -27,7 +27,12 @@ def save(tmp_path, place):
     (path := tmp_path / "os/packages/packages.lock").parent.mkdir(parents=True)
     path.write_text(lock.dump(lock.Lock(0, (), (BASH, CURL, QEMU), {})))
     brand = SimpleNamespace(
-        directory=tmp_path / "acme", flavors=(), images=(), architectures=(), kernel_modules=()
+        directory=tmp_path / "acme",
+        flavors=("default",),
+        has_own_kernel=True,
+        images=(),
+        architectures=(),
+        kernel_modules=(),
     )
     (mirror := tmp_path / "mirror").mkdir()
 

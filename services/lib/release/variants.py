@@ -39,9 +39,14 @@ class Variant(NamedTuple):
         return self.flavor if self.is_x86 else self.architecture.name
 
     @property
+    def label(self) -> str:
+        """Its name for people, which is `lean` for the variant `default`."""
+        return flavors.label(self.name)
+
+    @property
     def title(self) -> str:
         """The words for it in a message, such as `metal flavor` or `arm64 architecture`."""
-        return f"{self.name} {'flavor' if self.is_x86 else 'architecture'}"
+        return f"{self.label} {'flavor' if self.is_x86 else 'architecture'}"
 
     @property
     def image_role(self) -> str:

@@ -92,8 +92,8 @@ class Snapshot:
         ]
         if self.settings.flavor not in ("", self.flavor):
             found.append(
-                f"FLAVOR={self.settings.flavor} applies from the next release that is installed;"
-                f" the running flavor is {self.flavor}"
+                f"FLAVOR={flavors.label(self.settings.flavor)} applies from the next release that"
+                f" is installed; the running flavor is {flavors.label(self.flavor)}"
             )
         if self.state.reboot_is_futile:
             found.append(

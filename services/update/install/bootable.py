@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from services.lib.disk import mirror, pe
-from services.lib.release import architectures
+from services.lib.release import architectures, flavors
 from services.lib.release.variants import Variant
 from services.lib.release.version import Version
 from services.lib.secureboot.boot_files import Places
@@ -24,10 +24,11 @@ def flavor_of(offer: Offer, flavor: str) -> Offer:
     architecture = architectures.running()
     require_built(offer, architecture)
     if (found := offer.of_variant(Variant(architecture, flavor))) is None:
-        published = ", ".join(e.flavor for e in offer.all_files if e.architecture == architecture)
+        built = (files for files in offer.all_files if files.architecture == architecture)
+        published = ", ".join(flavors.label(files.flavor) for files in built)
         raise UnsupportedError(
-            f"{offer.version} cannot boot this machine: it needs the flavor {flavor}, and that"
-            f" release has only: {published}",
+            f"{offer.version} cannot boot this machine: it needs the flavor"
+            f" {flavors.label(flavor)}, and that release has only: {published}",
             "use another release, or set FLAVOR in /etc/coreos/update.conf",
         )
     return found

@@ -29,7 +29,7 @@ from urllib.parse import unquote, urlsplit
 from services.lib.errors import StrakeError
 from services.lib.machine import reboot_windows
 from services.lib.oci import reference
-from services.lib.release import development, rebuilders
+from services.lib.release import development, flavors, rebuilders
 from services.lib.release.version import BRANCHES
 from services.update.settings import model, rebuilder_policy, units, update_conf, zincati
 from services.update.settings.host import SettingsHost
@@ -255,7 +255,7 @@ def from_values(
         brand_channels=brand_channels,
         update_server=values.get("UPDATE_SERVER", ""),
         group=values.get("UPDATE_GROUP", ""),
-        flavor=values.get(update_conf.FLAVOR, "").lower(),
+        flavor=flavors.stored(values.get(update_conf.FLAVOR, "").lower()),
         values=values,
         user=values.get("DOWNLOAD_USER") or user,
         password=values.get("DOWNLOAD_PASSWORD") or password,

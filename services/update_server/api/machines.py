@@ -233,7 +233,8 @@ def _narrowing(query: MachineFilter) -> list[sa.ColumnElement[bool]]:
         names = ("", *flavors.ALL) if wanted == architectures.DEFAULT else (wanted.name,)
         conditions.append(machines.c.variant.in_(names))
     if query.flavor:
-        conditions.append(machines.c.board.endswith(f"-{query.flavor}", autoescape=True))
+        ending = f"-{flavors.stored(query.flavor)}"
+        conditions.append(machines.c.board.endswith(ending, autoescape=True))
     if query.label:
         # The column reads like `role=canary,rack=3`. The added commas match only a whole label.
         listed = "," + machines.c.labels + ","

@@ -85,7 +85,7 @@ _FILTER = (
     Flag("error-code", "Only this error code", integer),
     Flag("zone", "Only this zone"),
     Flag("architecture", "Only this architecture, such as x86-64 or arm64"),
-    Flag("flavor", "Only this flavor, such as default or metal"),
+    Flag("flavor", "Only this flavor, metal or lean"),
     Flag("label", "Only this label, as KEY=VALUE"),
 )
 

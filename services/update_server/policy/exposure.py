@@ -10,6 +10,7 @@ import enum
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from services.lib.release import flavors
 from services.lib.trust.vulnerabilities import IMAGE, Assessment, Vulnerability
 from services.update_server.model import BUSY, FAILURES, Reason, State, version_key
 from services.update_server.model.advisories import Advisories
@@ -74,7 +75,10 @@ def of_listed(advisories: Advisories, build: Build, name: str) -> tuple[Exposure
         return Exposure.POSSIBLE, f"only if it uses {' or '.join(sorted(parts))}"
     certain = [f for f, entries in listing.items() if any(IMAGE in e.parts for e in entries)]
     if len(certain) < len(found):
-        return Exposure.POSSIBLE, f"only if it runs the {' or '.join(certain)} flavor"
+        return (
+            Exposure.POSSIBLE,
+            f"only if it runs the {' or '.join(map(flavors.label, certain))} flavor",
+        )
     return Exposure.AFFECTED, ""
 
 

@@ -49,7 +49,7 @@ def publish(directory: Path, versions: Sequence[Version] = (OLD, NEW)) -> Reposi
     """Publish releases with all variants in alpha. Other files contain their own names."""
     repository = make_repository(directory)
     brand = load_brand(_SOURCE / BRANDS / DEFAULT_BRAND)
-    brand = replace(brand, flavors=(flavors.METAL,), architectures=(variants.ARM64.name,))
+    brand = replace(brand, flavors=flavors.ALL, architectures=(variants.ARM64.name,))
 
     def delta(old: Payload, _: Payload, path: Path) -> str:
         """Write a delta that an agent downloads and rejects, so that it reads the slot too."""

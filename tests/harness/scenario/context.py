@@ -25,7 +25,7 @@ from tests.harness.scenario import journals
 from tests.harness.scenario.assertions import expect
 from tests.harness.scenario.errors import CannotRun, ExitStatus
 from tests.harness.scenario.machines import UpdateSetup
-from tests.harness.under_test import IMAGE, TREE, NotApplicable, Subject
+from tests.harness.under_test import IMAGE, METAL, TREE, NotApplicable, Subject, WorkTreeSubject
 from tools.lab import Backend, ContainerBackend, Lab, NotAllowed, VmBackend, mode
 from tools.sandbox import SandboxError
 from tools.vm import Image, Options, Programs, VirtualMachine, launched, locate
@@ -168,12 +168,16 @@ class Context:
             raise CannotRun(f"it needs namespaces: {choice.reason}", choice.hint)
 
     def virtual_machines(self) -> Backend:
-        """Return the lab backend that boots the subject in virtual machines, without firmware."""
+        """Return the lab backend that boots the subject in virtual machines, without firmware.
+
+        Of the work tree, they run the metal flavor, so that a lab compiles no kernel.
+        """
+        target = METAL if isinstance(self.subject, WorkTreeSubject) else IMAGE
         first_use = threading.Lock()
 
         def launch(name: str, **options: Any) -> AbstractContextManager[VirtualMachine]:
             with first_use:
-                image, _ = self.image(), self.programs
+                image, _ = self.image(target), self.programs
             return self.machine(image, name, direct=True, **options)
 
         return VmBackend(launch)

@@ -156,16 +156,17 @@ class PublishedSubject(Subject):
     def _artifacts(self) -> dict[str, dict[str, Artifact]]:
         """The release's artifacts, by build target and by the name of its output.
 
-        Without the default flavor, the metal flavor's files are those of its targets too.
+        Without the lean flavor, the metal flavor's files are those of its targets too.
         """
         default = load_brand(_SOURCE / BRANDS / DEFAULT_BRAND)
         others = architectures.NAMES[1:]
-        renamed = replace(default, id=self.brand_id, flavors=(flavors.METAL,), architectures=others)
+        renamed = replace(default, id=self.brand_id, flavors=flavors.ALL, architectures=others)
         by_name = {artifact.name: artifact for artifact in self.manifest.artifacts}
         found: dict[str, dict[str, Artifact]] = {}
         specs = artifact_set(_SOURCE, renamed, self.version).specs
         if flavors.LEAN not in self.manifest.flavors:
-            specs += artifact_set(_SOURCE, replace(renamed, metal_only=True), self.version).specs
+            only_metal = replace(renamed, flavors=(flavors.METAL,))
+            specs += artifact_set(_SOURCE, only_metal, self.version).specs
         for spec in specs:
             if spec.name in by_name:
                 found.setdefault(spec.address, {})[spec.file] = by_name[spec.name]

@@ -46,7 +46,7 @@ class Product:
     @classmethod
     def create(cls, base: Path, directory: Path, log: Log) -> Product:
         """Create the appliance on the commit of the clone `base`."""
-        options = ("--title", "Acme Box", "--metal-only", "--format", "iso")
+        options = ("--title", "Acme Box", "--format", "iso")
         _run(base, ("product", "new", str(directory), *options), log)
         sources.write(directory)
         return cls(directory, log)

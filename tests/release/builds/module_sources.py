@@ -53,5 +53,5 @@ def write(directory: Path, edition: str) -> None:
         (directory / "modules" / name).parent.mkdir(parents=True, exist_ok=True)
         (directory / "modules" / name).write_text(text, "utf-8")
     path = directory / "brand.toml"
-    settings = path.read_text("utf-8").replace("\nflavors = []", '\nflavors = ["metal"]')
+    settings = path.read_text("utf-8")
     path.write_text(settings.removesuffix(_SETTINGS) + _SETTINGS, "utf-8")

@@ -65,7 +65,7 @@ class SourceTree:
         """Build the metal flavor and the extension, and put their files into `target`."""
         module_sources.write(self.brand, edition)
         self.strake("brand", "lock", NAME)
-        for name in ("metal", f"extension-{EXTENSION}"):
+        for name in ("image", f"extension-{EXTENSION}"):
             self.strake("build", f"{BRANDS / NAME}:{name}")
             shutil.copytree(self.root / f"dist/os.brands.{NAME}" / name, target, dirs_exist_ok=True)
         shutil.copyfile(self.brand / "keys" / _CERTIFICATE, target / _CERTIFICATE)
@@ -92,7 +92,7 @@ def expect_build_failure(tree: SourceTree) -> None:
     """Break a module, and expect the compiler's error, with the file's path in the source tree."""
     source = tree.brand / f"modules/hello/{IN_IMAGE}.c"
     source.write_text("#error unfinished\n", "utf-8")
-    status, text = tree.strake("build", f"{BRANDS / NAME}:metal", check=False)
+    status, text = tree.strake("build", f"{BRANDS / NAME}:image", check=False)
     expect(status != 0, "the image was built, although one of its modules does not compile")
     expect_in(f"{source.relative_to(tree.root)}:1:2: error: #error unfinished", text)
 

@@ -67,7 +67,7 @@ def cut_product(root: Path, work: Path, log: Log) -> Product:
         place = directory if directory.exists() else root
         proc.run([place / "strake", *arguments], base=vendor_environment(), cwd=place, on_line=log)
 
-    strake("product", "new", str(directory))
+    strake("product", "new", str(directory), "--flavor", "lean")
     program = package_tree("tests") / "bin/busybox"
     with serve_registry(program) as registry:
         digest = registry.add("busybox", busybox(program))

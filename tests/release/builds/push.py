@@ -163,7 +163,7 @@ def run(context: Context) -> None:
 
 
 def _release(vendor: Vendor) -> None:
-    vendor.strake("product", "new", str(vendor.directory), "--metal-only", "--format", "gz")
+    vendor.strake("product", "new", str(vendor.directory), "--format", "gz")
     for name, text in {**_FILES, _UNIT: _unit("released")}.items():
         vendor.write(name, text)
     vendor.change_settings("extensions = []", 'extensions = ["tools"]')

@@ -30,7 +30,7 @@ def configs():
 def test_a_sample_config_is_valid(block, text, tmp_path):
     file = tmp_path / "config"
     file.write_text(SHORT_KEY.sub(f"ssh-ed25519 {base64.b64encode(KEY).decode()}", text))
-    flavor = "metal" if "metal" in block.marks else "default"
+    flavor = "metal" if "metal" in block.marks else "lean"
     done = CliRunner().invoke(check, [str(file), "--flavor", flavor], catch_exceptions=False)
     assert done.exit_code == int("invalid" in block.marks), done.output
 

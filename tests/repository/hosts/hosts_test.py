@@ -95,7 +95,7 @@ def test_a_vendors_apt_line_is_not_taken_for_debian(start, archives):
 
 def test_a_denied_sandbox_is_reported_before_any_download(start, archives):
     shell = start(HostVariant(limits={"max_user_namespaces": 0}))
-    for command in ("./strake boot --flavor metal", f"./strake build {STEP}", "./pants test ::"):
+    for command in ("./strake boot", f"./strake build {STEP}", "./pants test ::"):
         refused = shell(command)
         error, hint = refused.stderr.decode().splitlines()
         assert (refused.returncode, "sandbox" in error) == (1, True)

@@ -103,16 +103,7 @@ def add_images(
     """Add the layouts of the images, and the list that /usr/lib/strake/load-images reads.
 
     `outputs` has the directory of each `container_image` target. Equal layers are stored once.
-
-    Raises:
-        ImageError: brand.toml and BUILD do not name the same images.
     """
-    if different := sorted({each.name for each in carried} ^ outputs.keys()):
-        raise ImageError(
-            f"brand.toml and BUILD do not both list the container image {different[0]}",
-            "update BUILD",
-            command="./strake lock",
-        )
     nodes: list[Node] = []
     lines = []
     for each in carried:

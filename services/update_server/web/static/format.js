@@ -90,3 +90,6 @@ export function ago(time) {
 
 /** Compare two versions, newest first. */
 export const newestFirst = (a, b) => b.localeCompare(a, "en", { numeric: true });
+
+/** Machines report the lean flavor by its stored name. */
+export const flavorLabel = (flavor) => (flavor === "default" ? "lean" : flavor);

@@ -4,7 +4,7 @@ import { alarmBanners } from "./alarms.js";
 import { get, list, may, path, send, withQuery } from "./api.js";
 import { ask, field, secondsOf, text, timespan } from "./dialog.js";
 import { h } from "./dom.js";
-import { ago, duration, moment, sentence, words } from "./format.js";
+import { ago, duration, flavorLabel, moment, sentence, words } from "./format.js";
 import { why } from "./machines.js";
 import {
   FAILED,
@@ -151,7 +151,7 @@ export function view({ machine, events, group, locks, exposure }, query) {
           ["Warning", machine.shared_at && h("span.bad", "Several machines share this ID.")],
           ["OEM", machine.oem],
           ["Architecture", machine.architecture],
-          ["Flavor", machine.flavor],
+          ["Flavor", flavorLabel(machine.flavor)],
           ["Board", machine.board],
           [
             "Checks",

@@ -2,7 +2,7 @@
 
 import { get, list } from "./api.js";
 import { h } from "./dom.js";
-import { ago, count, newestFirst, sentence, words } from "./format.js";
+import { ago, count, flavorLabel, newestFirst, sentence, words } from "./format.js";
 import {
   FAILED,
   PAGE_SIZE,
@@ -105,7 +105,7 @@ export function view({ page, groups, strays }, query) {
         choices("All architectures", "x86-64", "arm64"),
         query.architecture,
       ),
-      filter("flavor", "Flavor", choices("All flavors", "default", "metal"), query.flavor),
+      filter("flavor", "Flavor", choices("All flavors", "metal", "lean"), query.flavor),
       filter("sort", "Order", ORDERS, query.sort),
     ),
     extra.length > 0 &&
@@ -132,7 +132,7 @@ export function view({ page, groups, strays }, query) {
         ["State", (row) => stateBadge(row.state)],
         ["Group", (row) => h("a", { href: groupUrl(row.app_id, row.group_id) }, row.group_id)],
         ["Version", (row) => h("span.clipped", row.version)],
-        ["Variant", (row) => h("span.clipped", `${row.architecture} ${row.flavor}`)],
+        ["Variant", (row) => h("span.clipped", `${row.architecture} ${flavorLabel(row.flavor)}`)],
         ["Why", why, "long"],
         ["Last check", (row) => ago(row.last_seen)],
       ],

@@ -7,7 +7,6 @@ import pytest
 
 from cli.builds import first_build_notice, image_target
 from cli.testkit import call, small_tree
-from release.branding.brand.consistency import find_inconsistencies
 from release.contents.artifacts import artifact_set
 from release.workflows.cut.testkit import FIRST
 from tools.brand import BrandError
@@ -32,10 +31,11 @@ def edit(tree, old, new):
     path.write_text(path.read_text().replace(old, new))
 
 
-def set_metal_only(tree, is_on):
-    edit(tree, f"metal_only = {json.dumps(not is_on)}", f"metal_only = {json.dumps(is_on)}")
-    assert "sets metal_only" in " ".join(find_inconsistencies(tree.root, tree.brand))
-    succeed("brand", "lock", "acme")
+def set_flavors(tree, *names):
+    path = tree.brand.directory / "brand.toml"
+    path.write_text(
+        re.sub(r"(?m)^flavors = .*", f"flavors = {json.dumps(names)}", path.read_text())
+    )
     commit(tree)
 
 
@@ -61,7 +61,7 @@ def cut(*options):
 
 
 def test_no_command_asks_for_the_compiled_kernel(new_brand, tmp_path):
-    tree = new_brand("--metal-only")
+    tree = new_brand()
     release = cut()
     prefix = f"acme_{release['version']}"
     names = {artifact["name"].removeprefix(prefix) for artifact in release["artifacts"]}
@@ -74,12 +74,12 @@ def test_no_command_asks_for_the_compiled_kernel(new_brand, tmp_path):
     }
     assert image_target("acme") == image_target("acme", "metal") == "os/brands/acme:image"
     assert first_build_notice(["os/brands/acme:image"], tmp_path) == ""
-    with pytest.raises(BrandError, match="has no flavor default"):
+    with pytest.raises(BrandError, match="has no lean flavor"):
         image_target("acme", "default")
 
 
 def test_releases_are_verified_offered_and_compared(new_brand, tmp_path):
-    tree = new_brand("--metal-only")
+    tree = new_brand()
     first = cut()["version"]
     tree.overrides["kernel-config"] = b"CONFIG_NFS_FS=y\n"
     second = cut()["version"]
@@ -92,33 +92,43 @@ def test_releases_are_verified_offered_and_compared(new_brand, tmp_path):
     assert [path.name for path in tmp_path.glob("repository/targets/**/*.difference")] == []
 
 
-def test_the_default_flavor_can_be_added_but_not_dropped_unawares(new_brand):
-    tree = new_brand("--metal-only")
+def test_the_lean_flavor_can_be_added_but_not_dropped_unawares(new_brand):
+    tree = new_brand()
     cut()
-    set_metal_only(tree, False)
+    set_flavors(tree, "metal", "lean")
+    assert image_target("acme") == "os/brands/acme:metal"
     both = cut()
     names = {artifact["name"] for artifact in both["artifacts"]}
     assert {f"acme_{both['version']}{end}" for end in (".root", "-metal.root")} <= names
-    set_metal_only(tree, True)
+    set_flavors(tree, "metal")
     refusal = call("cut", "alpha", *ACME).exception
-    assert re.search("lacks default, .* would get no more updates", refusal.message)
-    assert "without metal_only" in refusal.hint
-    cut("--drop-flavor", "default")
+    assert re.search("lacks lean, .* would get no more updates", refusal.message)
+    assert '"lean" in the flavors' in refusal.hint
+    cut("--waive", "flavor:lean", "--why", "No machine runs it")
     succeed("verify", *ACME)
 
 
 def test_kernel_fragments_are_refused(new_brand):
-    tree = new_brand("--metal-only")
+    tree = new_brand()
     tree.write("os/brands/acme/kernel.d/a.config", "CONFIG_BT=y\n")
     edit(tree, "kernel_fragments = []", 'kernel_fragments = ["kernel.d/a.config"]')
     assert "kernel_fragments would have no effect" in call("cut", "alpha", *ACME).exception.message
 
 
-def test_without_the_option_a_brand_is_as_before(new_brand):
-    tree = new_brand()
-    assert [variant.name for variant in tree.brand.variants] == ["default"]
-    assert (tree.brand.directory / "BUILD").read_text().endswith("\nbrand_image()\n")
-    assert "os/kernel:kernel" in artifact_set(tree.root, tree.brand, FIRST).targets
+@pytest.mark.parametrize(
+    ("options", "variants"),
+    [
+        ("--metal-only", ["metal"]),
+        ("--flavor lean", ["default"]),
+        ("--flavor default --flavor metal", ["default", "metal"]),
+    ],
+)
+def test_options_choose_the_flavors(new_brand, options, variants):
+    tree = new_brand(*options.split())
+    assert [variant.name for variant in tree.brand.variants] == variants
+    assert not (tree.brand.directory / "BUILD").exists()
+    targets = artifact_set(tree.root, tree.brand, FIRST).targets
+    assert ("os/kernel:kernel" in targets) == ("default" in variants)
 
 
 def test_a_brand_chooses_its_formats(new_brand):
@@ -133,7 +143,7 @@ def test_a_brand_chooses_its_formats(new_brand):
 
 
 def test_an_image_is_not_built_without_a_listed_package(new_brand):
-    tree = new_brand("--metal-only")
+    tree = new_brand()
     edit(tree, "\npackages = []", '\npackages = ["nginx"]')
     with pytest.raises(BrandError, match="is not locked: nginx") as caught:
         image_target("acme")
