@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.harness.programs import programs
-from tools.debian import commands, fetch, testkit
+from tools.debian import changeover, commands, fetch, testkit
 from tools.debian import lock as locks
 from tools.debian.errors import DebianError, LockError, MirrorError, ResolveError, SignatureError
 from tools.debian.lock import Lock
@@ -316,3 +316,71 @@ def test_a_package_that_cannot_be_added_changes_nothing(workspace, name, message
     with pytest.raises(ResolveError, match=message):
         lock_with(workspace, name)
     assert locks.load(commands.lock_path(workspace.root)) == before
+
+
+TWO_RELEASES = """
+debian = "stable"  # chosen
+[sets.image.packages]
+tool = ""
+[[only.stable.suite]]
+name = "stable"
+archive = "debian"
+[only.testing]
+snapshot = DAY
+[[only.testing.suite]]
+name = "testing"
+archive = "debian"
+[only.testing.sets.image.packages]
+helper = ""
+"""
+
+
+def add_expired_testing(workspace: Workspace, days_later: int = 0) -> Path:
+    testing = testkit.Archive(workspace.archive.root, "testing")
+    testing.date, testing.valid_for = testkit.NOW - timedelta(days=60), timedelta(days=7)
+    testing.add("tool", version="2")
+    testing.add("helper")
+    testing.publish(workspace.key)
+    day = testing.date.date() + timedelta(days=days_later)
+    workspace.write_package_list(TWO_RELEASES.replace("DAY", str(day)))
+    workspace.lock()
+    return commands.package_list_path(workspace.root)
+
+
+def files_below(directory: Path) -> dict[Path, bytes | bool]:
+    return {path: path.is_dir() or path.read_bytes() for path in directory.rglob("*")}
+
+
+def change_over(workspace: Workspace, codename: str) -> dict[str, str]:
+    with changeover.changed_to(commands.package_list_path(workspace.root), codename):
+        arguments = {"env": workspace.env, "now": testkit.NOW, "keep_versions": True}
+        locked = commands.lock(workspace.root, workspace.store, **arguments).lock
+    return {package.name: package.version for package in locked.packages}
+
+
+def test_each_release_of_debian_keeps_its_own_lock(workspace: Workspace) -> None:
+    add_expired_testing(workspace)
+    assert change_over(workspace, "testing") == {"helper": "1", "tool": "2"}
+    on_testing = files_below(workspace.root)
+    assert change_over(workspace, "stable")["tool"] == "1"
+    assert (workspace.root / "os/packages/testing/packages.lock").exists()
+    change_over(workspace, "testing")
+    assert files_below(workspace.root) == on_testing
+
+
+@pytest.mark.parametrize("days_later", [-1, 8])
+def test_a_snapshot_accepts_only_the_archive_of_its_day(workspace, days_later) -> None:
+    add_expired_testing(workspace, days_later)
+    before = files_below(workspace.root)
+    with pytest.raises(SignatureError, match="wants the archive of"):
+        change_over(workspace, "testing")
+    with pytest.raises(LockError, match="no data for Debian sid"):
+        change_over(workspace, "sid")
+    assert files_below(workspace.root) == before
+
+
+def test_without_a_snapshot_an_expired_index_is_refused(workspace: Workspace) -> None:
+    path = add_expired_testing(workspace)
+    path.write_text(path.read_text().replace("snapshot =", "# snapshot ="))
+    with pytest.raises(SignatureError, match="expired"):
+        change_over(workspace, "testing")

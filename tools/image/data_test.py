@@ -5,6 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from uuid import UUID
 
+import pytest
+
 from services.lib.disk.gpt import NO_AUTO, READ_ONLY
 from tools.elf.policy import parse_policy
 from tools.image.boot import cmdline
@@ -54,9 +56,10 @@ def test_the_command_line_fits() -> None:
     assert "panic_on_corruption" in line
 
 
-def test_rules_and_policy_can_be_read() -> None:
-    config.parse((OS / "rootfs/tree.toml").read_text(), "tree.toml")
-    parse_policy((OS / "rootfs/setuid.toml").read_text(), "setuid.toml")
+@pytest.mark.parametrize("debian", ["trixie", "forky"])
+def test_rules_and_policy_can_be_read(debian: str) -> None:
+    config.parse((OS / "rootfs/tree.toml").read_text(), "tree.toml", debian)
+    parse_policy((OS / "rootfs/setuid.toml").read_text(), "setuid.toml", debian)
     rules = config.parse_package_rules((OS / "packages/packages.toml").read_text(), "p")
     assert "usr/share/doc/*" in rules.drop
 

@@ -70,6 +70,7 @@ def _usual_check(name: str) -> table.Check:
         try_builds.product_images,
         try_builds.push,
         try_builds.modules,
+        try_builds.next_debian,
         try_builds.hotfix,
         try_builds.remote,
     ],

@@ -43,6 +43,20 @@ def appliance() -> None:
         run(context)
 
 
+@click.command("next-debian")
+def next_debian() -> None:
+    """Update a used machine to a release on Debian testing, and roll it back.
+
+    A brand with PostgreSQL is cut on Debian 13 and on Debian testing. The second cut must name the
+    database as needing a barrier. The machine must keep its database, a container, etcd and its
+    changes in /etc. The exit status is 1 if any step fails.
+    """
+    from tests.release.builds.next_debian import run
+
+    with scenario() as context:
+        run(context)
+
+
 @click.command("product-images")
 def product_images() -> None:
     """Cut a product that has a Containerfile and carries a container image, and update it.

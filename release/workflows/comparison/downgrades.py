@@ -19,7 +19,7 @@ from release.workflows.comparison.guard import (
     replaced,
     withdrawn_predecessors,
 )
-from release.workflows.comparison.regressions import older_packages
+from release.workflows.comparison.regressions import lost_packages
 from release.workflows.hotfix.contents import Contents, published_commit
 from release.workflows.sources import archive
 from services.lib.release.version import Version
@@ -50,7 +50,7 @@ def in_locks(
             if not commit or not guard.checkout.find(commit):
                 continue
             new = _locked(guard, brand, version, "HEAD")
-            found = older_packages(_locked(guard, brand, old, commit), new)
+            found = lost_packages(_locked(guard, brand, old, commit), new)
             yield from guard.as_losses(found, channel, old, new)
 
 

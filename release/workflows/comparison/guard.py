@@ -33,7 +33,13 @@ from release.contents.artifacts import BRANDS
 from release.repository import DamagedError, State, Store
 from release.rules.requests import Loss
 from release.source_tree.git import GitError
-from release.workflows.comparison.regressions import Kind, Regression, older_packages, reopened
+from release.workflows.comparison.regressions import (
+    DATABASE,
+    Kind,
+    Regression,
+    lost_packages,
+    reopened,
+)
 from release.workflows.hotfix import commits, contents
 from release.workflows.hotfix.checkout import Checkout
 from release.workflows.hotfix.contents import Contents
@@ -187,7 +193,7 @@ class Guard:
             old = self.published(state, channel.name, offer)
         except DamagedError as error:
             return [_unknown(offer.version, error.message)]
-        packages = older_packages(old, new)
+        packages = lost_packages(old, new)
         # An assessment lists a release's vulnerabilities. Those of the releases before `old` show
         # which ones `old` has fixed. They are read only if `new` has assessments to compare.
         earlier = (
@@ -246,7 +252,7 @@ class Guard:
         compared.
         """
         if old := contents.of_withdrawn(self.store, state, channel, version):
-            return [*self._missing_commits(old, new), *older_packages(old, new)]
+            return [*self._missing_commits(old, new), *lost_packages(old, new)]
         if not (commit := self.tagged_commit(version)):
             return [
                 _unknown(version, f"this clone lacks the tag {self.checkout.tag_name(version)}")
@@ -254,7 +260,7 @@ class Guard:
         old = Contents(version, commit)
         missing = self._missing_commits(old, new)
         try:
-            return [*missing, *older_packages(self._as_locked(old), self._as_locked(new))]
+            return [*missing, *lost_packages(self._as_locked(old), self._as_locked(new))]
         except StrakeError as error:
             return [*missing, _unknown(version, error.message)]
 
@@ -426,6 +432,11 @@ def _affected_package(release: Contents, vulnerability: str) -> str:
 
 
 def _remedy(lost: Regression) -> str:
+    if DATABASE.fullmatch(lost.name) and not lost.after:
+        return (
+            "publish a release that dumps the databases, make this one restore them, and name that "
+            "release with --barrier"
+        )
     if lost.kind is Kind.PACKAGE:
         return (
             "take the newer package with `bump --only NAME` and cut again, or, if you go back on "

@@ -7,6 +7,7 @@ flavor, which lists the vulnerabilities that were known at the time `as_of`.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -20,6 +21,8 @@ from services.lib.trust.vulnerabilities import Assessment
 
 _MAX_LINES = 20
 _MAX_CVES = 5
+DATABASE = re.compile(r"postgresql-\d+")
+"""The packages that can open only the data of their own major version, which is in their name."""
 
 
 class Kind(StrEnum):
@@ -48,6 +51,29 @@ class Regression:
     fixes: tuple[str, ...] = ()
     before: str = ""
     after: str = ""
+
+
+def lost_packages(old: Contents, new: Contents) -> list[Regression]:
+    """Return the packages that `new` has in a lower version, or without access to their data."""
+    return [*older_packages(old, new), *replaced_databases(old, new)]
+
+
+def replaced_databases(old: Contents, new: Contents) -> list[Regression]:
+    """Return each database server of `old` that `new` has only in another major version."""
+    before, after = (
+        {name for part in release.packages.values() for name in filter(DATABASE.fullmatch, part)}
+        for release in (old, new)
+    )
+    successors = " and ".join(sorted(after))
+    return [
+        Regression(
+            Kind.PACKAGE,
+            name,
+            f"{name} would be replaced by {successors}, which cannot open its databases",
+        )
+        for name in sorted(before - after)
+        if after
+    ]
 
 
 def older_packages(old: Contents, new: Contents) -> list[Regression]:

@@ -6,6 +6,7 @@ The parts, from top to bottom:
     appliance, appliance_sources     install, update and reproduce an appliance; its files
     product_images, product_sources  cut and update a product that carries an image; its files
     push                             pushes a product's changes to a running machine
+    next_debian                      updates a used machine to Debian testing, and rolls it back
     modules, module_sources          build and boot a brand with kernel modules; its files
     remote                           builds on a worker that is killed
     vendor_brands                    prepares a copy of the tree for the example brand

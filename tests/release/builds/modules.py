@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import shutil
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -19,6 +18,7 @@ from tests.harness.scenario.shell import expect_no_denials, expect_output, fail,
 from tests.release.builds import module_sources
 from tests.release.builds.module_sources import EXTENSION, FROM_DEBIAN, IN_EXTENSION, IN_IMAGE
 from tests.release.builds.vendor_brands import remove_vendor_brands
+from tests.release.builds.vendor_environment import vendor_environment
 from tools.reproduce import copy_tree
 from tools.vm import Image, VirtualMachine
 from tools.workspace import repo_root
@@ -56,9 +56,8 @@ class SourceTree:
             lines.append(line)
             self.log(line)
 
-        env = {key: value for key, value in os.environ.items() if key != "STRAKE_BRAND"}
         argv = [str(self.root / "strake"), *arguments]
-        done = proc.run(argv, base=env, cwd=self.root, on_line=show, check=check)
+        done = proc.run(argv, base=vendor_environment(), cwd=self.root, on_line=show, check=check)
         return done.returncode, "\n".join(lines)
 
     def build(self, edition: str, target: Path) -> None:
