@@ -19,7 +19,7 @@ once: `slot` (the root file system with its dm-verity hash tree) and `uki` (the 
 kernel image). Any number of artifacts may be of the kind `sysext`: a system extension, whose file
 name ends in `<version>-<extension>.raw`. The kinds of a further flavor start with its name, as in
 `metal-slot` and `metal-uki`. Those of a further architecture end with its name, as in `slot-arm64`.
-A release that lacks the default flavor has `metal-slot` and `metal-uki` alone.
+A release that lacks the lean flavor has `metal-slot` and `metal-uki` alone.
 
 To publish a release, call:
 
@@ -129,7 +129,7 @@ class Manifest:
         suffix = f"-{Kind.SLOT}"
         kinds = sorted(artifact.kind for artifact in self.artifacts)
         others = tuple(kind.removesuffix(suffix) for kind in kinds if kind.endswith(suffix))
-        # With the default flavor, another flavor's artifacts have twins of the plain kind.
+        # With the lean flavor, another flavor's artifacts have twins of the plain kind.
         has_twins = any(f"{other}-{kind}" in kinds for other in others for kind in kinds)
         return (LEAN, *others) if has_twins or not others else others
 
@@ -234,7 +234,7 @@ class Policy:
 
 
 def with_plain_kinds(artifacts: Iterable[Artifact], flavor: str) -> tuple[Artifact, ...]:
-    """Give the artifacts of a release's first flavor the kinds that the default flavor uses."""
+    """Give the artifacts of a release's first flavor the kinds that the lean flavor uses."""
     prefix = f"{flavor}-"
     return tuple(replace(file, kind=file.kind.removeprefix(prefix)) for file in artifacts)
 

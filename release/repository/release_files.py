@@ -97,7 +97,7 @@ def offer_of(manifest: Manifest, now: datetime.datetime) -> Offer:
     """Return the offer of a release, before the rules have set its percentage and barrier.
 
     A *variant* is a flavor or an architecture. The offer's own `slot` and `uki` are those of the
-    manifest's first variant. Every variant but the default flavor is also listed: under `flavors`
+    manifest's first variant. Every variant but the lean flavor is also listed: under `flavors`
     if it is for x86-64, and otherwise under `architectures`.
     """
     all_files = [

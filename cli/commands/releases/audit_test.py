@@ -64,7 +64,7 @@ def test_a_channel_with_a_fixable_vulnerability_fails(audit):
     lines = done.stdout.splitlines()
     assert lines[0].startswith("Debian feed: ")
     assert lines[3:8] == [
-        "324.0.0 (beta), default flavor: 1 fixable, 1 open, 1 not affected, 0 fixed",
+        "324.0.0 (beta), lean flavor: 1 fixable, 1 open, 1 not affected, 0 fixed",
         "  openssl 3.5-1, in libssl3 (image)",
         f"    {FIXED}  fixable with 3.5-2  unrated  \ufffd[2Jflaw forged",
         f"    {OPEN}  open                unrated  A flaw",
@@ -143,7 +143,7 @@ def test_the_work_tree_builds_only_what_the_audit_reads(audit, tmp_path, monkeyp
         spec.path(tree.root).write_bytes(content.get(spec.kind, runc))
     done = audit("--flavor", "default")
     assert done.exit_code == 3, done.output
-    assert "The work tree, default flavor: 1 fixable, 1 open, 1 not affected" in done.stdout
+    assert "The work tree, lean flavor: 1 fixable, 1 open, 1 not affected" in done.stdout
     assert set(built) == {"os/kernel:kernel", "release/sbom:papers", "release/sbom:parts-sbom"}
 
 
@@ -168,7 +168,7 @@ def test_a_withdrawn_release_is_audited_after_its_images_are_gone(audit, publish
     )
     done = audit(str(ONE), "--repository", str(tmp_path / "copy"))
     assert done.exit_code == 3, done.exception
-    assert f"{ONE} (withdrawn), default flavor: 1 fixable, 1 open, 1 not affected" in done.stdout
+    assert f"{ONE} (withdrawn), lean flavor: 1 fixable, 1 open, 1 not affected" in done.stdout
     assert "openssl is held at 1 until 2999-01-01" in done.stdout
     next(copy.store.targets.glob(f"alpha/{ONE}/*.cdx.json")).write_text("{}")
     done = audit(str(ONE), "--repository", str(tmp_path / "copy"))

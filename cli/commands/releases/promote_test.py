@@ -51,7 +51,7 @@ def test_the_published_disk_must_boot(tree, monkeypatch):
 
     monkeypatch.setattr("cli.commands.releases.promote.boot_problems", boot)
     assert call("promote", "324.0.0", "alpha", "beta").exit_code == 0
-    assert booted == [b"disk 324.0.0"] * 2  # the default flavor, and metal
+    assert booted == [b"disk 324.0.0"] * 2  # the lean flavor, and metal
     assert _held("beta") == ["324.0.0"]
 
 

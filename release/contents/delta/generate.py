@@ -132,7 +132,7 @@ def _without_tree(slot: Path, verity: VerityParams) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class _Kernel:
-    """The LZ4 stream in a UKI: the default flavor's kernel, or the metal flavor's initrd.
+    """The LZ4 stream in a UKI: the lean flavor's kernel, or the metal flavor's initrd.
 
     Attributes:
         start, end: the stream's position in the UKI, without its magic number.

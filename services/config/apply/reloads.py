@@ -35,7 +35,7 @@ _COMMANDS = {
     "ldconfig -X": ("/etc/ld.so.conf",),
     "systemd-sysusers": ("/etc/sysusers.d/", "/run/sysusers.d/", *EXTENSION_DIRECTORIES),
     "systemd-tmpfiles --create": ("/etc/tmpfiles.d/", "/run/tmpfiles.d/", *EXTENSION_DIRECTORIES),
-    # The pattern matches nothing in the default flavor, which has no modules.
+    # The pattern matches nothing in the lean flavor, which has no modules.
     "systemctl restart --state=loaded systemd-modules-load.*": (
         "/etc/modules-load.d/",
         "/run/modules-load.d/",

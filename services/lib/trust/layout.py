@@ -22,9 +22,9 @@ runs the older version downloads the delta instead of the new root slot and UKI.
 holds the source version and the dm-verity root hash of that version's slot. Deltas are derived from
 the two releases, so no manifest lists them.
 
-Flavors: an `Offer` has the root slot and UKI of the default flavor, and those of other flavors
+Flavors: an `Offer` has the root slot and UKI of the lean flavor, and those of other flavors
 under `flavors`. Their deltas are named `from-<older version>.<flavor>-difference`. Agents that know
-no flavors ignore both. A release without the default flavor repeats the metal flavor's files in
+no flavors ignore both. A release without the lean flavor repeats the metal flavor's files in
 the mandatory fields.
 
 Architectures: all of the above is for x86-64. The files of other architectures are under

@@ -58,7 +58,7 @@ def of_variant(variant: str) -> str:
 
 
 def counted_as(variant: str) -> str:
-    """Return the variant whose files a machine gets: the default flavor, if `variant` is empty."""
+    """Return the variant whose files a machine gets: the lean flavor, if `variant` is empty."""
     return variant or flavors.LEAN
 
 
@@ -70,9 +70,9 @@ def builds(catalog: Catalog, source: str, version: str) -> list[str]:
 
 
 def _has_default_flavor(catalog: Catalog, source: str, version: str) -> bool:
-    """Return whether a version was built in the default flavor.
+    """Return whether a version was built in the lean flavor.
 
-    A package must name a file, which normally is the default flavor's. In a metal-only release it
+    A package must name a file, which normally is the lean flavor's. In a metal-only release it
     names the metal file, so the same name is also among the offer's other flavors.
     """
     package = catalog.packages.get(version)

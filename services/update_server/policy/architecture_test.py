@@ -54,7 +54,7 @@ def test_a_metal_machine_is_never_offered_the_default_flavors_file():
 
 
 def test_a_release_without_the_flavor_is_offered_without_a_file():
-    """The machine may be about to switch to the default flavor."""
+    """The machine may be about to switch to the lean flavor."""
     world = World()
     packages = world.state.catalog.packages
     packages[NEW] = replace(packages[NEW], name="os.root", size=5, sha256="AAAA", sha1="AAAA")

@@ -250,7 +250,7 @@ def _has_updated(rollout: Rollout, counts: Sequence[machine_counts.StateCount]) 
 
 
 def _counted_as(variant: sa.ColumnElement[str]) -> sa.ColumnElement[str]:
-    """Return a variant's name. A machine that reports none has the default flavor."""
+    """Return a variant's name. A machine that reports none has the lean flavor."""
     return sa.func.coalesce(sa.func.nullif(variant, ""), flavors.LEAN)
 
 

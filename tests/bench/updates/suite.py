@@ -59,7 +59,7 @@ def rows(
     with ExitStack() as stack:
         packages = None
         if isinstance(old, Lock):
-            # The default flavor's kernel comes from no package that could be compared.
+            # The lean flavor's kernel comes from no package that could be compared.
             if (flavor := BootableRelease.load(new).flavor) != flavors.LEAN:
                 current = load(repo_root() / builds.LOCK)
                 packages = builds.changed_bytes(current, old, ("image", flavor))
