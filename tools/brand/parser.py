@@ -212,7 +212,7 @@ def _flavors(top: Table, add: Table) -> tuple[str, ...]:
     """Read `flavors`, and the two keys that it replaced. Without any, a brand is lean."""
     top.ignore("flavors", "metal_only")
     metal_only = top.boolean("metal_only") if "metal_only" in top else None
-    former = (flavors.METAL,) if metal_only else (flavors.LEAN,)
+    former = (flavors.METAL,) if metal_only else ("lean",)
     listed = tuple(map(flavors.stored, top.strings("flavors", _FLAVOR, former)))
     if not listed:
         top.fail("flavors is empty", 'list at least one, as in flavors = ["metal"]')

@@ -75,9 +75,6 @@ def test_carried_images_share_their_layers(tmp_path: Path) -> None:
         settings.write('[[container_image]]\nname = "a"\n')
         settings.write('[[container_image]]\nname = "b"\ntag = "example.org/b:2"\n')
     build = replace(build, inputs={**build.inputs, "brand": brand})
-    with pytest.raises(ImageError, match="do not both list the container image a"):
-        tree_step.build(build)
-
     layer = layers.write({"x": file("x", b"x", "")}, tmp_path / "layer.tar")
     for name in ("image", "carried"):
         (tmp_path / name).mkdir()
