@@ -20,7 +20,7 @@ _flavors = click.option(
     multiple=True,
     help="Build this flavor. Repeatable. lean compiles a kernel.  [default: metal]",
 )
-_metal_only = click.option("--metal-only", is_flag=True, hidden=True)
+_metal_only = click.option("--metal-only", is_flag=True, help="The same as --flavor metal.")
 _formats = click.option(
     "--format",
     "formats",
@@ -31,7 +31,7 @@ _formats = click.option(
 
 
 def image_options(function: Callable[..., None]) -> Callable[..., None]:
-    """Add `--flavor` and `--format`, and `--metal-only`, which is the same as `--flavor metal`."""
+    """Add `--flavor`, `--metal-only` and `--format`."""
     return _flavors(_metal_only(_formats(function)))
 
 

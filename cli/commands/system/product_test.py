@@ -150,7 +150,8 @@ def test_base_targets_map_to_product_targets(assembled: FakeTree) -> None:
         "os/image:strake": "os/brands/acme:image",
         "os/rootfs:tree": "os/brands/acme:tree",
         "os/image/formats:iso": "os/brands/acme:iso",
-        "os/kernel:kernel": "os/kernel:kernel",
+        "os/image:metal-qcow2": "os/brands/acme:qcow2",
+        "os/image:bios": "os/image:bios",
     }
     assert {address: product_target(address) for address in right} == right
 

@@ -156,7 +156,7 @@ def require_current_format(root: Path, brand: Brand) -> None:
 def require_locked(root: Path, brand: Brand) -> None:
     """Raise BrandError unless a build would have exactly the packages that brand.toml asks for."""
     require_current_format(root, brand)
-    if missing := _unlocked(root, brand):
+    if missing := unlocked(root, brand):
         problem = (
             f"the image would lack what brand.toml lists but is not locked: {', '.join(missing)}"
         )
@@ -175,7 +175,7 @@ def has_stale_lock(root: Path, brand: Brand) -> bool:
     return module_lock.is_needed(brand) and module_lock.is_stale(brand)
 
 
-def _unlocked(root: Path, brand: Brand) -> list[str]:
+def unlocked(root: Path, brand: Brand) -> list[str]:
     """Return the packages and files that brand.toml lists, but that a build would leave out.
 
     Raises:

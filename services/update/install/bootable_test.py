@@ -88,7 +88,7 @@ def test_a_machine_of_the_default_flavor_does_not_take_the_repeated_metal_files(
     world = World(tmp_path)
     host = SmallMachine(tmp_path, world.publish("324.0.0", "default")["default"])
     world.publish("325.0.0", "metal")
-    with pytest.raises(UnsupportedError, match="needs the flavor default, .* only: metal"):
+    with pytest.raises(UnsupportedError, match="needs the flavor lean, .* only: metal"):
         world.update(host)
     assert world.update(host, "metal").staged == v("325.0.0")
 
@@ -115,7 +115,7 @@ def test_a_release_without_the_flavor_is_refused(tmp_path: Path) -> None:
     world = World(tmp_path)
     host = SmallMachine(tmp_path, world.publish("324.0.0", *ARGUMENTS)["metal"])
     world.publish("325.0.0", "default")
-    with pytest.raises(UnsupportedError, match="needs the flavor metal, .* has only: default"):
+    with pytest.raises(UnsupportedError, match="needs the flavor metal, .* has only: lean"):
         world.update(host)
     assert host.machine.next_boot_version is None
 
