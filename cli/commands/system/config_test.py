@@ -96,7 +96,7 @@ def test_json_has_the_parsed_config(folder):
 
 
 def test_check_knows_the_overlay_of_a_brand(folder, monkeypatch):
-    for name in ("inventory", "image", "kernel"):
+    for name in ("inventory", "image", "kernel", "metal"):
         (folder / "os").mkdir(exist_ok=True)
         (folder / "os" / name).symlink_to(repo_root() / "os" / name)
     units = folder / "os/brands/acme/overlay/usr/lib/systemd/system"

@@ -188,6 +188,7 @@ def unlocked(root: Path, brand: Brand) -> list[str]:
         for package in load_brand_lock(brand, architecture).packages:
             if BRAND in package.sets:
                 present.add(package.local_path or package.name)
-    if load_brand_lock(brand).wanted.get(TOOLS) == resolution.digests(root, brand)[TOOLS]:
+    locked_for = load_brand_lock(brand).wanted.get(TOOLS)
+    if locked_for and locked_for == resolution.digests(root, brand)[TOOLS]:
         present.update(brand.drivers, filter(package_settings.is_wheel, brand.packages))
     return [name for name in (*brand.packages, *brand.drivers) if name not in present]
