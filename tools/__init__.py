@@ -25,8 +25,8 @@ The parts, from top to bottom:
     install_lock            the IDs of the accounts that a brand's packages create
     optional_parts          what a brand can leave out of the base
     pylock, wheel_licences  Python lock files, and the licences of locked wheels
-    debian                  resolves, locks, downloads and unpacks Debian packages
     elf                     checks of an image's ELF files
+    debian                  resolves, locks, downloads and unpacks Debian packages
     workspace               the paths of the repository and the cache
     selinux                 builds the SELinux policy in os/selinux, and labels file system images
 

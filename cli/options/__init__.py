@@ -7,13 +7,12 @@ The parts, from top to bottom:
                        read it with
     release_options    options and helpers that the release commands share to find the repository
                        and the keys
+    images             the options that choose the images of a new brand or product
     image_variant      the options that select the image to build or boot
-    architectures      the options that name architectures, for the commands that publish or read
-                       releases
+    architectures      the options that name architectures and flavors
     channel_name       the names of channels on the command line
     checkout           the user's git repository, as the release commands use it
     completers         shell completion callbacks for brands, checks and build targets
-    images             the options that choose the images of a new brand or product
     key_services       the options `--service` and `--uri`, which name keys in a key service
     quantities         percentages and sizes, which may be written with their unit
     rebuilders         the public keys of trusted rebuilders, whose statements count as
