@@ -220,7 +220,7 @@ def test_an_inconsistent_brand_is_rejected(
     refused = call("cut", "alpha", "--brand", "acme")
     assert isinstance(refused.exception, StrakeError)
     assert refused.exception.message.startswith(
-        "the build targets of Acme omit part of the brand:\n  "
+        "the build of Acme would omit part of the brand:\n  "
     )
     assert fault in refused.exception.message
     assert tree.git("log", "-1", "--format=%s").strip() == "Add Acme"
