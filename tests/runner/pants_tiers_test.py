@@ -63,7 +63,7 @@ def test_another_tier_is_refused(arguments):
 
 def test_a_run_says_what_it_builds_and_what_it_leaves_out():
     checks = table.load()
-    assert pants_tiers.announcement(checks, Tier.CHANGE, 2).endswith("metal`\n  - no kernel")
+    assert pants_tiers.announcement(checks, Tier.CHANGE, 2).endswith("boot`\n  - no kernel")
     assert "kernel takes about 30 minutes" in pants_tiers.announcement(checks, Tier.MERGE, 2)
     assert pants_tiers.announcement([], Tier.MERGE, 2) == ""
     after = {
