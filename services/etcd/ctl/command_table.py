@@ -1,8 +1,9 @@
 """The table of all etcdctl commands and flags.
 
 The parser, the help text, the environment variables and shell completion are derived from this
-table. Names, defaults and shorthands match etcd 3.5. A handler is named as `module:function`,
-relative to `services.etcd.ctl.commands`, and is imported only when its command runs.
+table. Names, defaults and shorthands match etcd 3.5, with what 3.6 added. A handler is named as
+`module:function`, relative to `services.etcd.ctl.commands`, and is imported only when its command
+runs.
 """
 
 from __future__ import annotations
@@ -80,6 +81,8 @@ GLOBAL = (
     _duration("command-timeout", "timeout for short-running commands", "5s"),
     _duration("keepalive-time", "idle time before a keepalive ping is sent", "2s"),
     _duration("keepalive-timeout", "timeout for the reply to a keepalive ping", "6s"),
+    _int("max-request-bytes", "largest request to send (default: no limit)", signed=False),
+    _int("max-recv-bytes", "largest response to accept (default: no limit)", signed=False),
     _bool("insecure-transport", "connect without TLS, unless a TLS flag or https:// is given",
             default="true"),
     _bool("insecure-discovery", "accept non-TLS endpoints from DNS SRV records", default="true"),
@@ -100,6 +103,7 @@ GROUPS = (
     Group("auth", "Enable, disable or check authentication."),
     Group("check", "Run load tests against a cluster."),
     Group("completion", "Print a shell completion script."),
+    Group("downgrade", "Prepare a cluster for the previous minor version of etcd."),
     Group("endpoint", "Inspect individual endpoints.", (_CLUSTER,)),
     Group("lease", "Manage leases."),
     Group("member", "Manage cluster membership."),
@@ -110,6 +114,7 @@ GROUPS = (
 
 _PREFIX = "select all keys with the prefix KEY"
 _FROM_KEY = "select all keys greater than or equal to KEY, in byte order"
+_CONSISTENCY = _string("consistency", "l (linearizable) or s (serializable, may be stale)", "l")
 _LOAD = (
     _string("load", "workload size: s(mall), m(edium), l(arge), xl(arge)", "s"),
     _bool("auto-compact", "compact to the latest revision after the test"),
@@ -148,6 +153,10 @@ COMMANDS = (
         _bool("from-key", _FROM_KEY),
         _bool("range", "do not print the warning that deleting up to RANGE_END otherwise prints"),
     )),
+    Command(("downgrade", "cancel"), "", "Cancel a downgrade.", "maintenance:downgrade"),
+    Command(("downgrade", "enable"), "VERSION", "Start a downgrade.", "maintenance:downgrade"),
+    Command(("downgrade", "validate"), "VERSION", "Check whether a downgrade could start.",
+            "maintenance:downgrade"),
     Command(("elect",), "NAME [PROPOSAL]", "Campaign in a leader election, or observe it.",
             "lock:elect", (_bool("listen", "observe the election without campaigning", "l"),)),
     Command(("endpoint", "hashkv"), "", "Print a hash of each endpoint's key-value history.",
@@ -158,13 +167,17 @@ COMMANDS = (
             "is leader, is learner, raft term, raft index, raft applied index, errors."),
     Command(("get",), "KEY [RANGE_END]", "Read a key, or the key range [KEY, RANGE_END).",
             "kv:get", (
-        _string("consistency", "l (linearizable) or s (serializable, may be stale)", "l"),
+        _CONSISTENCY,
         _string("order", "sort order: ASCEND or DESCEND"),
         _string("sort-by", "sort field: CREATE, KEY, MODIFY, VALUE or VERSION"),
         _int("limit", "maximum number of keys to return"),
         _bool("prefix", _PREFIX),
         _bool("from-key", _FROM_KEY),
         _int("rev", "read at this revision"),
+        _int("min-create-rev", "omit keys that were created before this revision"),
+        _int("max-create-rev", "omit keys that were created after this revision"),
+        _int("min-mod-rev", "omit keys that were last modified before this revision"),
+        _int("max-mod-rev", "omit keys that were last modified after this revision"),
         _bool("keys-only", "return only the keys, without values"),
         _bool("count-only", "return only the number of keys (requires --write-out=fields)"),
         _bool("print-value-only", "print only the values (requires --write-out=simple)"),
@@ -182,6 +195,8 @@ COMMANDS = (
     Command(("make-mirror",), "DESTINATION", "Continuously mirror keys to another cluster.",
             "mirror:make_mirror", (
         _string("prefix", "mirror only the keys with this prefix"),
+        _int("rev", "mirror only the changes from this revision on, without the existing keys"),
+        _int("max-txn-ops", "most changes per transaction at the destination", "128", signed=False),
         _string("dest-prefix", "replace --prefix with this prefix at the destination"),
         _bool("no-dest-prefix", "strip --prefix from the keys at the destination"),
         _string("dest-cert", "TLS client certificate file for the destination"),
@@ -197,7 +212,7 @@ COMMANDS = (
         _string("peer-urls", "comma-separated peer URLs of the new member"),
         _bool("learner", "add the member as a non-voting learner"),
     )),
-    Command(("member", "list"), "", "List all members.", "member:members",
+    Command(("member", "list"), "", "List all members.", "member:members", (_CONSISTENCY,),
             details="Columns of the simple format: ID, status, name, peer URLs, client URLs, "
             "is learner."),
     Command(("member", "promote"), "MEMBER", "Promote a learner to a voting member.",

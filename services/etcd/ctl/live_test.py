@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import signal
 import subprocess
 import threading
@@ -197,3 +198,37 @@ def test_a_mirror(running: TestCluster, tmp_path_factory: pytest.TempPathFactory
             ctl(endpoint, "del", "m/", "--prefix")
             gone = {lines(seen, 3)[1] for _ in range(3)}
             assert gone == {f"copy/{index}" for index in range(3)}
+
+
+def test_a_mirror_from_a_revision_splits_a_large_deletion(
+    running: TestCluster, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    endpoint = running[0].endpoint
+    ctl(endpoint, "put", "r/earlier", "v")
+    revision = json.loads(ctl(endpoint, "put", "r/0", "v", "-w=json"))["header"]["revision"]
+    ctl(endpoint, "put", "r/1", "v")
+    ctl(endpoint, "del", "r/", "--prefix")
+    with cluster(tmp_path_factory.mktemp("mirror"), options={"max-txn-ops": "1"}) as other:
+        destination = other[0].endpoint
+        options = ("--prefix=r/", f"--rev={revision}", "--max-txn-ops=1")
+        with (
+            spawn(destination, "watch", "r/", "--prefix", "--rev=1") as seen,
+            spawn(endpoint, "make-mirror", *options, destination),
+        ):
+            events = [" ".join(lines(seen, 3)[:2]) for _ in range(4)]
+    assert events == ["PUT r/0", "PUT r/1", "DELETE r/0", "DELETE r/1"]
+
+
+def test_what_etcdctl_3_6_added(running: TestCluster) -> None:
+    endpoint = running[0].endpoint
+    ctl(endpoint, "put", "new/a", "v")
+    revision = json.loads(ctl(endpoint, "put", "new/b", "v", "-w=json"))["header"]["revision"]
+    for flag, key in (
+        (f"--min-mod-rev={revision}", "b"),
+        (f"--max-create-rev={revision - 1}", "a"),
+    ):
+        assert ctl(endpoint, "get", "new/", "--prefix", flag).split() == [f"new/{key}", "v"]
+    assert "started" in ctl(endpoint, "member", "list", "--consistency=s")
+    assert ctl(endpoint, "downgrade", "validate", "3.4").startswith("Downgrade validate success")
+    with pytest.raises(subprocess.CalledProcessError):
+        ctl(endpoint, "--max-request-bytes=50", "put", "new/c", "v" * 100)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from services.etcd.client.config import ClientConfig, Credentials, Tls
+from services.etcd.client.config import UNLIMITED, ClientConfig, Credentials, Tls
 from services.etcd.client.errors import ConfigError
 from services.etcd.ctl.errors import CtlError, bad_args
 from services.etcd.ctl.invocation import Invocation
@@ -32,9 +32,16 @@ def client_config(invocation: Invocation, endpoints: tuple[str, ...] = ()) -> Cl
             dial_timeout=invocation.get_duration("dial-timeout"),
             keepalive_time=max(invocation.get_duration("keepalive-time"), MIN_KEEPALIVE_S),
             keepalive_timeout=invocation.get_duration("keepalive-timeout"),
+            max_send_bytes=_size_limit(invocation, "max-request-bytes"),
+            max_receive_bytes=_size_limit(invocation, "max-recv-bytes"),
         )
     except ConfigError as error:
         raise bad_args(error.message, error.hint) from error
+
+
+def _size_limit(invocation: Invocation, flag: str) -> int:
+    size = invocation.get_int(flag)
+    return size if 0 < size < 1 << 31 else UNLIMITED  # gRPC takes a signed 32-bit number.
 
 
 def endpoints_of(invocation: Invocation) -> tuple[str, ...]:

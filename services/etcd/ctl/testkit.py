@@ -30,6 +30,8 @@ _GRANTED = (
 _ADDED = re.compile(rb"Member +([0-9a-f]+) added")
 
 _MASKS = (
+    # Upstream's server has these fields since 3.6.
+    (re.compile(rb',"storageVersion":.*?"downgradeInfo":{}|,"hash_revision":\d+'), b""),
     (re.compile(rb"^[0-9a-f]{1,8}, (\d+), \d+, [0-9.]+ [kM]?B$"), rb"H, \1, N, S"),
     (
         re.compile(rb'("hash":|"Hash" : )\d+(.*"totalKey|\n"Revision" : \d+\n"Keys)', re.DOTALL),

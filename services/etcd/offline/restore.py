@@ -16,9 +16,12 @@ from services.etcd.member import backup
 from services.etcd.member.ids import cluster_id, member_id
 from services.etcd.member.startup.bootstrap import new_member
 from services.etcd.member.startup.initial_cluster import check_new_cluster
+from services.etcd.mvcc.errors import CompactedError, FutureRevisionError
+from services.etcd.mvcc.hashing import KeyHash
 from services.etcd.offline.snapshot_file import check_digest, open_snapshot
 from services.etcd.state.membership import Member
 from services.etcd.state.state_machine import StateMachine
+from services.etcd.storage.errors import StorageError
 from services.etcd.storage.layout import DataDir, Identity
 from services.etcd.urls import parse_urls
 
@@ -73,9 +76,7 @@ def restore(path: Path, target: Target, skip_hash_check: bool, bump: int = 0) ->
         )
     if not skip_hash_check:
         check_digest(path)
-    machine = StateMachine()
-    with open_snapshot(path) as reader:
-        backup.read(reader, machine)
+    machine = _load(path)
     if bump:
         machine.store.bump_revision(bump)
     cluster = parse_cluster(target.initial_cluster)
@@ -100,6 +101,28 @@ def restore(path: Path, target: Target, skip_hash_check: bool, bump: int = 0) ->
     start_state.wal.close()
     data.unlock()
     return RestoreResult(identity, tuple(members), _access(machine))
+
+
+def hash_kv(path: Path, revision: int) -> KeyHash:
+    """Return the HashKV that a member restored from this snapshot would report.
+
+    Raises StorageError, BackupError or CorruptDumpError.
+    """
+    store = _load(path).store
+    try:
+        return store.hash_kv(revision)
+    except (CompactedError, FutureRevisionError):
+        raise StorageError(
+            f"{path} does not have revision {revision}",
+            f"choose one from {max(store.compacted, 1)} to {store.revision}",
+        ) from None
+
+
+def _load(path: Path) -> StateMachine:
+    machine = StateMachine()
+    with open_snapshot(path) as reader:
+        backup.read(reader, machine)
+    return machine
 
 
 def _access(machine: StateMachine) -> str:

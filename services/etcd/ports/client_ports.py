@@ -99,6 +99,7 @@ class ClientPorts:
             node.consensus,
             lambda: registry.render(),
             lambda: debug_vars.render(raft.status()),
+            lambda: services.base.is_learner,
         )
         gateway = WebSockets(Gateway(services, limits.message).handle, limits.message)
         gateway_enabled: bool = v["enable_grpc_gateway"]

@@ -1,7 +1,7 @@
 """The HTTP endpoints for health checks, version, metrics and debug variables.
 
 Paths, bodies and status codes match etcd 3.5.16, because the probes of load balancers and
-orchestrators depend on them.
+orchestrators depend on them. The check `non_learner` and the version of `storage` are from 3.6.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from urllib.parse import parse_qs
 
 from services.etcd.api import rpc_pb2
 from services.etcd.api.errors import ErrorCode, EtcdError
-from services.etcd.state.backend import VERSION, Consensus
+from services.etcd.state.backend import STORAGE_VERSION, VERSION, Consensus
 from services.etcd.state.results import wait_for_callback
 from services.etcd.state.state_machine import StateMachine
 from services.lib.transport.http import HttpRequest, HttpResponse
@@ -24,7 +24,7 @@ _NOSNIFF = ("x-content-type-options", "nosniff")
 _CHECK_SECONDS = 5.0
 _PROBES = {
     "livez": ("serializable_read",),
-    "readyz": ("serializable_read", "linearizable_read", "data_corruption"),
+    "readyz": ("serializable_read", "linearizable_read", "data_corruption", "non_learner"),
 }
 
 
@@ -45,7 +45,9 @@ class HttpApi:
         consensus: Consensus,
         metrics: Callable[[], str],
         variables: Callable[[], str],
+        is_learner: Callable[[], bool],
     ) -> None:
+        self._is_learner = is_learner
         self._machine, self._consensus = machine, consensus
         self._metrics, self._variables = metrics, variables
         self.counts = HealthCounts()
@@ -53,6 +55,7 @@ class HttpApi:
             "serializable_read": self._serializable_read,
             "linearizable_read": self._linearizable_read,
             "data_corruption": self._data_corruption,
+            "non_learner": self._non_learner,
         }
 
     async def handle(self, request: HttpRequest) -> HttpResponse:
@@ -70,7 +73,8 @@ class HttpApi:
             return await self._health(parse_qs(request.query))
         if path == "/version":
             cluster = self._machine.cluster.version or "not_decided"
-            return _ok_response("application/json", _json(etcdserver=VERSION, etcdcluster=cluster))
+            versions = _json(etcdserver=VERSION, etcdcluster=cluster, storage=STORAGE_VERSION)
+            return _ok_response("application/json", versions)
         if path == "/debug/vars":
             return _ok_response("application/json; charset=utf-8", self._variables())
         return await self._probe(probe, check_name, parse_qs(request.query, keep_blank_values=True))
@@ -144,6 +148,9 @@ class HttpApi:
         if self._machine.alarms.get(rpc_pb2.CORRUPT):
             return "alarm activated: CORRUPT"
         return ""
+
+    async def _non_learner(self) -> str:
+        return "not supported for learner" if self._is_learner() else ""
 
 
 def _json(**fields: str) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import http.client
 import sys
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import pytest
 
@@ -119,6 +119,8 @@ def test_plain_http(
     targets: tuple[str, str], method: str, path: str, headers: dict[str, str]
 ) -> None:
     theirs, ours = (fetch(target, method, path, headers) for target in targets)
+    for since_3_6 in (',"storage":"3.5.0"', "[+]non_learner ok\n"):
+        ours = replace(ours, body=ours.body.replace(since_3_6, ""))
     if '"code"' in theirs.body:  # the JSON of errors differs between builds of upstream etcd
         assert (ours.status, ours.headers) == (theirs.status, theirs.headers)
     else:

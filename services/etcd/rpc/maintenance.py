@@ -14,7 +14,7 @@ from services.etcd.api.errors import ErrorCode, EtcdError
 from services.etcd.mvcc.errors import CompactedError, FutureRevisionError
 from services.etcd.rpc.calls import StreamCaller
 from services.etcd.rpc.service_base import Caller, ServiceBase
-from services.etcd.state.backend import VERSION
+from services.etcd.state.backend import STORAGE_VERSION, VERSION
 from services.etcd.state.membership import allowed_downgrade, cluster_version_of
 from services.etcd.state.state_machine import RequestField
 from services.etcd.state.wire import delimited, varint_field
@@ -48,9 +48,10 @@ class MaintenanceService:
         store = base.machine.store
         errors = [] if consensus.leader else [ErrorCode.NO_LEADER.text]
         errors += [_alarm_text(alarm) for alarm in base.machine.alarms.get()]
+        target = base.machine.cluster.downgrade_target
         response = rpc_pb2.StatusResponse(
             version=VERSION,
-            dbSize=store.size,
+            dbSize=max(store.size, 1),  # etcdctl 3.6 divides by it.
             dbSizeInUse=store.size_in_use,
             leader=consensus.leader,
             raftIndex=consensus.committed,
@@ -58,6 +59,9 @@ class MaintenanceService:
             raftAppliedIndex=consensus.applied,
             isLearner=base.is_learner,
             errors=errors,
+            storageVersion=STORAGE_VERSION,
+            dbSizeQuota=base.backend.settings.quota_bytes,
+            downgradeInfo=rpc_pb2.DowngradeInfo(enabled=bool(target), targetVersion=target),
         )
         return base.header_now() + response.SerializeToString()
 
@@ -100,7 +104,10 @@ class MaintenanceService:
             raise EtcdError(ErrorCode.COMPACTED) from None
         except FutureRevisionError:
             raise EtcdError(ErrorCode.FUTURE_REVISION) from None
-        return header + varint_field(2, found.hash) + varint_field(3, found.compacted)
+        response = rpc_pb2.HashKVResponse(
+            hash=found.hash, compact_revision=found.compacted, hash_revision=found.revision
+        )
+        return header + response.SerializeToString()
 
     async def snapshot(self, request: rpc_pb2.SnapshotRequest, call: StreamCaller[object]) -> None:
         """Stream a snapshot, padded to a multiple of 512 bytes and followed by its SHA-256."""
@@ -110,6 +117,7 @@ class MaintenanceService:
         digest = hashlib.sha256()
         padding = bytes(-stream.size % _SECTOR_SIZE)
         remaining = stream.size + len(padding)
+        version = delimited(4, STORAGE_VERSION.encode())
 
         async def send(data: bytes) -> None:
             nonlocal remaining
@@ -117,12 +125,12 @@ class MaintenanceService:
                 piece = data[offset : offset + CHUNK_SIZE]
                 digest.update(piece)
                 remaining -= len(piece)
-                await call.send(varint_field(2, remaining) + delimited(3, piece))
+                await call.send(varint_field(2, remaining) + delimited(3, piece) + version)
 
         async for chunk in stream.chunks:
             await send(chunk)
         await send(padding)
-        await call.send(delimited(3, digest.digest()))
+        await call.send(delimited(3, digest.digest()) + version)
 
     async def move_leader(self, request: rpc_pb2.MoveLeaderRequest, call: Caller) -> bytes:
         """Transfer leadership. Only the leader serves this, and the response has no header."""

@@ -60,7 +60,7 @@ class Services:
     """All gRPC services of a node."""
 
     def __init__(self, backend: Backend) -> None:
-        base = ServiceBase(backend)
+        base = self.base = ServiceBase(backend)
         watches = WatchService(base)
         recipes = Recipes(base, watches)
         reflection = ReflectionService(self._names)

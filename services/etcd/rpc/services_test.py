@@ -168,12 +168,25 @@ def test_members(running: RunningNode, side: ServerClient) -> None:
     assert error_text(side.call("MemberRemove", p.MemberRemoveRequest(ID=member_id))) == text
 
 
+def test_fields_that_clients_of_3_6_read(side: ServerClient) -> None:
+    status = side.call("Status", p.StatusRequest()).message
+    assert (status.storageVersion, status.dbSizeQuota) == ("3.5.0", 2 << 30)
+    assert status.HasField("downgradeInfo") and not status.downgradeInfo.enabled
+    assert status.dbSize > 0  # etcdctl 3.6 divides by it.
+    side.call("Put", p.PutRequest(key=b"k"))
+    for asked, hashed in ((0, 2), (1, 1)):
+        assert side.call("HashKV", p.HashKVRequest(revision=asked)).message.hash_revision == hashed
+    assert {piece.version for piece in side.follow("Snapshot", p.SnapshotRequest())} == {"3.5.0"}
+
+
 def test_downgrade(running: RunningNode, side: ServerClient) -> None:
     for version in ("3.4", "3.4.0"):
         enable = p.DowngradeRequest(action=p.DowngradeRequest.ENABLE, version=version)
         cancel = p.DowngradeRequest(action=p.DowngradeRequest.CANCEL)
         assert side.call("Downgrade", enable).code is grpc.StatusCode.OK
         assert running.node.machine.cluster.downgrade_target == "3.4.0"
+        status = side.call("Status", p.StatusRequest()).message
+        assert status.downgradeInfo == p.DowngradeInfo(enabled=True, targetVersion="3.4.0")
         text = "etcdserver: cluster has a downgrade job in progress"
         assert error_text(side.call("Downgrade", enable)) == text
         assert side.call("Downgrade", cancel).code is grpc.StatusCode.OK

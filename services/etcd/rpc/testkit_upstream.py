@@ -115,6 +115,8 @@ def comparable(message: Message) -> Any:
     if "header" in copy.DESCRIPTOR.fields_by_name and copy.HasField("header"):
         for field in _LOCAL:
             copy.header.ClearField(field)
+    if isinstance(copy, p.HashKVResponse):
+        copy.ClearField("hash_revision")  # Upstream has it since 3.6.
     if isinstance(copy, p.AlarmResponse):
         copy.alarms.sort(key=lambda alarm: (alarm.memberID, alarm.alarm))
     return copy

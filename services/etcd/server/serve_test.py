@@ -147,11 +147,13 @@ def test_plain_http(one: LocalCluster) -> None:
         "[+]serializable_read ok",
         "[+]linearizable_read ok",
         "[+]data_corruption ok",
+        "[+]non_learner ok",
         "ok",
     ]
     assert json.loads(http_get(member, "/version")) == {
         "etcdserver": "3.5.16",
         "etcdcluster": "3.5.0",
+        "storage": "3.5.0",
     }
     raft = json.loads(http_get(member, "/debug/vars"))["raft.status"]
     assert raft["id"] == raft["lead"] and raft["raftState"] == "StateLeader"

@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 
 VERSION = "3.5.16"
 """The etcd version whose API is implemented. It is reported to clients."""
+STORAGE_VERSION = "3.5.0"
+"""The etcd version whose format the snapshots for clients have."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -57,17 +57,36 @@ def _completion(given: SimpleNamespace) -> None:
 
 def _status(given: SimpleNamespace) -> None:
     """Show the hash, revision, key count and size of a snapshot file."""
-    from services.etcd.ctl.output import RenderContext, load
     from services.etcd.ctl.output.results import SnapshotStatus
     from services.etcd.offline.snapshot_file import status
 
-    if given.write_out == "protobuf":
-        raise StrakeError(
-            "snapshot status has no protobuf output", "use another --write-out format"
-        )
     found = status(Path(given.argument))
     shown = SnapshotStatus(found.hash, found.revision, found.keys, found.size)
-    sys.stdout.buffer.write(load(given.write_out).render(shown, RenderContext()))
+    _show("snapshot status", shown, given.write_out)
+
+
+def _hashkv(given: SimpleNamespace) -> None:
+    """Print a hash of a snapshot file's key-value history, like `etcdctl endpoint hashkv`."""
+    from services.etcd.ctl.output.results import SnapshotHash
+    from services.etcd.offline.restore import hash_kv
+
+    _show("hashkv", SnapshotHash(*hash_kv(Path(given.argument), given.rev)), given.write_out)
+
+
+def _show(command: str, result: object, format_name: str) -> None:
+    from services.etcd.ctl.output import RenderContext, load
+
+    if format_name == "protobuf":
+        raise StrakeError(f"{command} has no protobuf output", "use another --write-out format")
+    sys.stdout.buffer.write(load(format_name).render(result, RenderContext()))
+
+
+def _migrate(_: SimpleNamespace) -> None:
+    """Not supported: a data directory of this server does not depend on etcd's version."""
+    raise StrakeError(
+        "migrate is not supported: this server's data directory has no schema of upstream's",
+        "to move data to or from upstream etcd, save a snapshot and restore it",
+    )
 
 
 def _restore(given: SimpleNamespace) -> None:
@@ -172,6 +191,12 @@ COMMANDS: Mapping[str, Command] = {
     "defrag": Command(_defrag, (_DATA_DIR,)),
     "dump": Command(_dump, (
         _DATA_DIR, _WAL_DIR, Flag("start", "Index of the first entry to print", integer, 0),
+    )),
+    "hashkv": Command(_hashkv, argument="FILE", flags=(
+        Flag("rev", "Hash up to this revision (default: the latest)", integer, 0),
+    )),
+    "migrate": Command(_migrate, (
+        Flag("data-dir"), Flag("target-version"), Flag("force", parse=boolean),
     )),
     "snapshot restore": Command(_restore, argument="FILE", flags=(
         Flag("data-dir", "Data directory to create (default: NAME.etcd)"),

@@ -69,6 +69,23 @@ def test_snapshot_round_trip(tmp_path: Path, keys: int) -> None:
     assert (copy.index, copy.term) == (machine.index, machine.term)
 
 
+def test_hashkv_equals_the_members(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    machine = machine_with(10)
+    path = str(save_snapshot(tmp_path / "s", machine))
+    for revision in (0, 12):
+        assert main(["hashkv", path, f"--rev={revision}", "-w", "json"]) == 0
+        assert tuple(json.loads(capsys.readouterr().out).values()) == machine.store.hash_kv(
+            revision
+        )
+    assert main(["hashkv", path, "--rev=2"]) == 1
+    assert "choose one from 5 to 22" in capsys.readouterr().err
+
+
+def test_migrate_is_refused_by_name(capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["migrate", "--data-dir=d", "--target-version=3.5"]) == 1
+    assert "migrate is not supported" in capsys.readouterr().err
+
+
 def test_status(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path = save_snapshot(tmp_path / "s", machine_with(10))
     assert main(["snapshot", "status", str(path), "-w", "json"]) == 0

@@ -58,7 +58,7 @@ async def status(member):
 async def scenario(cluster):
     await fill(cluster.endpoints[0], KEYS, value_size=16)
     before = [await status(member) for member in cluster.members]
-    leads = [each.leader == each.header.member_id for each in before]
+    leads = [report.leader == report.header.member_id for report in before]
     leader, follower = (cluster.members[leads.index(value)] for value in (True, False))
     async with channel(leader.endpoint) as first, channel(follower.endpoint) as second:
         done, waits = asyncio.Event(), []
@@ -77,7 +77,7 @@ async def scenario(cluster):
         done.set()
         await writer
     after = [await status(member) for member in cluster.members]
-    assert {each.raftTerm for each in (*before, *after)} == {before[0].raftTerm}
+    assert {report.raftTerm for report in (*before, *after)} == {before[0].raftTerm}
 
 
 def test_no_election_happens_and_no_write_fails(tmp_path):

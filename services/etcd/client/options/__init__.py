@@ -6,4 +6,5 @@ Nothing here loads gRPC. The layers, from top to bottom:
     legacy         the settings and defaults of etcd 0.4 and etcd 2
     sources        the command line, `ETCD_*` variables and the config file
     table          the name, default, type and help of each option
+    feature_gates  the value of `--feature-gates`
 """

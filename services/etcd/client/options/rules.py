@@ -88,8 +88,9 @@ def _conflicts(values: Mapping[str, Any]) -> Iterator[str]:
         )
     if bool(v["discovery-token"]) != bool(v["discovery-endpoints"]):
         yield "both --discovery-token and --discovery-endpoints must be set"
-    if not v["experimental-compact-hash-check-time"]:
-        yield "--experimental-compact-hash-check-time must be >0 (set to 0s)"
+    for name in ("compact-hash-check-time", "experimental-compact-hash-check-time"):
+        if not v[name]:
+            yield f"--{name} must be >0 (set to 0s)"
     for name, needed in (
         ("strict-cert-auth", "client-cert-auth"),
         ("strict-cert-auth-deferred", "strict-cert-auth"),

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from services.etcd.client.errors import OptionError
+from services.etcd.client.options.feature_gates import SWITCHES
 from services.etcd.client.options.table import BY_NAME, OPTIONS, SupportLevel, defaults
 from services.lib.cli import flags
 
@@ -73,10 +74,14 @@ class ParsedFlags:
 
     def ignored_settings(self) -> tuple[str, ...]:
         """Return the names of unknown settings, and of ignored settings with a changed value."""
-        ignored = (
-            o for o in OPTIONS if o.support is SupportLevel.IGNORED and o.field in self.given
+        given = {option.name: option for option in OPTIONS if option.field in self.given}
+        given |= {gate: BY_NAME[SWITCHES[gate]] for gate in self.values["feature_gates"]}
+        changed = (
+            name
+            for name, option in given.items()
+            if option.support is SupportLevel.IGNORED
+            and self.values[option.field] != option.read(option.default)
         )
-        changed = (o.name for o in ignored if self.values[o.field] != o.read(o.default))
         return (*changed, *self.unknown)
 
 
@@ -124,8 +129,21 @@ def convert(given: Settings) -> ParsedFlags:
 
 
 def _collect(given: Settings) -> ParsedFlags:
-    values = {BY_NAME[name].field: BY_NAME[name].value(*each) for name, each in given.items()}
-    return ParsedFlags(defaults() | values, frozenset(values))
+    values = {BY_NAME[name].field: BY_NAME[name].value(*setting) for name, setting in given.items()}
+    fields = frozenset(values)
+    for name, value, origin in list(_by_newer_names(given, values)):
+        if values.setdefault(BY_NAME[name].field, value) != value:
+            raise OptionError(f"{origin} contradicts {given[name].origin}", "remove one of them")
+    return ParsedFlags(defaults() | values, fields)
+
+
+def _by_newer_names(given: Settings, values: Mapping[str, Any]) -> Iterator[tuple[str, Any, str]]:
+    """Yield each flag that is set under its name in etcd 3.6, with the value and its origin."""
+    for name, setting in given.items():
+        if older := BY_NAME[name].same_as:
+            yield older, values[BY_NAME[name].field], setting.origin
+    for gate, enabled in values.get("feature_gates", {}).items():
+        yield SWITCHES[gate], enabled, f"{gate} in {given['feature-gates'].origin}"
 
 
 def read_file(path: Path) -> tuple[Settings, tuple[str, ...]]:

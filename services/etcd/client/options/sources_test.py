@@ -196,3 +196,45 @@ def test_an_unquoted_proxy_mode_in_a_file(tmp_path: Path) -> None:
     for mode in ("on", "off"):
         path.write_text(f"proxy: {mode}\n")
         assert parse([f"--config-file={path}"], {}).values["proxy"] == mode
+
+
+def test_the_flags_that_kubeadm_gives_to_etcd_3_6() -> None:
+    argv = ["--feature-gates=InitialCorruptCheck=true", "--watch-progress-notify-interval=5s"]
+    parsed = parse(argv, {"ETCD_MAX_LEARNERS": "2"})
+    assert parsed.values["experimental_initial_corrupt_check"] is True
+    assert parsed.values["experimental_watch_progress_notify_interval"] == 5
+    assert parsed.values["experimental_max_learners"] == 2
+    assert parsed.ignored_settings() == ()
+
+
+def test_a_gate_that_is_named_overrides_its_stage(tmp_path: Path) -> None:
+    file = tmp_path / "etcd.yaml"
+    file.write_text("feature-gates: CompactHashCheck=false,AllAlpha=true,SetMemberLocalAddr=false")
+    values = parse([f"--config-file={file}"], {}).values
+    assert values["experimental_initial_corrupt_check"]
+    assert not values["experimental_compact_hash_check_enabled"]
+
+
+def test_ignored_settings_of_3_6_are_named_as_they_were_given() -> None:
+    parsed = parse(["--memory-mlock", "--feature-gates=StopGRPCServiceOnDefrag=true"], {})
+    assert parsed.ignored_settings() == ("memory-mlock", "StopGRPCServiceOnDefrag")
+
+
+@pytest.mark.parametrize(
+    ("line", "message"),
+    [
+        ("--feature-gates=Nothing=true", "unrecognized feature gate Nothing"),
+        ("--feature-gates=InitialCorruptCheck", "missing bool value for InitialCorruptCheck"),
+        ("--feature-gates=SetMemberLocalAddr=true", "SetMemberLocalAddr is not supported"),
+        ("--feature-gates=AllAlpha=true", "SetMemberLocalAddr is not supported"),
+        ("--enable-distributed-tracing", "--enable-distributed-tracing is not supported"),
+        ("--max-learners=2 --experimental-max-learners=3", "--max-learners contradicts --exp"),
+        (
+            "--feature-gates=InitialCorruptCheck=false --experimental-initial-corrupt-check",
+            "InitialCorruptCheck in --feature-gates contradicts --experimental-initial",
+        ),
+    ],
+)
+def test_refused_settings_of_3_6(line: str, message: str) -> None:
+    with pytest.raises(OptionError, match=message):
+        parse(line.split(), {})

@@ -1,6 +1,6 @@
 """The table of server flags, used for parsing, environment variables, the config file and help.
 
-Names, defaults and meanings are the same as in etcd 3.5, and for v3 discovery as in 3.6. A flag
+Names, defaults and meanings are the same as in etcd 3.5, with the flags that 3.6 added. A flag
 that does not apply to this implementation is accepted and ignored, so that existing units work.
 `--help` marks such flags. A flag for an unsupported feature that would be unsafe to ignore is
 rejected unless it has its default value. A test keeps `server/flags.md` in sync with the table.
@@ -12,12 +12,13 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum
 from typing import Any
 from urllib.parse import urlsplit
 
 from services.etcd.client.errors import OptionError
+from services.etcd.client.options.feature_gates import feature_gates
 from services.etcd.urls import parse_urls
 from services.lib.cli.durations import duration
 from services.lib.cli.flags import Flag
@@ -74,6 +75,8 @@ class Option:
     """Whether an empty value selects the default."""
     blank_in_file: bool = False
     """Whether an empty value in a config file selects the default."""
+    same_as: str = ""
+    """The flag for which this one is another name."""
 
     @property
     def env(self) -> str:
@@ -112,6 +115,7 @@ _IGNORED, _REFUSED = SupportLevel.IGNORED, SupportLevel.REFUSED
 MEMBER, CLUSTER, PROXY, SECURITY = "Member", "Clustering", "Proxy", "Security"
 AUTH, MONITOR, LOGGING = "Auth", "Profiling and Monitoring", "Logging"
 EXPERIMENTAL, UNSAFE = "Experimental feature", "Unsafe feature"
+SINCE_3_6 = "Names since etcd 3.6"
 
 _STRICT_CERT_AUTH_HELP = (
     "Identify clients only by their certificate, on every API. A certificate whose name is not a"
@@ -122,7 +126,7 @@ _STRICT_CERT_AUTH_HELP = (
 _O = Option
 
 # fmt: off
-OPTIONS: tuple[Option, ...] = (
+_OPTIONS = (
     _O("name", MEMBER, "default", str, "Human-readable name of this member."),
     _O("data-dir", MEMBER, "", str, "Path to the data directory; defaults to ${name}.etcd."),
     _O("wal-dir", MEMBER, "", str, "Path to a dedicated WAL directory; defaults to member/wal in the data directory."),
@@ -150,6 +154,7 @@ OPTIONS: tuple[Option, ...] = (
     _O("socket-reuse-address", MEMBER, "false", boolean, "Set SO_REUSEADDR on listeners; this server always sets it.", _IGNORED),
     _O("raft-read-timeout", MEMBER, "5s", duration, "Read timeout of peer connections.", _IGNORED, blank_in_file=True),
     _O("raft-write-timeout", MEMBER, "5s", duration, "Write timeout of peer connections.", _IGNORED, blank_in_file=True),
+    _O("feature-gates", MEMBER, "", feature_gates, "Comma-separated Name=true or Name=false pairs, as in etcd 3.6. InitialCorruptCheck and CompactHashCheck have an effect, and SetMemberLocalAddr is not supported."),
 
     _O("initial-advertise-peer-urls", CLUSTER, "http://localhost:2380", urls, "Peer URLs of this member to advertise to the rest of the cluster.", blank=True),
     _O("initial-cluster", CLUSTER, "", str, "Initial members for bootstrapping, as comma-separated name=URL pairs."),
@@ -250,6 +255,7 @@ OPTIONS: tuple[Option, ...] = (
     _O("experimental-downgrade-check-time", EXPERIMENTAL, "5s", duration, "Interval between downgrade status checks.", _IGNORED),
     _O("experimental-memory-mlock", EXPERIMENTAL, "false", boolean, "Lock the server's memory so that it is not swapped out.", _IGNORED),
     _O("experimental-warning-apply-duration", EXPERIMENTAL, "100ms", duration, "Log a warning if applying a batch of entries takes longer than this."),
+    _O("experimental-warning-unary-request-duration", EXPERIMENTAL, "300ms", duration, "Log a warning if a request takes longer than this; this server warns of slow syncs and applies.", _IGNORED),
     _O("experimental-txn-mode-write-with-shared-buffer", EXPERIMENTAL, "true", boolean, "Use a shared buffer in the bbolt backend, which this server does not use.", _IGNORED),
     _O("experimental-bootstrap-defrag-threshold-megabytes", EXPERIMENTAL, "0", integer, "Startup defragmentation threshold of the bbolt backend, which this server does not use.", _IGNORED),
     _O("experimental-stop-grpc-service-on-defrag", EXPERIMENTAL, "false", boolean, "Stop serving during defragmentation; this server keeps serving.", _IGNORED),
@@ -260,6 +266,24 @@ OPTIONS: tuple[Option, ...] = (
     _O("unsafe-no-fsync", UNSAFE, "false", boolean, "Disable fsync; data is lost if the machine crashes."),
 )
 # fmt: on
+
+_GRADUATED = """bootstrap-defrag-threshold-megabytes compact-hash-check-time compaction-batch-limit
+    compaction-sleep-interval corrupt-check-time distributed-tracing-address
+    distributed-tracing-instance-id distributed-tracing-sampling-rate
+    distributed-tracing-service-name downgrade-check-time enable-distributed-tracing max-learners
+    memory-mlock peer-skip-client-san-verification snapshot-catchup-entries warning-apply-duration
+    warning-unary-request-duration watch-progress-notify-interval""".split()
+"""The flags that lost the prefix `experimental-` in etcd 3.6."""
+
+OPTIONS: tuple[Option, ...] = (
+    *_OPTIONS,
+    *(
+        replace(option, name=name, group=SINCE_3_6, same_as=option.name)
+        for name in _GRADUATED
+        for option in _OPTIONS
+        if option.name == f"experimental-{name}"
+    ),
+)
 
 BY_NAME: Mapping[str, Option] = {option.name: option for option in OPTIONS}
 

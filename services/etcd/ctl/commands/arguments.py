@@ -5,9 +5,10 @@ from __future__ import annotations
 import os
 import sys
 
-from services.etcd.ctl.errors import CtlError, bad_args
+from services.etcd.ctl.errors import CtlError, bad_args, bad_feature
+from services.etcd.ctl.invocation import Invocation
 from services.etcd.urls import parse_urls
-from services.lib.text.gotext import GoError, parse_int
+from services.lib.text.gotext import GoError, parse_int, quote
 
 
 def arg_bytes(text: str) -> bytes:
@@ -48,3 +49,11 @@ def word_from_stdin() -> str:
     """Read a line from stdin and return its first word. Used for non-interactive passwords."""
     line = sys.stdin.buffer.readline().decode(errors="surrogateescape")
     return line.split()[0] if line.split() else ""
+
+
+def is_serializable(invocation: Invocation) -> bool:
+    """Return whether `--consistency` allows a stale result. Raises CtlError if it is unknown."""
+    consistency = invocation.get_string("consistency")
+    if consistency not in ("l", "s"):
+        raise bad_feature(f"unknown consistency flag {quote(consistency.encode())}")
+    return consistency == "s"

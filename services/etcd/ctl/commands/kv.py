@@ -5,11 +5,11 @@ from __future__ import annotations
 from services.etcd.client import methods
 from services.etcd.client.ops import Delete, Get, Put, SortOrder, SortTarget
 from services.etcd.ctl.command_context import CommandContext
-from services.etcd.ctl.commands.arguments import arg_bytes, from_stdin
+from services.etcd.ctl.commands.arguments import arg_bytes, from_stdin, is_serializable
 from services.etcd.ctl.errors import bad_args, bad_feature
 from services.etcd.ctl.invocation import Invocation
 from services.etcd.ctl.output import RenderContext
-from services.lib.text.gotext import GoError, parse_int, quote
+from services.lib.text.gotext import GoError, parse_int
 
 _TOO_MANY = "too many arguments, only accept one argument when `--prefix` or `--from-key` is set"
 _EXCLUSIVE = "`--{}` and `--{}` cannot be set at the same time, choose one"
@@ -55,9 +55,11 @@ def get_op(invocation: Invocation) -> Get:
     for one, other in (("prefix", "from-key"), ("keys-only", "count-only")):
         if invocation.get_bool(one) and invocation.get_bool(other):
             raise bad_args(_EXCLUSIVE.format(one, other))
-    consistency = invocation.get_string("consistency")
-    if consistency not in ("l", "s"):
-        raise bad_feature(f"unknown consistency flag {quote(consistency.encode())}")
+    serializable = is_serializable(invocation)
+    for kind in ("create", "mod"):
+        least, most = (invocation.get_int(f"{end}-{kind}-rev") for end in ("min", "max"))
+        if 0 < most < least:
+            raise bad_feature(f"--min-{kind}-rev={least} is above --max-{kind}-rev={most}")
     return Get(
         arg_bytes(invocation.args[0]),
         _range_end(invocation),
@@ -67,9 +69,13 @@ def get_op(invocation: Invocation) -> Get:
         revision=max(invocation.get_int("rev"), 0),
         order=_order(invocation.get_string("order")),
         target=_target(invocation.get_string("sort-by")),
-        serializable=consistency == "s",
+        serializable=serializable,
         keys_only=invocation.get_bool("keys-only"),
         count_only=invocation.get_bool("count-only"),
+        min_mod_revision=max(invocation.get_int("min-mod-rev"), 0),
+        max_mod_revision=max(invocation.get_int("max-mod-rev"), 0),
+        min_create_revision=max(invocation.get_int("min-create-rev"), 0),
+        max_create_revision=max(invocation.get_int("max-create-rev"), 0),
     )
 
 

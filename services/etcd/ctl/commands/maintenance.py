@@ -1,4 +1,4 @@
-"""The `alarm`, `compaction`, `defrag` and `move-leader` commands."""
+"""The `alarm`, `compaction`, `defrag`, `downgrade` and `move-leader` commands."""
 
 from __future__ import annotations
 
@@ -98,3 +98,15 @@ async def move_leader(ctx: CommandContext) -> None:
             ctx.show(response, RenderContext(leader=status.leader, id=target))
             return
     raise bad_args(f"no leader endpoint given at [{' '.join(endpoints)}]")
+
+
+async def downgrade(ctx: CommandContext) -> None:
+    """Validate, enable or cancel a downgrade."""
+    action = ctx.invocation.command.path[-1]
+    if action == "cancel":
+        ctx.arguments(0, "downgrade cancel accepts no arguments")
+    else:
+        ctx.arguments(1, f"downgrade {action} needs the target version as its only argument")
+    number = pb.DowngradeRequest.DowngradeAction.Value(action.upper())
+    request = pb.DowngradeRequest(action=number, version="".join(ctx.invocation.args))
+    await ctx.call_and_show(methods.DOWNGRADE, request, RenderContext(name=action))

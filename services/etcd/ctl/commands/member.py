@@ -5,7 +5,7 @@ from __future__ import annotations
 from services.etcd.api import rpc_pb2 as pb
 from services.etcd.client import methods
 from services.etcd.ctl.command_context import CommandContext
-from services.etcd.ctl.commands.arguments import member_id, peer_urls
+from services.etcd.ctl.commands.arguments import is_serializable, member_id, peer_urls
 from services.etcd.ctl.errors import bad_args
 from services.etcd.ctl.output import RenderContext
 from services.lib.text.gotext import quote
@@ -77,5 +77,5 @@ async def promote(ctx: CommandContext) -> None:
 
 async def members(ctx: CommandContext) -> None:
     """List all members."""
-    request = pb.MemberListRequest(linearizable=True)
+    request = pb.MemberListRequest(linearizable=not is_serializable(ctx.invocation))
     await ctx.call_and_show(methods.MEMBER_LIST, request)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Iterable, Iterator
+from dataclasses import replace
 from itertools import groupby
 from pathlib import Path
 
@@ -34,17 +35,23 @@ class Mirror:
         self.total = 0
         """Keys written and deleted so far."""
 
-    async def run(self) -> None:
-        """Copy the existing keys, then replicate every change. Runs until an error occurs."""
+    async def copy(self) -> int:
+        """Copy the existing keys, and return their revision."""
         revision = (await self._source.kv.do(Get(b"\0", limit=1, count_only=True))).header.revision
         async for kv in self._all(revision):
             await self._destination.kv.put(self._renamed(kv.key), kv.value)
             self.total += 1
-        watching = self._source.watch(self._prefix, prefix=True, start_revision=revision + 1)
-        async with watching as watch:
+        return revision
+
+    async def follow(self, revision: int, max_txn_ops: int) -> None:
+        """Replicate every change from `revision` on. Runs until an error occurs."""
+        async with self._source.watch(self._prefix, prefix=True, start_revision=revision) as watch:
             async for batch in watch:
                 for events in by_revision(batch.events):
-                    await self._destination.kv.do(Txn().then(*self._ops(events)))
+                    size = max_txn_ops or len(events)
+                    for start in range(0, len(events), size):
+                        ops = self._ops(events[start : start + size])
+                        await self._destination.kv.do(Txn().then(*ops))
 
     async def _all(self, revision: int) -> AsyncIterator[KeyValue]:
         """Yield all keys under the prefix at `revision`, fetched in pages."""
@@ -91,7 +98,10 @@ async def make_mirror(ctx: CommandContext) -> None:
     async with ctx.client_without_timeout() as source, ctx.client(destination) as target:
         mirror = Mirror(source, target, prefix, dest_prefix)
         async with tasks.running(_report(ctx, mirror)):
-            await mirror.run()
+            revision = invocation.get_int("rev")
+            if revision <= 1:
+                revision = await mirror.copy() + 1
+            await mirror.follow(revision, invocation.get_int("max-txn-ops"))
 
 
 async def _report(ctx: CommandContext, mirror: Mirror) -> None:
@@ -108,8 +118,8 @@ def _destination(ctx: CommandContext) -> ClientConfig:
     )
     use_tls = ca or certificate or key or not invocation.get_bool("dest-insecure-transport")
     config = ctx.config((invocation.args[0],))
-    return ClientConfig(
-        endpoints=config.endpoints,
+    return replace(
+        config,
         tls=Tls(ca, certificate, key) if use_tls else None,
         credentials=credentials_of(
             invocation.get_string("dest-user"),
@@ -117,7 +127,4 @@ def _destination(ctx: CommandContext) -> ClientConfig:
             "Destination Password: ",
         ),
         timeout=None,
-        dial_timeout=config.dial_timeout,
-        keepalive_time=config.keepalive_time,
-        keepalive_timeout=config.keepalive_timeout,
     )

@@ -12,6 +12,7 @@ from services.etcd.ctl.output.results import (
     HashList,
     HealthList,
     RenderContext,
+    SnapshotHash,
     SnapshotStatus,
     StatusList,
     unsupported,
@@ -94,6 +95,12 @@ def _(response: StatusList) -> str:
 @_render.register
 def _(response: HashList) -> str:
     return encode([{"Endpoint": name, "HashKV": found} for name, found in response.rows])
+
+
+@_render.register
+def _(response: SnapshotHash) -> str:
+    revisions = {"hashRevision": response.revision, "compactRevision": response.compacted}
+    return encode({"hash": response.hash} | revisions)
 
 
 @_render.register

@@ -14,6 +14,7 @@ from services.etcd.ctl.output.results import (
     HashList,
     HealthList,
     RenderContext,
+    SnapshotHash,
     SnapshotStatus,
     StatusList,
     unsupported,
@@ -185,6 +186,12 @@ def _(response: StatusList) -> Lines:
         yield from _show(RaftTerm=status.raftTerm, RaftAppliedIndex=status.raftAppliedIndex)
         yield f'"Errors" : [{" ".join(status.errors)}]'
         yield from _show(Endpoint=endpoint)
+        if status.storageVersion:  # Upstream's servers have these fields since 3.6.
+            downgrade = status.downgradeInfo
+            yield from _show(StorageVersion=status.storageVersion)
+            yield from _show(DBSizeInUse=status.dbSizeInUse, DBSizeQuota=status.dbSizeQuota)
+            yield from _show(DowngradeTargetVersion=downgrade.targetVersion)
+            yield from _show(DowngradeEnabled=downgrade.enabled)
         yield ""
 
 
@@ -193,6 +200,8 @@ def _(response: HashList) -> Lines:
     for endpoint, found in response.rows:
         yield from _header(found)
         yield from _show(Endpoint=endpoint, Hash=found.hash)
+        if found.hash_revision:
+            yield from _show(HashRevision=found.hash_revision)
         yield ""
 
 
@@ -200,3 +209,10 @@ def _(response: HashList) -> Lines:
 def _(response: SnapshotStatus) -> Lines:
     yield from _show(Hash=response.hash, Revision=response.revision)
     yield from _show(Keys=response.total_keys, Size=response.total_size)
+
+
+@_body.register
+def _(response: SnapshotHash) -> Lines:
+    yield from _show(Hash=response.hash)
+    yield f'"Hash revision" : {response.revision}'
+    yield f'"Compact revision" : {response.compacted}'

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from services.etcd.api import rpc_pb2 as pb
 from services.etcd.ctl.errors import CtlError, bad_feature
@@ -13,7 +14,7 @@ class RenderContext:
     """Display options, and request details that the output needs but the response lacks."""
 
     name: str = ""
-    """The user or role name."""
+    """The user or role name, or the action of `downgrade`."""
     role: str = ""
     """The role that is granted to or revoked from a user."""
     key: str = ""
@@ -67,6 +68,14 @@ class SnapshotStatus:
     revision: int
     total_keys: int
     total_size: int
+
+
+class SnapshotHash(NamedTuple):
+    """The HashKV of a snapshot file, the revision that was hashed, and the compacted one."""
+
+    hash: int
+    revision: int
+    compacted: int
 
 
 def unsupported(format_name: str) -> CtlError:

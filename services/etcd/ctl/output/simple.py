@@ -14,6 +14,7 @@ from services.etcd.ctl.output.results import (
     HashList,
     HealthList,
     RenderContext,
+    SnapshotHash,
     SnapshotStatus,
     StatusList,
     unsupported,
@@ -33,6 +34,7 @@ _LINES: dict[type, str] = {
     pb.MemberUpdateResponse: "Member {context.id:16x} updated in cluster {header.cluster_id:16x}",
     pb.MemberPromoteResponse: "Member {context.id:16x} promoted in cluster {header.cluster_id:16x}",
     pb.MoveLeaderResponse: "Leadership transferred from {context.leader:x} to {context.id:x}",
+    pb.DowngradeResponse: "Downgrade {context.name} success, cluster version {response.version}",
     pb.AuthRoleAddResponse: "Role {context.name} created",
     pb.AuthRoleDeleteResponse: "Role {context.name} deleted",
     pb.AuthRoleGrantPermissionResponse: "Role {context.name} updated",
@@ -140,6 +142,7 @@ def _(response: pb.LeaseLeasesResponse, context: RenderContext) -> Lines:
 @_render.register(pb.MemberListResponse)
 @_render.register(StatusList)
 @_render.register(HashList)
+@_render.register(SnapshotHash)
 @_render.register(SnapshotStatus)
 def _(response: object, context: RenderContext) -> Lines:
     for row in rows_of(response)[1]:

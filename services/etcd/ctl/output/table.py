@@ -10,6 +10,7 @@ from services.etcd.ctl.output.results import (
     HashList,
     HealthList,
     RenderContext,
+    SnapshotHash,
     SnapshotStatus,
     StatusList,
     unsupported,
@@ -92,6 +93,12 @@ def _(response: StatusList) -> Rows:
 @rows_of.register
 def _(response: HashList) -> Rows:
     return ("endpoint", "hash"), [(name, str(found.hash)) for name, found in response.rows]
+
+
+@rows_of.register
+def _(response: SnapshotHash) -> Rows:
+    cells = (str(response.hash), str(response.revision), str(response.compacted))
+    return ("hash", "hash revision", "compact revision"), [cells]
 
 
 @rows_of.register
