@@ -37,6 +37,7 @@ IMAGE_SERVICES = (
     "services/health",
     "services/health/workloads",
     "services/installer",
+    "services/lib/runtime/launcher.py",
     "services/package_files",
     "services/selinux",
     "services/update/agent",

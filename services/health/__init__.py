@@ -26,6 +26,5 @@ The layers, from top to bottom:
     service_manager        asks systemd about units
     kernel_modules         the check of a vendor's kernel modules
     secrets                removes secrets from text
-    startup                makes the commands start quickly, by deferring imports
     unit_list              asks for the list of units while the commands load
 """

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-# For a fast start, this must run before the other imports. It makes rarely used modules, such as
-# argparse, load only at their first use, and starts `systemctl list-units` in the background.
 if __name__ == "__main__":
-    from services.health import startup
+    from services.health import unit_list
 
-    startup.prepare(list_units=True)
+    unit_list.request()  # systemctl runs while the other modules load.
 
 import argparse
 import json

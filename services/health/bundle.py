@@ -55,7 +55,8 @@ _LOGGING_UNITS = re.compile(
 """Whole names, because the owner's `update-dns` and an nspawn container may log secrets."""
 _LOGGING_PROGRAMS = re.compile(
     r"(systemd|sshd|dbus)[\w.-]*|etcd2?|etcd-wrapper|fleetd?|fleet-joined|flanneld|locksmithd"
-    r"|update-engine|chrt|busctl|run-module|health|grow|boot-count|upload-journal|\(udev-worker\)"
+    r"|update-engine|chrt|busctl|run-command|run-module|health|grow|boot-count|upload-journal"
+    r"|\(udev-worker\)"
     r"|(apply|select)-extensions|strakectl|strake-.*"
 )
 """The programs of those units. A drop-in can add the owner's commands, whose output stays out."""

@@ -5,11 +5,6 @@ With --http it answers one request on standard input, for strake-metrics.socket.
 
 from __future__ import annotations
 
-if __name__ == "__main__":
-    from services.health import startup
-
-    startup.prepare()
-
 import argparse
 import sys
 from collections import Counter

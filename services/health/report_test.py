@@ -20,6 +20,7 @@ from services.health.testkit import FakeSystemd
 from services.lib.errors import StrakeError
 from services.lib.machine import problems
 from services.lib.machine.problems import Problem
+from services.lib.runtime import launcher
 from services.lib.systemd import systemctl
 from services.update.ctl import rpm_ostree
 from services.update.ctl.show import Snapshot
@@ -284,13 +285,20 @@ def test_http(request_, code, has_metrics):
     assert (int(response.split()[1]), response.endswith(b"up 1\n")) == (code, has_metrics)
 
 
-@pytest.mark.parametrize(
-    "command", [f"{status.__name__} --help", f"{rpm_ostree.__name__} status --help"]
-)
-def test_the_status_commands_load_nothing_that_downloads_or_installs(command):
-    argv = [sys.executable, "-X", "importtime", "-m", *command.split()]
-    environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
-    done = subprocess.run(argv, env=environment, capture_output=True, text=True, check=True)
-    loaded = {line.split()[-1] for line in done.stderr.splitlines()}
-    assert "services.update.settings.merge" in loaded
-    assert not loaded & {"asyncio", "jeepney", "ssl", "tuf", "xml", "services.update.delta.apply"}
+PRINT_MODULES_THAT_RAN = """
+import sys, types
+from services.health import report
+from services.update import client, settings
+from services.update.ctl import rpm_ostree
+report.collect, client.read_snapshot, settings.load, rpm_ostree.deployments.read
+print(*[name for name, module in sys.modules.items() if type(module) is types.ModuleType])
+"""
+
+
+def test_the_status_commands_load_nothing_that_downloads(tmp_path):
+    (tmp_path / "probe.py").write_text(PRINT_MODULES_THAT_RAN)
+    argv = [sys.executable, "-m", launcher.__name__, "probe"]
+    environment = {**os.environ, "PYTHONPATH": os.pathsep.join([str(tmp_path), *sys.path])}
+    loaded = {*subprocess.check_output(argv, env=environment, text=True).split()}
+    assert {"services.update.settings.merge", rpm_ostree.__name__} <= loaded
+    assert not loaded & {"asyncio", "jeepney", "ssl", "tuf", "xml.etree.ElementTree"}

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 if __name__ == "__main__":
-    from services.health import startup
+    from services.health import unit_list
 
-    startup.prepare(list_units=True)
+    unit_list.request()  # systemctl runs while the other modules load.
 
 import argparse
 import datetime

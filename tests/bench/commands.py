@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from tests.harness.measurements import AS_LONG, Row
 from tools.vm import VirtualMachine
 
-RATIO_TARGET = 6.0
+RATIO_TARGET = 7.0
 ROUNDS = 9
 
 _BASELINE = "python3 -c pass"

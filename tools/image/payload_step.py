@@ -15,7 +15,7 @@ from pathlib import Path
 
 from services.lib.release import notices
 from services.lib.release.notices import Notice
-from tools.image.rootfs import bytecode, licences
+from tools.image.rootfs import bytecode, generated_code, licences
 from tools.image.tree import tarball
 from tools.image.tree.nodes import Node, directory, from_directory
 from tools.sandbox import guest
@@ -37,6 +37,8 @@ def build(step: guest.Step) -> None:
     guest.progress("compile Python bytecode")
     compiled = list(bytecode.nodes(tree, (PAYLOAD,), strict_below=PAYLOAD))
     tree.update((node.path, node) for node in compiled)
+    guest.progress("compile the methods of dataclasses")
+    tree.update((node.path, node) for node in generated_code.nodes(tree, PAYLOAD))
     archive = tarball.write(tree, step.out / "payload.tar", step.epoch)
     (step.out / "payload.json").write_text(tarball.dump_index(archive))
     (step.out / "notices").write_bytes(notices.pack(licences.of_wheels(source)))

@@ -4,8 +4,8 @@ The parts, from top to bottom:
 
     __main__         the update commands of `strakectl`
     client           `update_engine_client`
-    rpm_ostree, deployments, startup
-                     `rpm-ostree`; its output formats; what it puts off loading
+    rpm_ostree, deployments
+                     `rpm-ostree`; its output formats
     log, diff        read the repository and the machine's releases
     vulnerabilities  shows the vendor's advisories about the running release
     problems         says what needs the owner

@@ -6,17 +6,11 @@ A *deployment* is the release in a slot, its *checksum* is the slot's dm-verity 
 
 from __future__ import annotations
 
-import sys
-
-if __name__ == "__main__" and sys.argv[1:2] == ["status"]:
-    from services.update.ctl import startup
-
-    startup.prepare()
-
 import argparse
 import json
 import os
 import re
+import sys
 from collections.abc import Callable, Sequence
 from typing import Any
 

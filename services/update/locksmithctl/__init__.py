@@ -8,5 +8,4 @@ The parts, from top to bottom:
     target_lock            which lock a command acts on
     machine_lock           the lock that a machine's settings name; other hosts do not load it
     flags, output          the command line with its help, and the results
-    startup                what `status` puts off loading
 """

@@ -2,15 +2,9 @@
 
 from __future__ import annotations
 
-import sys
-
-if __name__ == "__main__" and sys.argv[-1:] == ["status"]:
-    from services.update.locksmithctl import startup
-
-    startup.prepare()
-
 import json
 import os
+import sys
 from collections.abc import Sequence
 from importlib import import_module
 

@@ -411,9 +411,9 @@ def test_strakectl_reset_requires_confirmation(
 
 @pytest.mark.parametrize("args", ["history --json", "update --to 324.0.0", "pin 324.0.0"])
 def test_strakectl_delegates_update_commands(root: Path, args: str) -> None:
-    write_script(root / "bin/update-engine", 'echo "$*"')
+    write_script(root / "bin/run-command", 'echo "$*"')
     script = (SCRIPTS.parents[1] / "bin/strakectl").read_text()
-    script = script.replace("/usr/lib/strake/update-engine", f"{root}/bin/update-engine")
+    script = script.replace("/usr/lib/strake/run-command", f"{root}/bin/run-command")
     result = run(["sh", "-c", script, "strakectl", *args.split()])
     assert result.text == f"services.update.ctl {args}\n"
 

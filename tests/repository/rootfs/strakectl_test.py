@@ -26,8 +26,7 @@ def shell(tmp_path):
     programs = {
         "strakectl": re.sub("/usr/lib/(strake/)?", f"{tmp_path}/", script),
         "python3": f'#!/bin/sh\nexec "{sys.executable}" "$@"',
-        "run-module": f"#!/usr/bin/env python3{MODULE}",
-        "update-engine": f"#!/usr/bin/env python3{MODULE}",
+        "run-command": f"#!/usr/bin/env python3{MODULE}",
         "os-release": 'IMAGE_VERSION="400.0.0"',
         "id": "#!/bin/sh\necho 1000",  # A reset that starts by mistake must be refused.
     }

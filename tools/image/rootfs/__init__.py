@@ -14,6 +14,7 @@ The parts, from top to bottom:
     etc_snapshot                          the copy of /etc that machines merge into theirs
     sysusers, presets, units              systemd-sysusers and `systemctl preset-all`
     bytecode, certificates, linker_cache  generated files
+    generated_code, generated_probe       the compiled methods of the services' dataclasses
     modules                               the selection of kernel modules and firmware
     stale_rules                           the report of all rules that match nothing
     licences                              the copyright notices of the tree's contents

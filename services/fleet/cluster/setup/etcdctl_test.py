@@ -14,7 +14,7 @@ ALL = {"ENDPOINTS", "CACERT", "CERT", "KEY"}
 @pytest.fixture
 def run(tmp_path):
     script = WRAPPER.read_text().replace(str(PATHS.directory), str(tmp_path))
-    script = script[: script.index("PYTHONPATH=")] + "env"
+    script = script[: script.index("exec /usr/lib/")] + "env"
 
     def call(line, **variables):
         argv = ["sh", "-c", script, "etcdctl", *line.split()]

@@ -1,0 +1,48 @@
+"""The compiled methods of dataclasses and named tuples, for `services.lib.runtime.launcher`.
+
+Like `bytecode`, this module must run on the same Python version as the image.
+"""
+
+from __future__ import annotations
+
+import json
+import marshal
+import sys
+from collections.abc import Mapping
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from services.lib.proc import run
+from services.lib.runtime import launcher
+from tools.image.rootfs import generated_probe
+from tools.image.tree.nodes import Node, directory, file
+
+
+def nodes(tree: Mapping[str, Node], packages: str) -> list[Node]:
+    """Return the generated code of the services in the directory `packages` of `tree`.
+
+    Raises:
+        ProgramError: the import of a module failed, and not for lack of a library.
+    """
+    files = {
+        path.removeprefix(f"{packages}/"): node.blob
+        for path, node in sorted(tree.items())
+        if node.blob and path.startswith(f"{packages}/")
+    }
+    modules = [
+        path.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
+        for path in files
+        if path.startswith("services/") and path.endswith(".py")
+    ]
+    if launcher.__name__ not in modules:
+        return []
+    with TemporaryDirectory() as scratch:
+        for path, blob in files.items():
+            Path(scratch, path).parent.mkdir(parents=True, exist_ok=True)
+            Path(scratch, path).write_bytes(blob.read())
+        done = run([sys.executable, "-IB", generated_probe.__file__, scratch, *modules])
+    found = [directory(f"{packages}/{launcher.GENERATED}", "services")]
+    for source, mode in json.loads(done.text):
+        data = marshal.dumps(launcher.compile_generated(source, mode))
+        found.append(file(f"{packages}/{launcher.generated_path(source)}", data, "services"))
+    return found
