@@ -13,8 +13,10 @@ import os
 import tempfile
 import time
 from collections.abc import AsyncIterator, Iterable, Iterator
+from operator import itemgetter
 from pathlib import Path
 from struct import Struct
+from struct import error as StructError
 from typing import IO
 
 from google.protobuf.message import DecodeError
@@ -24,7 +26,7 @@ from services.etcd.daemon.errors import ServerError
 from services.etcd.mvcc import dump
 from services.etcd.mvcc.record import varint
 from services.etcd.mvcc.tombstone import Tombstone
-from services.etcd.mvcc.version_log import Chunk
+from services.etcd.mvcc.version_log import BLOCK_VERSIONS, Chunk
 from services.etcd.raft.model import ConfState
 from services.etcd.state.backend import SnapshotStream
 from services.etcd.state.membership import Member
@@ -34,6 +36,7 @@ from services.etcd.storage.bolt import BoltReader, BoltWriter, Item
 _REVISION = Struct(">Q1sQ")
 _U64 = Struct(">Q")
 _I64 = Struct(">q")
+_VALUE = itemgetter(1)
 _CHUNK_BYTES = 1 << 20
 _STEPS_PER_CLOCK_CHECK = 64
 _TIME_SLICE_SECONDS = 0.003
@@ -175,18 +178,23 @@ def _versions(machine: StateMachine, revision: int) -> Iterator[Item]:
 # --- reading
 
 
-def read(reader: BoltReader, machine: StateMachine) -> None:
-    """Load users, roles, leases and keys from a database. The caller sets up the members.
+def read(reader: BoltReader, machine: StateMachine, bump: int = 0) -> list[bytes]:
+    """Load the users and roles from a database. Return its keys and leases as a dump of the store.
 
-    Raises BackupError, CorruptError, CorruptDumpError.
+    The caller sets up the members. With `bump`, the revision increases by so much, and all earlier
+    ones count as compacted. Clients of the original store may have seen newer revisions than the
+    database has, and must not mistake new writes for those.
+
+    Raises BackupError or CorruptError.
     """
     meta = dict(reader.items(b"meta"))
     try:
-        machine.store.load(_dump(reader, meta))
+        frames = list(_dump(reader, meta, bump))
         _read_auth(reader, machine)
-    except (DecodeError, ValueError, IndexError) as error:
+    except (DecodeError, ValueError, IndexError, StructError) as error:
         raise BackupError(f"cannot parse the database: {error}") from error
     machine.skip(_read_u64(meta, b"consistent_index"), _read_u64(meta, b"term"))
+    return frames
 
 
 def _read_u64(meta: dict[bytes, bytes], name: bytes) -> int:
@@ -209,15 +217,17 @@ def _read_auth(reader: BoltReader, machine: StateMachine) -> None:
     machine.load_auth(state)
 
 
-def _dump(reader: BoltReader, meta: dict[bytes, bytes]) -> Iterator[bytes]:
+def _dump(reader: BoltReader, meta: dict[bytes, bytes], bump: int) -> Iterator[bytes]:
     """Yield the keys and leases in the dump format that the store loads (see `mvcc.dump`)."""
     revision, compacted = 1, -1
-    for key, _ in reader.items(b"key"):
-        revision = max(revision, _REVISION.unpack_from(key)[0])
+    if last := next(filter(None, reader.leaves(b"key", backwards=True)), None):
+        revision = max(revision, _REVISION.unpack_from(last[-1][0])[0])
     raw = meta.get(b"finishedCompactRev", b"")
     if len(raw) >= _REVISION.size:
         compacted = _REVISION.unpack_from(raw)[0]
         revision = max(revision, compacted)
+    if bump:
+        revision = compacted = revision + bump
     yield dump.frame(b"H", dump.HEADER.pack(dump.FORMAT, revision, compacted, 0, 0))
     leases = (_read_lease(raw) for _, raw in reader.items(b"lease"))
     yield dump.frame(b"L", b"".join(dump.LEASE.pack(*lease) for lease in leases))
@@ -236,19 +246,29 @@ def _read_lease(raw: bytes) -> tuple[int, int, int]:
 
 
 def _chunks(reader: BoltReader) -> Iterator[Chunk]:
-    chunk, size = Chunk([], [], []), 0
-    for key, value in reader.items(b"key"):
-        main, _, sub = _REVISION.unpack_from(key)
-        record = value
-        if key.endswith(b"t") and len(key) > _REVISION.size:
-            deleted = kv_pb2.KeyValue.FromString(value)
-            record = kv_pb2.KeyValue(key=deleted.key, mod_revision=main).SerializeToString()
-        chunk.main_revisions.append(main)
-        chunk.sub_revisions.append(sub)
-        chunk.records.append(record)
-        size += len(record)
-        if size > _CHUNK_BYTES:
-            yield chunk
-            chunk, size = Chunk([], [], []), 0
-    if chunk.records:
-        yield chunk
+    rows: list[Item] = []
+    size = 0
+    for leaf in filter(None, reader.leaves(b"key")):
+        if rows and (len(rows) + len(leaf) > BLOCK_VERSIONS or size > _CHUNK_BYTES):
+            yield _chunk(rows)
+            rows = []
+            size = 0
+        rows += leaf
+        size += sum(map(len, map(_VALUE, leaf)))
+    if rows:
+        yield _chunk(rows)
+
+
+def _chunk(rows: list[Item]) -> Chunk:
+    mains, _, subs = zip(*(_REVISION.unpack_from(key) for key, _ in rows), strict=True)
+    records = [
+        value if len(key) == _REVISION.size else _tombstone(key, value) for key, value in rows
+    ]
+    return Chunk(list(mains), list(subs), records)
+
+
+def _tombstone(key: bytes, value: bytes) -> bytes:
+    """Convert a row whose key ends in `t`. Unlike ours, upstream's record lacks the revision."""
+    deleted = kv_pb2.KeyValue.FromString(value)
+    main = _REVISION.unpack_from(key)[0]
+    return kv_pb2.KeyValue(key=deleted.key, mod_revision=main).SerializeToString()

@@ -42,7 +42,7 @@ class Leases:
     async def view(self, lease_id: int, keys: bool) -> LeaseView:
         request = {"ask": "lease", "lease": lease_id, "keys": keys}
         response = await self._leader.call(request, _NON_RETRYABLE)
-        found = tuple(bytes.fromhex(key) for key in response["keys"])
+        found = tuple(map(bytes.fromhex, response["keys"]))
         return LeaseView(lease_id, response["remaining"], response["granted"], found)
 
     async def handle_renew(self, request: dict[str, Any]) -> dict[str, Any]:
@@ -71,13 +71,13 @@ class Leases:
         if not lessor.primary:
             raise EtcdError(ErrorCode.NOT_PRIMARY_LESSOR)
         try:
-            view = lessor.time_to_live(lease_id, self._now())
+            view = lessor.time_to_live(lease_id, self._now(), bool(request["keys"]))
         except LeaseNotFoundError:
             raise EtcdError(ErrorCode.LEASE_NOT_FOUND) from None
         return {
             "remaining": int(min(view.remaining, view.ttl)),
             "granted": view.ttl,
-            "keys": [key.hex() for key in view.keys] if request["keys"] else [],
+            "keys": list(map(bytes.hex, view.keys)),
         }
 
     async def _confirm_leadership(self, lease_id: int) -> None:

@@ -259,10 +259,11 @@ class Lessor:
             self._schedule_checkpoint(lease, now)
         return found
 
-    def time_to_live(self, lease_id: int, now: float) -> LeaseTimeToLive:
+    def time_to_live(self, lease_id: int, now: float, with_keys: bool = True) -> LeaseTimeToLive:
         """Return a lease's TTL, remaining time and keys. Raises LeaseNotFoundError."""
         lease = self._get(lease_id)
-        return LeaseTimeToLive(lease_id, lease.ttl, lease.expiry - now, tuple(sorted(lease.keys)))
+        keys = tuple(sorted(lease.keys)) if with_keys else ()
+        return LeaseTimeToLive(lease_id, lease.ttl, lease.expiry - now, keys)
 
     def ids(self) -> list[int]:
         """Return all lease IDs, ordered by expiry time."""

@@ -141,15 +141,6 @@ class Store:
         self.compaction_hashes.schedule(revision, keyspace.compacted)
         keyspace.compact(revision)
 
-    def bump_revision(self, revisions: int) -> None:
-        """Bump the revision by `revisions`, and compact all earlier revisions.
-
-        This is used after restoring a backup. Clients of the original store may have seen newer
-        revisions than the backup has, and must not mistake new writes for those revisions.
-        """
-        self.keyspace.advance(revisions)
-        self.compact(self.keyspace.revision)
-
     def sweep(self, limit: int = 1000) -> bool:
         """Free compacted versions, scanning at most `limit` of them.
 

@@ -18,6 +18,7 @@ _MAX_OFFSET = (1 << 32) - 1
 _MAX_SUB = 1 << 62
 _SEARCHED = 128
 """The most versions of one transaction that are searched one by one."""
+_DROPS_PER_SHRINK = 64
 
 Position = tuple[int, int]
 
@@ -44,7 +45,7 @@ class Chunk(NamedTuple):
 class LogBlock:
     """A block of the log. Main revisions are stored as 32-bit offsets from `base`."""
 
-    __slots__ = ("base", "live", "offsets", "records", "subs")
+    __slots__ = ("base", "dropped_last", "live", "offsets", "records", "subs")
 
     def __init__(self, base: int) -> None:
         self.base = base
@@ -54,6 +55,8 @@ class LogBlock:
         self.records: list[bytes | None] = []
         """The records, with None in place of each dropped version."""
         self.live = 0
+        self.dropped_last = -1
+        """The offset of the latest drop. The next one often follows it."""
 
     def append(self, main: int, sub: int, record: bytes) -> None:
         """Append a version to the block."""
@@ -179,16 +182,21 @@ class VersionLog:
         if block_index < 0:
             raise ValueError(f"the log has no version at revision {main}")
         block = self._blocks[block_index]
-        start, stop = block.bounds(main)
-        if sub is not None:
-            start = block.seek(position)
-        elif stop - start > _SEARCHED or self._first_positions[block_index] > (main, 0):
-            self._index_transaction(main, record)
-            self.drop(main, record)
-            return
-        block.records[block.records.index(record, start, stop)] = None
+        at = block.dropped_last + 1
+        if at == len(block.records) or block.records[at] is not record:
+            start, stop = block.bounds(main)
+            if sub is not None:
+                start = block.seek(position)
+            elif stop - start > _SEARCHED or self._first_positions[block_index] > (main, 0):
+                self._index_transaction(main, record)
+                self.drop(main, record)
+                return
+            at = block.records.index(record, start, stop)
+        block.records[at] = None
+        block.dropped_last = at
         block.live -= 1
-        if block is not self._tail and block.live <= BLOCK_VERSIONS // 2:
+        is_sparse = block.live <= BLOCK_VERSIONS // 2 and block is not self._tail
+        if is_sparse and (block.live % _DROPS_PER_SHRINK == 0 or block.live < _DROPS_PER_SHRINK):
             self._shrink(block_index)
 
     def _index_transaction(self, main: int, wanted: bytes) -> None:

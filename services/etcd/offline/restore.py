@@ -18,6 +18,7 @@ from services.etcd.member.startup.bootstrap import new_member
 from services.etcd.member.startup.initial_cluster import check_new_cluster
 from services.etcd.mvcc.errors import CompactedError, FutureRevisionError
 from services.etcd.mvcc.hashing import KeyHash
+from services.etcd.mvcc.store import Store
 from services.etcd.offline.snapshot_file import check_digest, open_snapshot
 from services.etcd.state.membership import Member
 from services.etcd.state.state_machine import StateMachine
@@ -74,11 +75,12 @@ def restore(path: Path, target: Target, skip_hash_check: bool, bump: int = 0) ->
             f'data-dir "{target.data_dir}" not empty or could not be read',
             "restore into a new or empty directory",
         )
-    if not skip_hash_check:
-        check_digest(path)
-    machine = _load(path)
-    if bump:
-        machine.store.bump_revision(bump)
+    digest = _file_digest(path) if skip_hash_check else check_digest(path)
+    machine = StateMachine()
+    with open_snapshot(path) as reader:
+        store_dump = backup.read(reader, machine, bump)
+    if skip_hash_check:  # Nothing vouches for the records, so see that a member could load them.
+        Store().load(store_dump)
     cluster = parse_cluster(target.initial_cluster)
     try:
         check_new_cluster(target.name, cluster, parse_urls(target.peer_urls))
@@ -88,8 +90,7 @@ def restore(path: Path, target: Target, skip_hash_check: bool, bump: int = 0) ->
     own = next(member for member in members if member.name == target.name)
     for member in members:
         machine.cluster.add(member)
-    with path.open("rb") as file:
-        origin = b"%s+%d" % (hashlib.file_digest(file, "sha256").digest(), bump)
+    origin = b"%s+%d" % (digest, bump)
     if len(members) == 1:  # No other member has to arrive at the same ID.
         origin = secrets.token_bytes()
     restored_id = cluster_id((m.member_id for m in members), origin)
@@ -97,7 +98,8 @@ def restore(path: Path, target: Target, skip_hash_check: bool, bump: int = 0) ->
     data = DataDir(target.data_dir.absolute(), target.wal_dir)
     data.prepare()
     data.lock()
-    start_state = new_member(data, machine, identity, max(machine.index, 1), max(machine.term, 1))
+    index, term = max(machine.index, 1), max(machine.term, 1)
+    start_state = new_member(data, machine, identity, index, term, store_dump)
     start_state.wal.close()
     data.unlock()
     return RestoreResult(identity, tuple(members), _access(machine))
@@ -108,7 +110,9 @@ def hash_kv(path: Path, revision: int) -> KeyHash:
 
     Raises StorageError, BackupError or CorruptDumpError.
     """
-    store = _load(path).store
+    store = Store()
+    with open_snapshot(path) as reader:
+        store.load(backup.read(reader, StateMachine()))
     try:
         return store.hash_kv(revision)
     except (CompactedError, FutureRevisionError):
@@ -118,11 +122,9 @@ def hash_kv(path: Path, revision: int) -> KeyHash:
         ) from None
 
 
-def _load(path: Path) -> StateMachine:
-    machine = StateMachine()
-    with open_snapshot(path) as reader:
-        backup.read(reader, machine)
-    return machine
+def _file_digest(path: Path) -> bytes:
+    with path.open("rb") as file:
+        return hashlib.file_digest(file, "sha256").digest()
 
 
 def _access(machine: StateMachine) -> str:

@@ -7,6 +7,7 @@ import mmap
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from itertools import chain
 from pathlib import Path
 
 from crc32c import crc32c
@@ -53,16 +54,19 @@ def _status(reader: BoltReader) -> Status:
     crc = revision = keys = 0
     for bucket in reader.buckets():
         crc = crc32c(bucket, crc)
-        for key, value in reader.items(bucket):
-            crc = crc32c(value, crc32c(key, crc))
-            keys += 1
+        for leaf in filter(None, reader.leaves(bucket)):
+            crc = crc32c(b"".join(chain.from_iterable(leaf)), crc)
+            keys += len(leaf)
             if bucket == b"key":
-                revision = int.from_bytes(key[:8], "big")
+                revision = int.from_bytes(leaf[-1][0][:8], "big")
     return Status(crc, revision, keys, reader.size)
 
 
-def check_digest(path: Path) -> None:
-    """Verify the SHA-256 checksum at the end of a snapshot file. Raises CorruptError."""
+def check_digest(path: Path) -> bytes:
+    """Verify the checksum at the end of a snapshot file, and return the whole file's SHA-256.
+
+    Raises CorruptError.
+    """
     size = path.stat().st_size
     if size % _SECTOR_SIZE != _DIGEST_SIZE:
         raise CorruptError(
@@ -83,3 +87,5 @@ def check_digest(path: Path) -> None:
         raise CorruptError(
             str(path), 0, found, "save the snapshot again, or use a different snapshot"
         )
+    digest.update(expected)
+    return digest.digest()

@@ -8,12 +8,16 @@ from __future__ import annotations
 
 import json
 from binascii import b2a_base64
+from time import sleep
+from typing import Final
 
 from google.protobuf.message import Message
 
 from services.etcd.mvcc.record import read_varint
 from services.etcd.rpc.json_schema import Field, Schema, schema_of
 from services.etcd.state.wire import signed
+
+_FIELDS_PER_TURN: Final = 500
 
 
 def to_json(message: Message) -> bytes:
@@ -29,7 +33,11 @@ def _add_object(out: list[bytes], schema: Schema, data: bytes, at: int, end: int
     """Append the message that is encoded in `data[at:end]`."""
     out.append(b"{")
     previous: Field | None = None
+    count = 0
     while at < end:
+        count += 1
+        if count % _FIELDS_PER_TURN == 0:
+            sleep(0)  # Compiled code never lets the event loop's thread run by itself.
         tag, at = read_varint(data, at)
         field = schema.by_number[tag >> 3]
         if previous is not None:

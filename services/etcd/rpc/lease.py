@@ -13,7 +13,7 @@ from services.etcd.rpc.require_leader import fail_on_leader_loss
 from services.etcd.rpc.service_base import LEASE_OVERHEAD, Caller, ServiceBase
 from services.etcd.state.state_machine import RequestField
 from services.etcd.state.strict_auth import require
-from services.etcd.state.wire import delimited, varint_field
+from services.etcd.state.wire import delimited, record_fields, varint_field
 
 
 class GrantCall(Call, Protocol):
@@ -67,9 +67,11 @@ class LeaseService:
                 # which the lease may already have been revoked.
                 header = self._base.header_now()
                 ttl = await self._renew(request.ID)
-                if self._base.strict is not None and request.ID not in renewed:
+                if self._base.strict is not None:
+                    renewed.add(request.ID)
                     lessor = self._base.machine.store.lessor
-                    renewed = {each for each in (*renewed, request.ID) if each in lessor}
+                    if len(renewed) > 2 * len(lessor):
+                        renewed = {lease_id for lease_id in renewed if lease_id in lessor}
                 await call.send(header + varint_field(2, request.ID) + varint_field(3, ttl))
 
     def _may_use(self, call: Caller, lease_id: int) -> bool:
@@ -116,7 +118,7 @@ class LeaseService:
                 varint_field(2, view.lease_id),
                 varint_field(3, view.remaining),
                 varint_field(4, view.granted),
-                *(delimited(5, key) for key in view.keys if request.keys),
+                record_fields(b"\x2a", list(view.keys)) if request.keys else b"",
             )
         )
 

@@ -42,7 +42,7 @@ class RangeResponder:
         if not _is_plain_list(query) or len(self._waiting) >= MAX_WAITING:
             self._select_at_once(call)
             return
-        first = self._select(call, Range(RangeQuery(query.key, query.end, STEP_RECORDS)))
+        first = self._select(call, Range(query._replace(limit=STEP_RECORDS)))
         if first.more:
             self._enqueue(self._listing_steps(call, first))
         else:
@@ -65,13 +65,15 @@ class RangeResponder:
         """Select and encode the rest of a list, page by page, at the revision of the first."""
         parts = [self._base.header(first.revision), record_fields(b"\x12", first.records)]
         page = first
+        asked = call.request.query
+        revision = asked.revision if asked.revision > 0 else first.revision
         while page.more:
             yield True
             start = key_of(page.records[-1]) + b"\0"
-            query = RangeQuery(start, call.request.query.end, STEP_RECORDS, first.revision)
+            query = asked._replace(key=start, limit=STEP_RECORDS, revision=revision)
             try:
                 page = self._base.machine.store.range(query)
-            except CompactedError:  # The caller named no revision, so a later one serves too.
+            except CompactedError:  # If the caller named no revision, a later one serves too.
                 guard(self._base, call, self._select_at_once)
                 return
             parts.append(record_fields(b"\x12", page.records))
@@ -93,8 +95,9 @@ class RangeResponder:
 
 
 def _is_plain_list(query: RangeQuery) -> bool:
-    """Return whether a query asks for a range without a limit or any other option."""
-    return bool(query.end) and query == RangeQuery(query.key, query.end)
+    """Return whether a query asks for all keys of a range, in their order."""
+    plain = RangeQuery(query.key, query.end, revision=query.revision, keys_only=query.keys_only)
+    return bool(query.end) and query == plain
 
 
 def _encoding_steps(call: Call, header: bytes, result: RangeResult) -> Iterator[bool]:

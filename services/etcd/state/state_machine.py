@@ -317,10 +317,13 @@ class StateMachine:
 
     # --- snapshots
 
-    def dump(self, conf_state: ConfState) -> Iterator[bytes]:
+    def dump(
+        self, conf_state: ConfState, store_dump: Iterable[bytes] | None = None
+    ) -> Iterator[bytes]:
         """Serialise the current state in chunks. Entries may be applied during the iteration.
 
-        `conf_state` is the Raft configuration at the applied index.
+        `conf_state` is the Raft configuration at the applied index. `store_dump` takes the place of
+        the store's own.
         """
         state = snapshot_pb2.MachineState(
             format=state_file.FORMAT,
@@ -334,7 +337,7 @@ class StateMachine:
             alarms=self.alarms.get(),
             auth=self.auth.dump(),
         )
-        return chain((state_file.write_header(state),), self.store.dump())
+        return chain((state_file.write_header(state),), store_dump or self.store.dump())
 
     def load(self, chunks: Iterable[bytes]) -> ConfState:
         """Replace the state with that of a snapshot. Valid tokens and watchers are kept.

@@ -9,6 +9,7 @@ are built bottom-up from an iterator of sorted items, so the data need not fit i
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
+from itertools import chain
 from mmap import mmap
 from struct import Struct
 from typing import NamedTuple
@@ -152,21 +153,22 @@ class BoltReader:
 
     def buckets(self) -> list[bytes]:
         """Return the sorted bucket names."""
-        return [key for flags, key, _ in self._walk(self._root) if flags & _IS_BUCKET]
+        return [name for leaf in self._walk(self._root) for name, _ in leaf]
 
     def items(self, bucket: bytes) -> Iterator[Item]:
         """Yield the keys and values of a bucket in order. A missing bucket yields nothing."""
-        for flags, key, value in self._walk(self._root):
-            if key == bucket and flags & _IS_BUCKET:
-                yield from self._items(value)
-                return
+        return chain.from_iterable(self.leaves(bucket))
 
-    def _items(self, value: bytes) -> Iterator[Item]:
+    def leaves(self, bucket: bytes, *, backwards: bool = False) -> Iterator[list[Item]]:
+        """Yield a bucket's items page by page. `backwards` reverses only the order of the pages."""
+        value = dict(chain.from_iterable(self._walk(self._root))).get(bucket)
+        if value is None:
+            return
         (root, _) = _BUCKET.unpack_from(value)
-        inline = value[_BUCKET.size :]
-        rows = self._walk(root) if root else self._leaf(inline, 0)
-        for _, key, item in rows:
-            yield key, item
+        if root:
+            yield from self._walk(root, backwards)
+        else:
+            yield self._leaf(value[_BUCKET.size :], 0)
 
     def _meta(self) -> tuple[int, int]:
         """Return the root page and the database size from the newest valid meta page."""
@@ -187,30 +189,33 @@ class BoltReader:
             )
         return best[1], best[2]
 
-    def _walk(self, page: int, depth: int = 0) -> Iterator[tuple[int, bytes, bytes]]:
+    def _walk(self, page: int, backwards: bool = False, depth: int = 0) -> Iterator[list[Item]]:
         at = page * PAGE
         if at + _HEADER.size > len(self._data) or depth > _MAX_DEPTH:
             raise CorruptError(self._name, at, f"page {page} is missing")
         _, flag, count, overflow = _HEADER.unpack_from(self._data, at)
         body = self._data[at : at + (1 + overflow) * PAGE]
         if flag & _LEAF_FLAG:
-            yield from self._leaf(body, at)
+            yield self._leaf(body, at)
         elif flag & _BRANCH_FLAG:
-            for index in range(count):
+            for index in reversed(range(count)) if backwards else range(count):
                 _, _, child = _BRANCH.unpack_from(body, _HEADER.size + index * _BRANCH.size)
-                yield from self._walk(child, depth + 1)
+                yield from self._walk(child, backwards, depth + 1)
         else:
             raise CorruptError(self._name, at, f"page {page} is neither a branch nor a leaf")
 
-    def _leaf(self, body: bytes, at: int) -> Iterator[tuple[int, bytes, bytes]]:
+    def _leaf(self, body: bytes, at: int) -> list[Item]:
         _, _, count, _ = _HEADER.unpack_from(body)
-        for index in range(count):
-            element = _HEADER.size + index * _LEAF.size
-            if element + _LEAF.size > len(body):
-                raise CorruptError(self._name, at, "truncated page")
-            flags, position, key_size, value_size = _LEAF.unpack_from(body, element)
-            start = element + position
-            end = start + key_size + value_size
-            if end > len(body):
-                raise CorruptError(self._name, at, "an item extends beyond its page")
-            yield flags, body[start : start + key_size], body[start + key_size : end]
+        size = len(body)
+        offsets = range(_HEADER.size, _HEADER.size + count * _LEAF.size, _LEAF.size)
+        if offsets.stop > size:
+            raise CorruptError(self._name, at, "truncated page")
+        elements = _LEAF.iter_unpack(body[offsets.start : offsets.stop])
+        items = [
+            (body[middle - key_size : middle], body[middle : middle + value_size])
+            for offset, (_, position, key_size, value_size) in zip(offsets, elements, strict=True)
+            if (middle := offset + position + key_size) + value_size <= size
+        ]
+        if len(items) < count:
+            raise CorruptError(self._name, at, "an item extends beyond its page")
+        return items

@@ -60,7 +60,8 @@ def save_snapshot(path: Path, machine: StateMachine, checksum: bool = True) -> P
 @pytest.mark.parametrize("keys", [2, 3000])
 def test_snapshot_round_trip(tmp_path: Path, keys: int) -> None:
     machine, copy = machine_with(keys), StateMachine()
-    backup.read(BoltReader(save_snapshot(tmp_path / "s", machine).read_bytes()), copy)
+    reader = BoltReader(save_snapshot(tmp_path / "s", machine).read_bytes())
+    copy.store.load(backup.read(reader, copy))
     assert copy.store.revision == machine.store.revision
     assert copy.store.compacted == machine.store.compacted
     assert copy.store.hash_kv() == machine.store.hash_kv()

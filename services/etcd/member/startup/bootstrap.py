@@ -8,7 +8,7 @@ and receives a snapshot from the leader. `lost_data` refuses either if it has ru
 from __future__ import annotations
 
 import logging
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
 from itertools import chain
 from typing import Any
@@ -182,11 +182,16 @@ def _other_urls(config: Config) -> list[str]:
 
 
 def new_member(
-    data: DataDir, machine: StateMachine, identity: Identity, index: int, term: int
+    data: DataDir,
+    machine: StateMachine,
+    identity: Identity,
+    index: int,
+    term: int,
+    store_dump: Iterable[bytes] | None = None,
 ) -> StartState:
     """Initialize a new member whose log starts after a snapshot of `machine` at `index`."""
     wal = Wal(data.wal(), identity.cluster, identity.member)
-    start_state = begin_log(data, machine, identity, wal, index, term)
+    start_state = begin_log(data, machine, identity, wal, index, term, store_dump=store_dump)
     data.write_identity(identity)
     return start_state
 
@@ -199,17 +204,19 @@ def begin_log(
     index: int,
     term: int,
     resets: bool = False,
+    store_dump: Iterable[bytes] | None = None,
 ) -> StartState:
     """Write a snapshot of `machine` at `index`, and start the log after it.
 
-    If `resets` is true, the entries that are already in the WAL become invalid.
+    If `resets` is true, the entries that are already in the WAL become invalid. `store_dump`
+    takes the place of the machine's own store.
     """
     machine.skip(index, term)
     voters = tuple(m.member_id for m in machine.cluster.members if not m.is_learner)
     learners = tuple(m.member_id for m in machine.cluster.members if m.is_learner)
     mark = SnapshotMark(index, term, ConfState(voters, learners), resets)
     writer = SnapshotStore(data.snap()).write(mark)
-    for chunk in machine.dump(mark.conf_state):
+    for chunk in machine.dump(mark.conf_state, store_dump):
         writer.add(chunk)
     writer.finish()
     state = HardState(term, 0, index)

@@ -159,5 +159,5 @@ def test_snapshots_keep_whether_guests_are_admitted(guests):
     writer = BoltWriter(write)
     list(backup.write_steps(writer, machine, ConfState((1,))))
     writer.finish()
-    backup.read(BoltReader(bytes(file)), restored)
+    restored.store.load(backup.read(BoltReader(bytes(file)), restored))
     assert loaded.auth.v2_guests is restored.auth.v2_guests is guests

@@ -76,7 +76,8 @@ class Transaction:
 
     def put(self, key: bytes, value: bytes) -> None:
         """Write a key."""
-        self._add(b"\x12", _field(b"\x12", _field(b"\x0a", key) + _field(b"\x12", value)))
+        request = b"\x0a%b%b\x12%b%b" % (varint(len(key)), key, varint(len(value)), value)
+        self._add(b"\x12", _field(b"\x12", request))
         self.growth += KV_OVERHEAD + len(key) + len(value)
 
     def delete(self, key: bytes) -> None:
