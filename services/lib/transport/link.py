@@ -12,7 +12,6 @@ from services.lib.transport.http1_session import Http1Session
 from services.lib.transport.peer import Peer
 from services.lib.transport.router import Router
 from services.lib.transport.sniff import WireProtocol, sniff
-from services.lib.transport.sockets import configure_accepted
 from services.lib.transport.tls import TlsError, TlsLayer, TlsSource
 
 log = logging.getLogger("strake.etcd.transport")
@@ -68,7 +67,6 @@ class Link(asyncio.Protocol):
         limits = self._dispatcher.limits
         self._transport.set_write_buffer_limits(high=limits.socket_high_water)
         self._address = _address(transport)
-        configure_accepted(transport.get_extra_info("socket"))
         if not self._owner.admit(self):
             self._transport.abort()
 

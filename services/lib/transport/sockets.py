@@ -75,6 +75,7 @@ def _bind_one(family: int, address: tuple[object, ...], reuse_port: bool) -> soc
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
         if family == socket.AF_INET6:
             sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+        _configure_listener(sock)
         sock.bind(address)
     except OSError:
         sock.close()
@@ -100,14 +101,16 @@ def bind_unix(path: str) -> Sockets:
     return (sock,)
 
 
-def configure_accepted(sock: socket.socket) -> None:
-    """Send small writes at once, and end an idle TCP connection if its peer has vanished."""
+def _configure_listener(sock: socket.socket) -> None:
+    """Send small writes at once, and end an idle TCP connection if its peer has vanished.
+
+    Connections inherit these options from their listener, which costs less than setting them.
+    """
     if sock.family != socket.AF_UNIX:
-        with contextlib.suppress(OSError):  # the peer has already disconnected
-            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, _KEEPALIVE_SECONDS)
-            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, _KEEPALIVE_SECONDS)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, _KEEPALIVE_SECONDS)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, _KEEPALIVE_SECONDS)
 
 
 async def accept(
@@ -118,5 +121,6 @@ async def accept(
     ssl: SSLContext | None = None,
 ) -> asyncio.Server:
     """Start accepting connections on a bound TCP or Unix socket."""
+    _configure_listener(sock)  # It may come from systemd instead of `bind`.
     # `create_unix_server` would unlink the path on close, although systemd may still listen on it.
     return await loop.create_server(protocol, sock=sock, backlog=backlog, ssl=ssl)

@@ -3,7 +3,7 @@ import socket
 import pytest
 
 from services.lib.transport.errors import TransportError
-from services.lib.transport.sockets import bind, configure_accepted
+from services.lib.transport.sockets import bind
 
 
 def test_the_hint_for_an_address_that_the_machine_lacks():
@@ -21,8 +21,9 @@ def test_the_hint_for_a_port_in_use():
 
 
 def test_accepted_sockets_send_at_once_and_probe_an_idle_peer():
-    with socket.socket() as sock:
-        configure_accepted(sock)
+    (listener,) = bind("127.0.0.1", 0)
+    listener.listen()
+    with listener, socket.create_connection(listener.getsockname()), listener.accept()[0] as sock:
         assert sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
         assert sock.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
         assert sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE) == 30
