@@ -5,6 +5,7 @@ The parts, from top to bottom:
     updates                        download size, time and memory of an update
     update_server, update_server_proxy, update_server_load
                                    the update server during a rollout; nginx before it; its load
+    growth                         every job of etcd and the everyday commands, at two sizes
     features, discovery, overlay   a secure cluster; its DNS; its container network
     containers, containers_probes  gear's installs, API and replacements; the script on the machine
     container_build                `./strake container build`, compared with `docker buildx build`

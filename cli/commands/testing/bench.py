@@ -296,6 +296,65 @@ def etcd(
 
 @bench.command()
 @click.option(
+    "--only",
+    "scenarios",
+    metavar="NAME",
+    multiple=True,
+    help="Only run this scenario, all those of `etcd`, or one program; may be repeated.",
+)
+@click.option(
+    "--keys",
+    default=25_000,
+    show_default=True,
+    type=click.IntRange(500, 25_000),
+    help="The usual size of etcd's store. Its other sizes follow from it.",
+)
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+@_record_option
+def growth(scenarios: tuple[str, ...], keys: int, as_json: bool) -> None:
+    """Time etcd's jobs and the everyday commands, at a usual size and at ten times that.
+
+    \b
+    ./strake bench growth
+    ./strake bench growth --only etcd --keys 5000
+    ./strake bench growth --only leases --only gear
+
+    The image's etcd is compared with Debian's, by CPU time, longest stall and memory. fleetctl,
+    gear and strakectl run on a systemd instance in namespaces, which requires root. The worst rows
+    come first.
+    """
+    from cli.caches.protos import activate
+    from cli.commands.testing.try_setup import containers
+
+    activate(repo_root(), cache_dir())
+    from tests.bench.etcd.image import from_image
+    from tests.bench.growth import commands
+    from tests.bench.growth import etcd as etcd_growth
+    from tests.clusters import cluster
+    from tests.faults.processes import upstream
+    from tests.harness.programs import package_tree
+    from tools.lab import Lab
+
+    known = ("etcd", *etcd_growth.SCENARIOS, *commands.SCENARIOS)
+    if unknown := sorted({*scenarios} - {*known}):
+        raise click.UsageError(f"no scenario {unknown[0]!r}; choose from: {', '.join(known)}")
+    chosen = {*(scenarios or known)}
+    backend = containers()
+    rows: list[Row] = []
+    if of_etcd := [name for name in etcd_growth.SCENARIOS if chosen & {name, "etcd"}]:
+        with tempfile.TemporaryDirectory(prefix="bench-", dir=cache_dir()) as work:
+            servers = from_image(backend.tree, Path(work, "image")), upstream(package_tree("peers"))
+            rows += etcd_growth.measure(servers, of_etcd, keys, Path(work, "member"), log)
+    if programs := [name for name in commands.SCENARIOS if name in chosen]:
+        with Lab(backend) as lab:
+            systems = cluster.start(lab, 1, cluster.fleet_config(1), log).systems
+            cluster.wait_for_fleet(systems)
+            rows += commands.measure(systems[0], programs, log)
+    _finish(rows, as_json)
+
+
+@bench.command()
+@click.option(
     "--old",
     type=click.Path(exists=True, file_okay=False, path_type=Path),
     help="Also measure the update from the earlier image in this directory.",

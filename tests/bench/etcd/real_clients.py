@@ -26,7 +26,7 @@ from tests.bench.etcd.load import LoadError, Sample, repeat_call
 from tests.faults.processes import LocalCluster, Member, Program
 from tests.harness.measurements import Row
 
-MIXED = Case("Kubernetes workload", 64, 1.0)
+MIXED = Case("Kubernetes workload", 64, 3.0, single_node_factor=1.0)
 _LISTED_KEYS = 100_000
 _WRITE_INTERVAL = 0.005
 
