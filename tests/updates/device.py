@@ -69,10 +69,11 @@ class Vendor:
 
     def strake(self, *words: object, place: Path | None = None, check: bool = True) -> str:
         """Run a command, by default in the product, and return all that it prints."""
-        argv, log = [(place or self.product) / "strake", *map(str, words)], self.context.log
+        argv = [str((place or self.product) / "strake"), *map(str, words)]
+        log = self.context.log
         log(f"strake {' '.join(map(str, words))}")
-        environment = vendor_environment()
-        done = proc.run(argv, base=environment, cwd=place or self.product, on_line=log, check=check)
+        base = vendor_environment()
+        done = proc.run(argv, base=base, cwd=place or self.product, on_line=log, check=check)
         return done.text + done.stderr.decode(errors="replace")
 
     def git(self, *words: str | Path) -> None:

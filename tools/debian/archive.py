@@ -199,8 +199,10 @@ def _matches(data: bytes, file: release.IndexFile) -> bool:
 
 def _decompressed(data: bytes, file: release.IndexFile, what: str) -> str:
     try:
-        reader = zlib.decompressobj(_GZIP) if file.path.endswith(".gz") else lzma.LZMADecompressor()
-        text = reader.decompress(data, _INDEX_LIMIT)
+        if file.path.endswith(".gz"):
+            text = zlib.decompressobj(_GZIP).decompress(data, _INDEX_LIMIT)
+        else:
+            text = lzma.LZMADecompressor().decompress(data, _INDEX_LIMIT)
         return text.decode("utf-8").strip("\n")
     except (lzma.LZMAError, zlib.error, UnicodeDecodeError) as error:
         raise MirrorError(f"{what}: {file.path} cannot be read: {error}", MIRROR_HINT) from error

@@ -16,7 +16,7 @@ from release.assurance.audit import testkit as feeds
 from services.lib import files
 from tests.harness.scenario import expect
 from tools.debian import commands, deb822, fetch, lock, testkit
-from tools.debian.deb import Deb
+from tools.debian.deb import Deb, ar
 from tools.debian.lock import LockedPackage
 from tools.debian.store import blob_path
 
@@ -65,7 +65,7 @@ def with_version(package: Deb, version: str) -> bytes:
     with package.data() as source, tarfile.open(fileobj=data, mode="w") as copy:
         for member in source:
             copy.addfile(member, source.extractfile(member) if member.isfile() else None)
-    return testkit.ar(
+    return ar(
         [
             ("debian-binary", b"2.0\n"),
             ("control.tar", testkit.tar([testkit.Member("./control", control.encode())])),
