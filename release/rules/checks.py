@@ -13,8 +13,8 @@ These always hold:
 - The pass of a check with a maximum age expires. A failure never does.
 - A waiver changes no status. It only lets an unmet requirement through.
 
-An *upgrade* is a check that updates a machine to the release. The *destination* is the channel that
-the release is to enter.
+An *upgrade* is a check that updates a machine to the release, as its requirement or its result
+says. The *destination* is the channel that the release is to enter.
 """
 
 from __future__ import annotations
@@ -106,7 +106,8 @@ def _why_stale(
     """Return why a result no longer counts, or "" if it does. Without `now`, none expires."""
     if _ran_other_check(requirement, result):
         return "its command has changed since it ran"
-    if requirement.upgrade and result.previous != previous:
+    is_upgrade = requirement.upgrade or bool(result.previous and previous)
+    if is_upgrade and result.previous != previous:
         return "it did not run against the channel's current release"
     limit = datetime.timedelta(days=requirement.max_age_days)
     # A result from the future does not count either, beyond a small difference of the clocks.

@@ -26,7 +26,7 @@ def _history(generator):
             RESULT,
             check=generator.choice(["boot", "boot", "other"]),
             outcome=outcome,
-            previous=generator.choice(["current", "current", "older"]),
+            previous=generator.choice(["current", "current", "older", ""]),
             finished=NOW + generator.randrange(-3, 3) * HOUR,
             retries=seen,
         )
@@ -36,6 +36,7 @@ def _history(generator):
 @pytest.mark.parametrize("upgrade", [False, True])
 def test_the_rules_hold_for_random_histories(upgrade):
     requirement, reached = Requirement("boot", upgrade), set()
+    starts = ("current",) if upgrade else ("current", "")
     for seed in range(1500):
         generator = random.Random(seed)
         results = _history(generator)
@@ -45,7 +46,7 @@ def test_the_rules_hold_for_random_histories(upgrade):
             key: each
             for key, each in results.items()
             if each.check == "boot"
-            and (each.previous == "current" or not upgrade or each.outcome is Outcome.FAILED)
+            and (each.previous in starts or each.outcome is Outcome.FAILED)
         }
         outcomes = {each.outcome for each in own.values()}
         failures = {key for key, each in own.items() if each.outcome is Outcome.FAILED}

@@ -51,9 +51,9 @@ def stricter(published: GateRules | None, proposed: GateRules | None) -> GateRul
     `long` if either side says so. Support ends on the later day, and never if either side says
     never. A side that is None has no rules, and the other side is returned as it is.
 
-    If both sides have a check of the same name, its published definition stays. But it is an
-    upgrade if either side says so, and `max_age_days`, the time for which a pass is valid, becomes
-    the shorter of the two. An age of 0 means no limit, so 0 and 7 give 7.
+    If both sides have a check of the same name, its published definition stays. Only its
+    `max_age_days`, the time for which a pass is valid, becomes the shorter of the two. An age of 0
+    means no limit, so 0 and 7 give 7.
     """
     if published is None or proposed is None:
         return published or proposed or GateRules()
@@ -61,8 +61,7 @@ def stricter(published: GateRules | None, proposed: GateRules | None) -> GateRul
     for check in proposed.checks:
         known = checks.get(check.name, check)
         ages = filter(None, (known.max_age_days, check.max_age_days))
-        upgrade = known.upgrade or check.upgrade
-        checks[check.name] = replace(known, upgrade=upgrade, max_age_days=min(ages, default=0))
+        checks[check.name] = replace(known, max_age_days=min(ages, default=0))
     support_end = None
     if published.support_end and proposed.support_end:
         support_end = max(published.support_end, proposed.support_end)

@@ -166,7 +166,7 @@ def _use_hardware(vendor: Vendor) -> None:
         expect_output(machine, "hostname", f"{NAME}-{_SERIAL.lower()}")
         expect_output(machine, _CAN, "hello")
         succeed(machine, _WIFI, sources.WIFI)
-        retry(machine, "journalctl -bu wpa_supplicant@wlan0 | grep CTRL-EVENT-CONNECTED", 300)
+        retry(machine, "journalctl -b -u wpa_supplicant@wlan0 | grep CTRL-EVENT-CONNECTED", 300)
         succeed(machine, "ls /usr/lib/firmware/zd1211/*; cat /usr/lib/firmware/regulatory.db | wc")
         where = "-c 'import yaml; print(yaml.__file__.split(\"/\")[4], yaml.__with_libyaml__)'"
         expect_output(
@@ -204,7 +204,7 @@ def _update_from_stick(vendor: Vendor) -> None:
         )
         machines.reboot(machine)
         vendor.expect_release(machine, 3, "0 1 2 1 3")
-        retry(machine, "journalctl -bu 'usb-update@*' | grep 'is the newest release'", 300)
+        retry(machine, "journalctl -b -u 'usb-update@*' | grep 'is the newest release'", 300)
         expect_no_denials(machine)
 
 

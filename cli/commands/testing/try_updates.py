@@ -61,7 +61,7 @@ _MACHINES = 3000
     help="Resume at this power cut.",
 )
 @click.option(
-    "--previous",
+    "--from-channel",
     is_flag=True,
     help="Start from the channel's current release, if there is one, and also roll back.",
 )
@@ -75,7 +75,7 @@ def update(
     cuts: int | None,
     seed: int,
     first: int,
-    previous: bool,
+    from_channel: bool,
     firmware: str,
     repository: Path | None,
     keys: Path | None,
@@ -94,14 +94,14 @@ def update(
     back to this tree's version. After Ctrl-C, run the same command with --first N to resume at cut
     N.
 
-    `./strake qualify` runs --previous, on the published files of both releases.
+    `./strake qualify` runs --from-channel, on the published files of both releases.
     """
     if before and not after:
         raise click.UsageError("give two releases, FROM and TO, or none")
     if cuts and fault:
         raise click.UsageError("--break and --power-cuts are separate scenarios: choose one")
-    if previous and (before or cuts or fault):
-        raise click.UsageError("--previous takes no releases and no fault")
+    if from_channel and (before or cuts or fault):
+        raise click.UsageError("--from-channel takes no releases and no fault")
     if first > (cuts or 1):
         raise click.UsageError(f"--first {first} needs --power-cuts {first} or more")
     if before and after:
@@ -111,7 +111,7 @@ def update(
             raise click.UsageError(f"{before} and {after} are the same release")
     bios = firmware == "bios"
     with scenario(brand=brand) as context:
-        if previous and from_previous.exists(context):
+        if from_channel and from_previous.exists(context):
             from_previous.update_and_roll_back(context, bios=bios)
             return
         if before and after:

@@ -59,6 +59,11 @@ class Job:
         return Requirement(self.name, is_upgrade, command, self.inputs, max_age_days)
 
     @property
+    def follows_channel(self) -> bool:
+        """Whether the check starts from the channel's release, or without one from the subject."""
+        return "--from-channel" in self.row.command
+
+    @property
     def tests_source(self) -> bool:
         """Whether the check tests the source of a release rather than its files."""
         return self.row.source or self.row.tier in table.SOURCE_TIERS

@@ -25,7 +25,7 @@ def test_the_long_list_has_every_check():
         row.name for row in table.load() if row.tier in ("beta", "stable") and not row.optional
     ]
     upgrades = [job.name for job in jobs if job.requirement.upgrade]
-    assert upgrades == ["update", "upgrade-previous", "upgrade-previous-encrypted"]
+    assert upgrades == ["upgrade-previous", "upgrade-previous-encrypted"]
 
 
 def test_a_brand_adds_rows_and_checks_of_its_own():

@@ -153,7 +153,7 @@ class Run:
 
     def _run(self, job: Job, setting: Setting, label: str) -> None:
         started, directory = time.monotonic(), logs.next_try(self.directory, job.name)
-        if job.own and job.requirement.upgrade and not self.previous:
+        if job.requirement.upgrade and not self.previous:
             found = Verdict(Outcome.NOT_APPLICABLE, "there is no earlier release to upgrade from")
         else:
             if not self.is_brief:
@@ -174,6 +174,12 @@ class Run:
             logs.mark_failed(directory, found.detail)
             progress.log(f"  its output, consoles and journals are in {directory}")
 
+    def _start_of(self, job: Job) -> str:
+        """Return the digest of the release from which a check updates a machine, or ""."""
+        if job.follows_channel:
+            return self.previous or self.result_log.release
+        return self.previous if job.requirement.upgrade else ""
+
     def _add(self, job: Job, found: Verdict, seconds: int) -> Result:
         """Log and return a check's result. A pass after earlier failures counts as a retry."""
         earlier = relevant(job.requirement, self.result_log.results, self.previous)
@@ -185,7 +191,7 @@ class Run:
             finished=self.clock(),
             seconds=seconds,
             detail=found.detail,
-            previous=self.previous if job.requirement.upgrade else "",
+            previous=self._start_of(job),
             environment=self.environment,
             command=job.requirement.command,
             inputs=job.requirement.inputs,

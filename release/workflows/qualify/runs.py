@@ -190,7 +190,8 @@ def _may_read_previous(job: Job) -> bool:
     An upgrade check needs it. Any other check is assumed to, unless it tests the source, or is in
     the short list with which a new brand starts.
     """
-    return job.requirement.upgrade or not (job.row.short or job.tests_source)
+    is_upgrade = job.requirement.upgrade or job.follows_channel
+    return is_upgrade or not (job.row.short or job.tests_source)
 
 
 def _environment(root: Path) -> dict[str, str]:

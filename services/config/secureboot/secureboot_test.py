@@ -32,7 +32,7 @@ NEWER = replace(FIRST, shim=testkit.shim("17", signers=[BRAND]), loader=testkit.
 def root(tmp_path, monkeypatch):
     monkeypatch.setattr(change, "run", Cryptenroll())
     monkeypatch.setattr(cryptsetup, "_MEMORY", str(tmp_path))
-    monkeypatch.setattr(host.os, "fsync", lambda _: None)
+    monkeypatch.setattr("os.fsync", lambda _: None)
     for name in ("run/strake/problems", "done"):
         (tmp_path / name).mkdir(parents=True)
     return tmp_path

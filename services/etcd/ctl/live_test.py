@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import signal
 import subprocess
 import threading
@@ -138,8 +139,8 @@ def test_debug_settings_match_upstream(running: TestCluster) -> None:
             env=python_env(),
         )
         lines_of = done.stderr.splitlines()
-        shown.append([line for line in lines_of if line.startswith("ETCDCTL_")])
-    assert shown[0] == shown[1] != []
+        shown.append([line for line in lines_of if re.match("ETCDCTL_(?!MAX_)", line)])
+    assert shown[0] == shown[1] != []  # The MAX_ settings are those of etcd 3.6.
 
 
 def test_watch_is_killed_by_sigint(running: TestCluster) -> None:
