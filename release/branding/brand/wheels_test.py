@@ -27,6 +27,7 @@ def update(tmp_path, monkeypatch):
     (tmp_path / "packages").mkdir()
     (index := tmp_path / "index").mkdir()
     wheel(index, "modern")
+    monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setenv("PIP_NO_INDEX", "1")
     monkeypatch.setenv("PIP_FIND_LINKS", str(index))
     python = SimpleNamespace(name="python3", version="3.13.5-1")
