@@ -45,8 +45,7 @@ def test_the_rules_hold_for_random_histories(upgrade):
         own = {
             key: each
             for key, each in results.items()
-            if each.check == "boot"
-            and (each.previous in starts or each.outcome is Outcome.FAILED)
+            if each.check == "boot" and (each.previous in starts or each.outcome is Outcome.FAILED)
         }
         outcomes = {each.outcome for each in own.values()}
         failures = {key for key, each in own.items() if each.outcome is Outcome.FAILED}

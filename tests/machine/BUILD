@@ -13,13 +13,14 @@ lab_tests(
         "local_files_test.py",
         "manuals_test.py",
         "migration_test.py",
-        "modules_test.py",
         "monitoring_test.py",
         "platforms_test.py",
         "problems_test.py",
         "system_test.py",
     ],
 )
+
+lab_tests(name="modules", sources=["modules_test.py"], dependencies=["os/metal:changes"])
 
 lab_tests(name="privileged-labs", sources=["privileged_test.py", "sandboxes_test.py"], privileged=True)
 

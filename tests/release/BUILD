@@ -126,10 +126,13 @@ python_tests(
         "os/image:cockpit-sysext",
         "os/image:development",
         "os/image:metal-development",
-        "os/image:metal-ec2",
-        "os/image:metal-iso",
-        "os/image:metal-papers",
-        "os/image:metal-pxe",
+        *(
+            f"os/image:metal-{name}"
+            for name in (
+                *("azure", "certificate", "ec2", "gce", "gz", "iso"),
+                *("ova", "papers", "pxe", "qcow2", "vagrant", "vmdk"),
+            )
+        ),
         "os/image:toolbox",
         "release/sbom:papers",
         "release/sbom:parts-sbom",

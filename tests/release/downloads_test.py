@@ -63,6 +63,12 @@ def test_the_toolbox_has_a_debugger():
         ("pxe", "vmlinuz", 0x202, b"HdrS"),
         ("pxe", "boot.ipxe", 0, b"#!ipxe"),
         ("ec2", "register.sh", 0, b"#!/"),
+        ("qcow2", "disk.qcow2", 0, b"QFI\xfb"),
+        ("vmdk", "disk.vmdk", 0, b"KDMV"),
+        ("ova", "machine.ova", 257, b"ustar"),
+        ("azure", "disk.vhd.zst", 0, b"\x28\xb5\x2f\xfd"),
+        ("gce", "disk.tar.gz", 0, b"\x1f\x8b"),
+        ("gz", "disk.raw.gz", 0, b"\x1f\x8b"),
     ],
 )
 def test_the_metal_flavor_has_its_formats(format_, file, offset, expected):

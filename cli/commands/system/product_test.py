@@ -170,7 +170,7 @@ def test_messages_refer_to_the_product_instead_of_the_cache(
 
 def test_diff_shows_unreleased_changes(assembled: FakeTree) -> None:
     assert call("cut", "alpha").exception is None
-    assembled.overrides["kernel-facts"] = {"symbols": {"XFS_FS": "y"}}
+    assembled.overrides["kernel-config"] = b"CONFIG_XFS_FS=y\n"
     done = call("diff")
     assert "not yet released" in done.stdout and "XFS_FS" in done.stdout, done.exception
     assert "qcow2" not in done.stdout

@@ -31,6 +31,7 @@ ENTRY_POINT_DIRS = (
 )
 """The directories of the image that are searched for entry points."""
 
+_METAL_PROGRAMS = "os/metal/overlay/usr/lib/strake"
 _MAX_SCRIPT_SIZE = 1 << 20
 _RUN = re.compile(r"python[\d.]*[\"']?\s(?:[^\n;|&]*?\s)?-m\s*[\"']?([A-Za-z_][\w.]*)")
 _DOTTED_NAME = re.compile(r"(?<![\w./-])[A-Za-z_]\w*(?:\.\w+)+(?![\w/-])")
@@ -49,6 +50,8 @@ def unused(tree: Path, sources: Path) -> tuple[str, ...]:
     used.
     """
     modules, programs = _read(tree)
+    # Both flavors have the same modules, and only the metal flavor can use some of them.
+    programs += (path.read_text() for path in sources.glob(f"{_METAL_PROGRAMS}/*"))
     imports = _Imports(modules)
     for text in programs:
         imports.follow_program(text)

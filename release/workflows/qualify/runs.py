@@ -156,7 +156,7 @@ def _of_release(
             release,
             manifest,
             request.channel,
-            before=wanted.fetch(subject / "previous", progress.log) if wanted else None,
+            before=wanted.fetch(subject / "previous", lambda _: None) if wanted else None,
             repository=location,
             root=request.keys.complete_roots()[-1].to_bytes(),
         )

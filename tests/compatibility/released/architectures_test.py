@@ -55,7 +55,7 @@ def test_each_machine_installs_its_own_variant(work, tmp_path, monkeypatch, vari
 
 
 @pytest.mark.parametrize(
-    ("variant", "flavor"), [(variants.LEAN, "arm64"), (variants.ARM64, "default")]
+    ("variant", "flavor"), [(variants.LEAN, "arm64"), (variants.ARM64, "lean")]
 )
 def test_no_flavor_leads_to_another_architecture(work, tmp_path, monkeypatch, variant, flavor):
     become(monkeypatch, variant)
