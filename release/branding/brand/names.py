@@ -44,6 +44,7 @@ _FIXED = (
     r"|strake\.",
     "strake.development=",
     "strake.entry=",
+    r"strake\.entry=",
     "strake.flavor=",
     "strake.mirror=",
     "strake.slot=",

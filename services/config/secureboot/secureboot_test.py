@@ -196,7 +196,7 @@ def test_an_owners_boot_loader_is_left_alone(root):
 
 @pytest.mark.parametrize("seed", range(3))
 def test_the_machine_boots_both_releases_after_any_update_and_power_cut(root, monkeypatch, seed):
-    rng, write = random.Random(seed), host._replace
+    rng, write = random.Random(seed), host.replace_file
     installed(root)
     testkit.boot(root, "on", owner_keys=[BRAND])
 
@@ -214,7 +214,7 @@ def test_the_machine_boots_both_releases_after_any_update_and_power_cut(root, mo
         write(path, data)
         check()
 
-    monkeypatch.setattr(host, "_replace", write_or_cut)
+    monkeypatch.setattr(host, "replace_file", write_or_cut)
     for number in range(2, 10):
         before, age = check(), rng.randint(1, 4)
         level = sbat.level_of(io.BytesIO(Host.running(root).esp.shim))
