@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import shutil
 import socket
 import subprocess
@@ -10,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from services.lib.proc import FIXED_ENV
+from services.lib.proc import FIXED_ENV, run
 from tools.vm.machine import dying_with_parent
 from tools.vm.programs import Programs
 
@@ -27,7 +28,8 @@ def emulated(programs: Programs, directory: Path, *, keep: bool) -> Iterator[Pat
     state = directory / STATE
     if not keep:
         shutil.rmtree(state, ignore_errors=True)
-    state.mkdir(mode=0o700, exist_ok=True)
+    if not state.exists():
+        _manufacture(programs, state)
     # A socket path is limited to 107 bytes, so it is not in the machine's directory.
     with tempfile.TemporaryDirectory(prefix="tpm-") as scratch:
         path = Path(scratch) / "socket"
@@ -53,3 +55,12 @@ def emulated(programs: Programs, directory: Path, *, keep: bool) -> Iterator[Pat
         finally:
             process.kill()
             process.wait()
+
+
+def _manufacture(programs: Programs, state: Path) -> None:
+    """Create a TPM with one PCR bank, as servers have. The firmware hashes the UKI for each."""
+    state.mkdir(mode=0o700)
+    (state / "swtpm.sh").write_text(f'exec {shlex.join(programs.argv("swtpm"))} "$@"\n')
+    options = ("--tpm2", "--tpm-state=.", "--pcr-banks=sha256", "--config=/dev/null")
+    argv = programs.argv("swtpm_setup", *options, "--tpm=/bin/sh swtpm.sh socket")
+    run(argv, env=programs.env, cwd=state)

@@ -8,7 +8,7 @@ from tools.vm.programs import Programs
 
 class Sleeper(Programs):
     def argv(self, name, *arguments):
-        return ("/bin/sleep", "30")
+        return ("/bin/sleep", "30" if name == "swtpm" else "0")
 
 
 @pytest.mark.parametrize("keep", [False, True])
