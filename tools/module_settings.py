@@ -1,4 +1,4 @@
-"""The `[[kernel_module]]` tables of brand.toml. docs/reference/kernel-modules.md has the keys."""
+"""The `[[kernel_module]]` tables of brand.toml. docs/release/kernel-modules.md has the keys."""
 
 from __future__ import annotations
 

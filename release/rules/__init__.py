@@ -1,7 +1,7 @@
 """The rules of a release repository. Nothing in this package does I/O.
 
 Every change of a channel is one call of `decide.decide`. docs/reference/channel-rules.md and
-docs/reference/channel-routes.md say what always holds, and `testkit_history` checks it on random
+docs/release/publish.md say what always holds, and `testkit_history` checks it on random
 histories.
 
 A *blocker* is a failed check, a damaged test result, a rebuilder who got other digests, or a

@@ -33,7 +33,7 @@ _NO_NAMESPACES = re.compile(
 )
 _NAMESPACE_HINT = (
     "the worker must let an action create user namespaces and mount /proc; "
-    "see docs/reference/remote-builds.md"
+    "see docs/release/remote-builds.md"
 )
 
 

@@ -1,6 +1,6 @@
 """A brand's `audit.toml`: its feeds, its threshold, and the vendor's decisions.
 
-docs/reference/audit.md describes the keys. A brand without the file has the defaults.
+docs/release/audit.md describes the keys. A brand without the file has the defaults.
 """
 
 from __future__ import annotations

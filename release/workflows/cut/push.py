@@ -10,7 +10,7 @@ from release.source_tree.git import GitError, WorkTree
 _ATTEMPTS = 3
 _HINT = (
     "nothing was published; the branch's protection must let this login push, as "
-    "docs/reference/pipelines.md describes"
+    "docs/release/ci.md describes"
 )
 
 
