@@ -14,7 +14,7 @@ from tools.lab import Lab
 
 pytestmark = pytest.mark.time_limit(1800)
 
-MANUAL = Path(__file__).resolve().parents[2] / "docs/migrate/compose.md"
+MANUAL = Path(__file__).resolve().parents[2] / "docs/containers/gear-compose.md"
 PROBE = """\
 x-probe: &probe
   image: localhost/python

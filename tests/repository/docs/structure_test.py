@@ -9,11 +9,10 @@ from tests.recordings.sessions import SCENES
 from tests.repository.docs.manual import DOCS, PAGES, README, WRITTEN
 
 MARKS = {"machine", "invalid", "metal", "first", "second", "third", "vm", "remote", "output"}
-UPGRADE_NOTES = "migrate/upgrade-notes.md"
 CHANGELOG = pages.Page("../CHANGELOG.md", (DOCS.parent / "CHANGELOG.md").read_text("utf-8"))
 OLD_RELEASE = re.compile(
     r"\b3[0-9]{2}\.[0-2]\.[0-9]+\b|\b(?:[Rr]eleases?|[Vv]ersions?) (?:up to |before )?3[0-9]{2}\b"
-    r"|\b(?:3153178|d512a4a|3e2dd32|3a3097f)"
+    r"|\b(?:3153178|d512a4a|3e2dd32|3a3097f|6c12f56)|\b[Bb]ase 20[0-9-]{8}"
 )
 
 
@@ -81,11 +80,9 @@ def test_a_reference_page_begins_with_an_example():
     assert late == []
 
 
-def test_only_the_upgrade_notes_name_old_releases():
-    others = (
-        page for page in (*WRITTEN.values(), README) if not page.path.startswith(UPGRADE_NOTES)
-    )
-    assert [(page.path, found) for page in others for found in OLD_RELEASE.findall(page.text)] == []
+def test_only_the_changelog_names_old_releases():
+    manual = (*WRITTEN.values(), README)
+    assert [(page.path, found) for page in manual for found in OLD_RELEASE.findall(page.text)] == []
 
 
 def test_the_base_has_the_date_of_the_newest_upgrade_notes():
