@@ -13,7 +13,8 @@ mypyc imposes three rules:
 - An `except` block must not await or yield. The exception would stay active and become the
   context of all later exceptions.
 
-In compiled code, `b"%b%b" % (a, b)` is one allocation and costs much less than `join`.
+In compiled code, `b"%b%b" % (a, b)` is one allocation and costs much less than `join`. A
+constant is looked up at each use unless it is `Final`.
 
 Compiled functions cannot be monkeypatched, so the raft tests that inject bugs by replacing
 functions run only against the sources.
@@ -35,6 +36,7 @@ MODULES: Final = (
     "services.etcd.mvcc.compaction",
     "services.etcd.mvcc.events",
     "services.etcd.mvcc.fanout",
+    "services.etcd.mvcc.hashing",
     "services.etcd.mvcc.index",
     "services.etcd.mvcc.keyspace",
     "services.etcd.mvcc.lessor",
@@ -81,6 +83,7 @@ MODULES: Final = (
     "services.etcd.rpc.kv",
     "services.etcd.rpc.range_responses",
     "services.etcd.rpc.service_base",
+    "services.etcd.rpc.watch",
     "services.etcd.state.keys",
     "services.etcd.state.proposed_txns",
     "services.etcd.state.results",

@@ -6,11 +6,12 @@ Each event and batch is encoded only once, and the bytes are shared by all watch
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Final
 
 from services.etcd.mvcc.record import varint
 from services.etcd.mvcc.tombstone import Tombstone
 
-_PARTS_PER_PAUSE = 3000
+_EVENTS_PER_PAUSE: Final = 1000
 
 
 class Event:
@@ -32,21 +33,21 @@ class Event:
         return isinstance(self.record, Tombstone)
 
     def encode(self, prev_kv: bool) -> bytes:
-        """Return the encoded mvccpb.Event, including the previous record if `prev_kv` is set."""
-        if prev_kv and self.previous is not None:
+        """Return the event as a field of WatchResponse, with the previous record if `prev_kv`."""
+        previous = self.previous
+        if prev_kv and previous is not None:
             if self._encoded_with_prev_kv is None:
-                size = varint(len(self.previous))
-                self._encoded_with_prev_kv = b"".join(
-                    (self._encode_without_prev_kv(), b"\x1a", size, self.previous)
-                )
+                self._encoded_with_prev_kv = self._field(b"\x1a" + varint(len(previous)), previous)
             return self._encoded_with_prev_kv
-        return self._encode_without_prev_kv()
-
-    def _encode_without_prev_kv(self) -> bytes:
         if self._encoded is None:
-            tags = b"\x08\x01\x12" if self.is_delete else b"\x12"
-            self._encoded = b"".join((tags, varint(len(self.record)), self.record))
+            self._encoded = self._field(b"", b"")
         return self._encoded
+
+    def _field(self, previous_tag: bytes, previous: bytes) -> bytes:
+        record = self.record
+        tags = (b"\x08\x01\x12" if self.is_delete else b"\x12") + varint(len(record))
+        size = len(tags) + len(record) + len(previous_tag) + len(previous)
+        return b"\x5a%b%b%b%b%b" % (varint(size), tags, record, previous_tag, previous)
 
 
 class Batch:
@@ -84,8 +85,7 @@ class Batch:
     def _join(self, prev_kv: bool, pause: Callable[[], None] | None) -> bytes:
         parts: list[bytes] = []
         for event in self.events:
-            body = event.encode(prev_kv)
-            parts += (b"\x5a", varint(len(body)), body)
-            if pause is not None and not len(parts) % _PARTS_PER_PAUSE:
+            parts.append(event.encode(prev_kv))
+            if pause is not None and not len(parts) % _EVENTS_PER_PAUSE:
                 pause()
         return b"".join(parts)

@@ -28,5 +28,3 @@ def test_encoding_matches_protobuf(prev_kv: bool) -> None:
         if prev_kv and event.previous is not None:
             expected.prev_kv.ParseFromString(event.previous)
     assert Batch(4, events).encode(prev_kv) == message.SerializeToString()
-    for event, expected in zip(events, message.events, strict=True):
-        assert event.encode(prev_kv) == expected.SerializeToString()

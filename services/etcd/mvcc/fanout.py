@@ -8,13 +8,12 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Callable
-from itertools import chain
+from typing import Final
 
-from services.etcd.mvcc.chunks import in_batches
 from services.etcd.mvcc.events import Batch, Event
 from services.etcd.mvcc.watcher_groups import WatcherGroup, WatcherSet
 
-_EVENTS_PER_PAUSE = 1000
+_EVENTS_PER_PAUSE: Final = 1000
 
 
 class _RangeEvents:
@@ -37,9 +36,10 @@ class _RangeEvents:
             batch_key = first, watcher.no_put, watcher.no_delete
             batch = batches.get(batch_key)
             if batch is None:
-                parts = in_batches(self.events[first:], pause)
-                matching = tuple(filter(watcher.matches_filters, chain.from_iterable(parts)))
-                batch = batches[batch_key] = Batch(revision, matching)
+                matching = [
+                    event for event in self.events[first:] if watcher.matches_filters(event)
+                ]
+                batch = batches[batch_key] = Batch(revision, tuple(matching))
             if batch.events and not watcher.sink(watcher, batch):
                 blocked[watcher] = None
             pause()

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterator
+from typing import Final
 
 from services.etcd.mvcc.versions import Entry, newest
 
@@ -19,7 +20,7 @@ BLOCK_KEYS = 1024
 _MAX_UNSORTED = 2048
 """The most new keys to buffer. Merging this many takes a few milliseconds."""
 
-TO_THE_END = b"\0"
+TO_THE_END: Final = b"\0"
 """The `end` of a range that has no upper bound, as in etcd requests."""
 
 
@@ -129,9 +130,12 @@ class KeyIndex:
         if not deleted or not at:
             return 0
         block = self._blocks[block_index]
-        if at == len(block):
-            return deleted
-        return sum(newest(self.entries[key]) is None for key in block[:at])
+        if at > len(block) // 2:
+            return deleted - self._deleted_among(block[at:])
+        return self._deleted_among(block[:at])
+
+    def _deleted_among(self, keys: list[bytes]) -> int:
+        return sum(newest(self.entries[key]) is None for key in keys)
 
     def _locate(self, key: bytes) -> tuple[int, int]:
         """Return the index of the block for `key`, and the key's offset within that block."""
@@ -189,7 +193,7 @@ class KeyIndex:
         del block[step:]
         deleted = [0] * len(others)
         if self._deleted[block_index]:
-            deleted = [sum(newest(self.entries[key]) is None for key in piece) for piece in others]
+            deleted = [self._deleted_among(piece) for piece in others]
         self._deleted[block_index] -= sum(deleted)
         self._deleted[block_index + 1 : block_index + 1] = deleted
         self._blocks[block_index + 1 : block_index + 1] = others

@@ -23,7 +23,7 @@ SMALL_VARINTS: Final = tuple(
 CONTINUED: Final = tuple(bytes((n | 128,)) for n in range(128))
 """The encodings of seven bits that more bits follow."""
 
-_UINT64 = (1 << 64) - 1
+_UINT64: Final = (1 << 64) - 1
 
 
 class KeyValue(NamedTuple):
@@ -92,7 +92,7 @@ def next_version(old: bytes, revision: bytes, value: bytes, lease: int) -> bytes
 
 def tombstone(key: bytes, revision: bytes) -> Tombstone:
     """Encode the deletion of `key`. `revision` is the varint-encoded main revision."""
-    return Tombstone(b"".join((b"\n", varint(len(key)), key, b"\x18", revision)))
+    return Tombstone(b"\n%b%b\x18%b" % (varint(len(key)), key, revision))
 
 
 def _value_and_lease(value: bytes, lease: int) -> bytes:

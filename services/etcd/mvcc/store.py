@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager
+from typing import Final
 
 from services.etcd.mvcc import dump, hashing, restore
 from services.etcd.mvcc.compaction import Sweeper
@@ -16,8 +17,8 @@ from services.etcd.mvcc.ranges import read_range
 from services.etcd.mvcc.txn import WriteTxn
 from services.etcd.mvcc.version_log import BLOCK_VERSIONS
 
-_SWEPT_PER_CHANGE = 2
-_MIN_SWEEP_STEP = 128
+_SWEPT_PER_CHANGE: Final = 2
+_MIN_SWEEP_STEP: Final = 128
 
 CommitCallback = Callable[[int, Sequence[Change]], None]
 

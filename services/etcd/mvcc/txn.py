@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Final
 
 from services.etcd.mvcc.errors import LeaseNotFoundError
 from services.etcd.mvcc.keyspace import Change, Keyspace
@@ -10,7 +11,7 @@ from services.etcd.mvcc.lessor import Lessor
 from services.etcd.mvcc.query import RangeQuery, RangeResult
 from services.etcd.mvcc.ranges import read_range
 
-_PAUSE_INTERVAL = 1000
+_PAUSE_INTERVAL: Final = 1000
 """The number of deletions between calls to `Keyspace.pause`."""
 
 

@@ -188,7 +188,8 @@ class StorePair:
         def sink(watcher: Watcher, batch: Batch) -> bool:
             if batch.compacted:
                 ours.append(b"compacted %d" % batch.compacted)
-            ours.extend(event.encode(watcher.prev_kv) for event in batch.events)
+            response = pb.WatchResponse.FromString(batch.encode(watcher.prev_kv))
+            ours.extend(event.SerializeToString() for event in response.events)
             return True
 
         watcher = self.hub.watch(

@@ -11,14 +11,14 @@ from __future__ import annotations
 from array import array
 from bisect import bisect_left, bisect_right
 from itertools import accumulate, islice
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 BLOCK_VERSIONS = 1024
-_MAX_OFFSET = (1 << 32) - 1
-_MAX_SUB = 1 << 62
+_MAX_OFFSET: Final = (1 << 32) - 1
+_MAX_SUB: Final = 1 << 62
 _SEARCHED = 128
 """The most versions of one transaction that are searched one by one."""
-_DROPS_PER_SHRINK = 64
+_DROPS_PER_SHRINK: Final = 64
 
 Position = tuple[int, int]
 

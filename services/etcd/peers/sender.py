@@ -18,6 +18,7 @@ import struct
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import Final
 
 from services.etcd.daemon.errors import PeerError, RemovedError
 from services.etcd.peers.rpc_client import RpcClient
@@ -29,8 +30,8 @@ from services.lib.runtime.retry import Backoff
 
 log = logging.getLogger("strake.etcd.peers")
 
-_BACKOFF = Backoff(0.1, 1.0)
-_MAX_BUFFERED_BYTES = 64 << 20
+_BACKOFF: Final = Backoff(0.1, 1.0)
+_MAX_BUFFERED_BYTES: Final = 64 << 20
 """Messages to a slow peer are dropped while more than this many bytes are buffered."""
 
 _TCP_INFO_SIZE, _RTT_OFFSET = 104, 68

@@ -14,6 +14,7 @@ from collections.abc import Generator
 from dataclasses import dataclass
 from enum import IntEnum
 from struct import Struct, error
+from typing import Final
 
 from crc32c import crc32c
 
@@ -23,14 +24,14 @@ from services.etcd.storage.entries import decode_entries, encode_entries
 from services.etcd.storage.wal import SnapshotMark
 
 VERSION = 1
-MAX_FRAME = 1 << 30
-MAX_HANDSHAKE_FRAME = 1 << 16
-_MAGIC = b"STRKPEER"
-_HTTP = int.from_bytes(b"HTTP", "little")
-_FRAME = Struct("<IIB")
-_HELLO = Struct("<8sHBQQQ")
-_WELCOME = Struct("<H")
-_MESSAGE = Struct("<B?QQQQQQQQHI")
+MAX_FRAME: Final = 1 << 30
+MAX_HANDSHAKE_FRAME: Final = 1 << 16
+_MAGIC: Final = b"STRKPEER"
+_HTTP: Final = int.from_bytes(b"HTTP", "little")
+_FRAME: Final = Struct("<IIB")
+_HELLO: Final = Struct("<8sHBQQQ")
+_WELCOME: Final = Struct("<H")
+_MESSAGE: Final = Struct("<B?QQQQQQQQHI")
 
 
 class FrameKind(IntEnum):
@@ -49,8 +50,8 @@ class FrameKind(IntEnum):
 
 
 # A dict lookup is several times faster than calling the enum class.
-_KINDS = {int(kind): kind for kind in FrameKind}
-_TYPES = {int(kind): kind for kind in MessageType}
+_KINDS: Final = {int(kind): kind for kind in FrameKind}
+_TYPES: Final = {int(kind): kind for kind in MessageType}
 
 
 class ConnectionPurpose(IntEnum):

@@ -7,10 +7,11 @@ encoding (raft.proto), so limits have the same meaning as in other implementatio
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Final
 
 from services.etcd.raft.model import NO_LIMIT, Entry
 
-_FIRST_BATCH = 64
+_FIRST_BATCH: Final = 64
 """The number of entries in the first batch that is measured. Each later batch is twice as big."""
 
 

@@ -62,21 +62,27 @@ class RangeResponder:
             call.reply(range_body(result, self._base.machine.store.keyspace.pause, header))
 
     def _listing_steps(self, call: RangeCall, first: RangeResult) -> Iterator[bool]:
-        """Select and encode the rest of a list, page by page, at the revision of the first."""
+        """Select and encode the rest of a list, step by step, at the revision of the first.
+
+        A step ends at a key and has no limit. With a limit, it would count all that is left.
+        """
+        store, asked = self._base.machine.store, call.request.query
         parts = [self._base.header(first.revision), record_fields(b"\x12", first.records)]
-        page = first
-        asked = call.request.query
         revision = asked.revision if asked.revision > 0 else first.revision
-        while page.more:
+        start = key_of(first.records[-1]) + b"\0"
+        missing = first.count - len(first.records)
+        while missing:
             yield True
-            start = key_of(page.records[-1]) + b"\0"
-            query = asked._replace(key=start, limit=STEP_RECORDS, revision=revision)
+            keys = next(store.keyspace.index.scan(start, asked.end), None)
+            end = keys[-1] + b"\0" if keys else asked.end
             try:
-                page = self._base.machine.store.range(query)
+                records = store.range(asked._replace(key=start, end=end, revision=revision)).records
             except CompactedError:  # If the caller named no revision, a later one serves too.
                 guard(self._base, call, self._select_at_once)
                 return
-            parts.append(record_fields(b"\x12", page.records))
+            parts.append(record_fields(b"\x12", records))
+            missing -= len(records)
+            start = end
         parts.append(range_ending(RangeResult([], first.count, False, first.revision)))
         call.reply_in_parts(parts)
 

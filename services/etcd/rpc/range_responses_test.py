@@ -59,6 +59,33 @@ def test_writes_and_compactions_between_the_steps_do_not_show():
     check(rpc_pb2.RangeResponse.FromString(responses[0]))
 
 
+def test_a_list_at_an_old_revision_reads_each_block_a_few_times():
+    request = rpc_pb2.RangeRequest(key=b"k", range_end=b"l", revision=2, serializable=True)
+    responses, pauses = [], []
+    call = SimpleNamespace(
+        request=read_range(request.SerializeToString()),
+        metadata=(),
+        reply_in_parts=lambda parts: responses.append(b"".join(parts)),
+    )
+
+    async def read():
+        node = SingleNode()
+        store = node.machine.store
+        for prefix, count in ((b"k", 30_000), (b"later", 70_000)):
+            txn = store.begin()
+            for number in range(count):
+                txn.put(prefix + b"%05d" % number, b"")
+            txn.end()
+        store.set_pause_callback(lambda: pauses.append(None))
+        KvService(ServiceBase(node)).range([call])
+        for _ in range(100):
+            await asyncio.sleep(0)
+
+    asyncio.run(read())
+    assert len(rpc_pb2.RangeResponse.FromString(responses[0]).kvs) == 30_000
+    assert len(pauses) < 100
+
+
 @pytest.mark.parametrize("seed", range(20))
 def test_a_whole_list_shows_the_store_at_the_revision_in_its_header(seed):
     rng = random.Random(seed)

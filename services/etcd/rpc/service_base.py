@@ -28,7 +28,7 @@ MAX_LAG: Final = 5000
 KV_OVERHEAD: Final = 256
 LEASE_OVERHEAD: Final = 64
 """The estimated storage overhead of a key or a lease in bytes, for quota checks."""
-_SMALL_WRITE_BYTES = 64 << 10
+_SMALL_WRITE_BYTES: Final = 64 << 10
 _LARGE_WRITES_UNTIL, _USERS_UNTIL = 0.8, 0.95
 """Parts of the quota; see `ServiceBase.in_reserve`."""
 

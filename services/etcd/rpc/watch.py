@@ -11,12 +11,12 @@ import asyncio
 import random
 from collections.abc import Collection, Coroutine, Iterator
 from contextlib import suppress
+from typing import Final
 
 from services.etcd.api import rpc_pb2
 from services.etcd.api.errors import ErrorCode, EtcdError
 from services.etcd.mvcc.events import Batch
 from services.etcd.mvcc.index import TO_THE_END
-from services.etcd.mvcc.record import varint
 from services.etcd.mvcc.watcher import Watcher
 from services.etcd.rpc.calls import StreamCaller
 from services.etcd.rpc.require_leader import fail_on_leader_loss
@@ -24,17 +24,17 @@ from services.etcd.rpc.service_base import ServiceBase
 from services.etcd.state.wire import delimited, varint_field
 from services.lib.transport.errors import CallEnded
 
-HIGH_WATER = 1 << 20
+HIGH_WATER: Final = 1 << 20
 """The number of buffered response bytes per stream above which its watchers stall."""
 
-FRAGMENT_OVERHEAD = 512 * 1024
+FRAGMENT_OVERHEAD: Final = 512 * 1024
 """A response is fragmented once it exceeds the maximum request size by this many bytes."""
 
-_NO_ID = -1
-_CREATED = b"\x18\x01"
-_CANCELED = b"\x20\x01"
-_FRAGMENT = b"\x38\x01"
-_MIN_PROGRESS_INTERVAL = 0.1
+_NO_ID: Final = -1
+_CREATED: Final = b"\x18\x01"
+_CANCELED: Final = b"\x20\x01"
+_FRAGMENT: Final = b"\x38\x01"
+_MIN_PROGRESS_INTERVAL: Final = 0.1
 
 _WatchCall = StreamCaller[rpc_pb2.WatchRequest]
 
@@ -288,8 +288,7 @@ def fragments(prefix: bytes, batch: Batch, prev_kv: bool, max_size: int) -> Iter
     parts: list[bytes] = []
     size = 0
     for event in batch.events:
-        body = event.encode(prev_kv)
-        field = b"".join((b"\x5a", varint(len(body)), body))
+        field = event.encode(prev_kv)
         if parts and len(prefix) + len(_FRAGMENT) + size + len(field) >= max_size:
             yield b"".join((prefix, _FRAGMENT, *parts))
             parts, size = [], 0

@@ -14,6 +14,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import chain, islice
 from struct import Struct, pack, unpack_from
+from typing import Final
 
 from services.etcd.raft.model import ConfState, Entry, HardState
 from services.etcd.storage.entries import encode_entries
@@ -29,17 +30,17 @@ from services.etcd.storage.records import (
     scan,
 )
 
-SEGMENT_SIZE = 64 << 20
-_ZERO_FILL_BYTES = 512 << 10
+SEGMENT_SIZE: Final = 64 << 20
+_ZERO_FILL_BYTES: Final = 512 << 10
 """The WAL is zero-filled in steps of this size, ahead of the records.
 
 Writing to space that is only preallocated makes fdatasync update metadata too, which can double its
 latency.
 """
-_STATE = Struct("<QQQ")
-_MARK = Struct("<QQ??HHHH")
-_FIRST = Struct("<QQI")
-_SEAL_SIZE = record_size(0)
+_STATE: Final = Struct("<QQQ")
+_MARK: Final = Struct("<QQ??HHHH")
+_FIRST: Final = Struct("<QQI")
+_SEAL_SIZE: Final = record_size(0)
 
 
 @dataclass(frozen=True, slots=True)

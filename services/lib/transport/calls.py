@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Callable, Sequence
-from typing import Any
+from typing import Any, Final
 
 from services.lib.transport import grpc
 from services.lib.transport.call_stats import ClientStats, MethodStats
@@ -26,9 +26,9 @@ from services.lib.transport.streams import Stream
 
 log = logging.getLogger("strake.etcd.transport")
 
-DEADLINE_MESSAGE = "context deadline exceeded"
+DEADLINE_MESSAGE: Final = "context deadline exceeded"
 _ACCEPT: Field = (b"grpc-accept-encoding", b"gzip")
-_MIN_COMPRESS_SIZE = 256
+_MIN_COMPRESS_SIZE: Final = 256
 """Messages shorter than this are not worth compressing."""
 
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 import logging
 from asyncio import Task
 from collections.abc import Callable, Coroutine
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 from services.lib.transport.deadlines import RESOLUTION, Deadlines
 from services.lib.transport.errors import CallEnded, GrpcError, Status
@@ -21,7 +21,7 @@ from services.lib.transport.streams import Stream
 
 log = logging.getLogger("strake.etcd.transport")
 
-_SHORT_DELAY = 0.005
+_SHORT_DELAY: Final = 0.005
 
 
 class Loop(Protocol):

@@ -7,10 +7,12 @@ product while they receive data.
 
 from __future__ import annotations
 
+from typing import Final
+
 from services.lib.transport.errors import ErrorCode, Http2ConnectionError
 from services.lib.transport.limits import Limits
 
-_CREDIT_PER_USEFUL_FRAME = 4
+_CREDIT_PER_USEFUL_FRAME: Final = 4
 """Extra control frames allowed for each request received and each DATA frame sent."""
 
 

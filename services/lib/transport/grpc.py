@@ -12,23 +12,24 @@ import gzip
 import re
 import zlib
 from collections.abc import Iterable
+from typing import Final
 
 from services.lib.transport.errors import GrpcError, Status
 from services.lib.transport.hpack_table import Field
 
 Metadata = tuple[tuple[str, str | bytes], ...]
 
-PREFIX = 5
+PREFIX: Final = 5
 """The length of a message prefix: the compressed flag and the message length."""
 
-_TIMEOUT = re.compile(rb"([0-9]{1,8})([HMSmun])\Z")
-_UNITS = {b"H": 3600.0, b"M": 60.0, b"S": 1.0, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
-_UNPRINTABLE = re.compile(rb"[^ -$&-~]")
-_RESERVED = frozenset(
+_TIMEOUT: Final = re.compile(rb"([0-9]{1,8})([HMSmun])\Z")
+_UNITS: Final = {b"H": 3600.0, b"M": 60.0, b"S": 1.0, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
+_UNPRINTABLE: Final = re.compile(rb"[^ -$&-~]")
+_RESERVED: Final = frozenset(
     (b"content-type", b"te", b"user-agent", b"content-length", b"host", b"accept-encoding")
 )
-_GZIP_WINDOW = 16 + zlib.MAX_WBITS
-_GZIP_LEVEL = 1
+_GZIP_WINDOW: Final = 16 + zlib.MAX_WBITS
+_GZIP_LEVEL: Final = 1
 
 
 def frame_message(payload: bytes, compress: bool = False) -> bytes:

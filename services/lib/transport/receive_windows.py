@@ -12,6 +12,7 @@ per stream.
 from __future__ import annotations
 
 from collections import deque
+from typing import Final
 
 from services.lib.transport import frames
 from services.lib.transport.errors import ErrorCode, Http2ConnectionError, Http2StreamError
@@ -19,7 +20,7 @@ from services.lib.transport.limits import Limits
 from services.lib.transport.sender import Sender
 from services.lib.transport.streams import Stream
 
-_MAX_LOCALLY_CLOSED = 1000
+_MAX_LOCALLY_CLOSED: Final = 1000
 """The number of locally closed streams to remember, so that their late frames are ignored."""
 
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 import struct
 from collections import deque
 from collections.abc import Callable, Sequence
+from typing import Final
 
 from services.lib.transport import frames
 from services.lib.transport.errors import ErrorCode, Http2ConnectionError
@@ -20,8 +21,8 @@ from services.lib.transport.streams import Stream
 
 RESPONSE_HEADERS: tuple[Field, ...] = ((b":status", b"200"), (b"content-type", b"application/grpc"))
 OK_TRAILERS: tuple[Field, ...] = ((b"grpc-status", b"0"),)
-_INDEXED = frozenset((*RESPONSE_HEADERS, *OK_TRAILERS))
-_MAX_SEND_FRAME = 1 << 16
+_INDEXED: Final = frozenset((*RESPONSE_HEADERS, *OK_TRAILERS))
+_MAX_SEND_FRAME: Final = 1 << 16
 """The maximum frame size even if the peer allows more, so that streams interleave."""
 
 QueueItem = memoryview | tuple[Field, ...] | None

@@ -9,13 +9,13 @@ same member supersedes it. It is not held for a member whose own clients are wai
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Protocol
+from typing import Final, Protocol
 
 from services.etcd.member.replication.interfaces import Network
 from services.etcd.raft.model import Message, MessageType
 
-_DELAY_SECONDS = 0.001
-_CLIENT_REQUESTS = frozenset({MessageType.PROP, MessageType.READ_INDEX})
+_DELAY_SECONDS: Final = 0.001
+_CLIENT_REQUESTS: Final = frozenset({MessageType.PROP, MessageType.READ_INDEX})
 
 
 class Loop(Protocol):

@@ -15,6 +15,7 @@ import logging
 import time
 from collections.abc import Callable, Sequence
 from random import SystemRandom
+from typing import Final
 
 from services.etcd.api.errors import ErrorCode, StateMachineError
 from services.etcd.member.replication.batch_delay import BatchDelay
@@ -55,12 +56,12 @@ from services.etcd.storage.wal import Wal
 
 log = logging.getLogger("strake.etcd.raft")
 
-_APPLY_BYTES = 256 << 10
+_APPLY_BYTES: Final = 256 << 10
 """The bytes of committed entries to apply before returning to the event loop for I/O."""
-_UNCOMMITTED_BYTES = 1 << 30
-_RETRY_READ = 0.5
-_MAX_HELD = 1024
-_NO_CHANGE = ConfChange(ChangeType.ADD_NODE, NONE)
+_UNCOMMITTED_BYTES: Final = 1 << 30
+_RETRY_READ: Final = 0.5
+_MAX_HELD: Final = 1024
+_NO_CHANGE: Final = ConfChange(ChangeType.ADD_NODE, NONE)
 
 
 class Replica:

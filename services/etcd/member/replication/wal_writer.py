@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
+from typing import Final
 
 from services.etcd.raft.errors import SnapshotUnavailableError
 from services.etcd.raft.model import Entry, HardState, Message, Snapshot
@@ -17,12 +18,12 @@ from services.etcd.storage.errors import StorageFailed
 from services.etcd.storage.syncer import Loop, Syncer
 from services.etcd.storage.wal import SnapshotMark, Wal, Write
 
-IN_FLIGHT = 2
-_BATCH_BYTES = 8 << 20
-_INLINE_MAX_BYTES = 32 << 10
+IN_FLIGHT: Final = 2
+_BATCH_BYTES: Final = 8 << 20
+_INLINE_MAX_BYTES: Final = 32 << 10
 """The event loop may write batches of up to this size itself, which saves thread switches."""
-_INLINE_MAX_SECONDS = 0.001
-_LATENCY_DECAY = 1.05
+_INLINE_MAX_SECONDS: Final = 0.001
+_LATENCY_DECAY: Final = 1.05
 """The factor by which the best recent sync latency may grow with each sync."""
 
 

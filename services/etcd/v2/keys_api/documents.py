@@ -2,18 +2,23 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from typing import Final
+
 from services.etcd.v2.responses import format_time, json_bytes, json_text
 from services.etcd.v2.store.errors import V2Error
 from services.etcd.v2.store.model import Event, Node
 
+_PARTS_PER_PAUSE: Final = 2000
 
-def event_document(event: Event) -> bytes:
-    """Encode the result of a request, or a change that a watch reports."""
-    node = _tree(event.node)
+
+def event_document(event: Event, pause: Callable[[], None] | None = None) -> bytes:
+    """Encode the result of a request, or a change that a watch reports. See `Keyspace.pause`."""
+    node = _tree(event.node, pause)
     action, previous = event.action.encode(), event.previous
     if previous is None:
         return b'{"action":"%b","node":%b}\n' % (action, node)
-    return b'{"action":"%b","node":%b,"prevNode":%b}\n' % (action, node, _tree(previous))
+    return b'{"action":"%b","node":%b,"prevNode":%b}\n' % (action, node, _leaf(previous))
 
 
 def action_document(event: Event) -> bytes:
@@ -31,13 +36,15 @@ def error_document(error: V2Error) -> bytes:
     return text.encode()
 
 
-def _tree(top: Node) -> bytes:
+def _tree(top: Node, pause: Callable[[], None] | None) -> bytes:
     """Encode a node and its descendants. A tree can be too deep for recursion."""
     if not top.nodes:
         return _leaf(top)
     out: list[bytes] = []
     todo: list[Node | bytes] = [top]
     while todo:
+        if pause is not None and not len(out) % _PARTS_PER_PAUSE:
+            pause()
         item = todo.pop()
         if isinstance(item, bytes):
             out.append(item)

@@ -233,7 +233,7 @@ class _Call:
         if self._parameters.no_value_on_success and self._method in ("PUT", "POST"):
             body = action_document(event)
         else:
-            body = event_document(visible)
+            body = event_document(visible, api.machine.store.keyspace.pause)
         api.metrics.succeeded(self._method, monotonic() - self._began)
         return HttpResponse(201 if event.is_created else 200, api.headers(event.index), body)
 
