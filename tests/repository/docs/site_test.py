@@ -15,7 +15,7 @@ from tests.plugins.machines import built
 from tests.repository.docs.manual import PAGES
 
 QUESTIONS = {
-    "how do I stop automatic reboots": "operate/stop-updates",
+    "how do I stop automatic reboots": "operate/update-settings",
     "set a static IP address": "configure/network",
     "trust a private CA": "configure/certificates",
     "update offline": "operate/offline",
@@ -23,7 +23,7 @@ QUESTIONS = {
     "use a proxy for the whole machine": "configure/proxy",
     "set the time zone and NTP": "configure/time",
     "install by PXE": "install/pxe",
-    "I lost my SSH key": "operate/lost-key",
+    "I lost my SSH key": "operate/troubleshooting",
     "monitor a machine and ship its logs": "operate/monitoring",
     "pull containers from a private registry": "containers/registries",
     "enrol the Secure Boot key": "install/secure-boot",
