@@ -33,7 +33,7 @@ def candidates() -> list[str]:
 
 
 def describe(name: str) -> str:
-    """Return what identifies a disk for whoever has to pull it."""
+    """Return the device of a disk, with its model and serial number."""
     listed = proc.run(["lsblk", "-dno", "MODEL,SERIAL", f"/dev/{name}"], check=False).text
     details = " ".join(listed.split())
     return f"/dev/{name} ({details})" if details else f"/dev/{name}"

@@ -100,7 +100,8 @@ def survivor_after(
     """Return what the firmware should keep, once the array runs with the `current` members."""
     newest = current[0]
     if is_degraded:
-        return Survivor(newest.array, newest.uuid, newest.events + 1)
+        # After a power cut between two superblocks, the absent member is one event ahead.
+        return Survivor(newest.array, newest.uuid, newest.events + 2)
     # If nothing was written in the absence of a member, that member has not fallen behind.
     is_void = known is not None and known.events >= min(member.events for member in current)
     return None if is_void else known

@@ -89,13 +89,13 @@ def next_step(wanted: Contents, copy: Contents, running: UUID | None) -> Step | 
     for entry in entries:
         if (twin := copy.twin(entry)) and twin.file != entry.file:
             return Rename(twin.file, entry.file)
+    for entry in entries:  # This comes first, because filling a slot removes a UKI.
+        if copy.slot(entry.partition) and copy.twin(entry) is None:
+            return CopyUki(entry)
     kept = {running, *(entry.partition for entry in entries)}
     for entry in entries:
-        if copy.slot(entry.partition) is None:
-            if step := _fill_slot(entry, copy, kept):
-                return step
-        elif copy.twin(entry) is None:
-            return CopyUki(entry)
+        if copy.slot(entry.partition) is None and (step := _fill_slot(entry, copy, kept)):
+            return step
     obsolete = [entry for entry in copy.entries if wanted.twin(entry) is None]
     if obsolete and len(obsolete) < len(copy.entries):
         return Remove(obsolete[0].file)
@@ -112,14 +112,14 @@ def with_tries_counted(source: Contents, disks: Iterable[Contents]) -> Contents:
 
     A boot loader counts only on its own disk. In a tie, the name on the earliest disk is taken.
     """
-    everywhere = (*disks, source)
+    everywhere = tuple(disks)
 
     def counted(entry: Entry) -> Entry:
-        if not entry.boot_unconfirmed:
+        if entry.tries_left is None:
             return entry
         twins = (twin for disk in everywhere if (twin := disk.twin(entry)))
         on_trial = (twin for twin in twins if twin.boot_unconfirmed)
-        return min(on_trial, key=lambda twin: twin.tries_left or 0)
+        return min((*on_trial, entry), key=lambda twin: twin.tries_left or 0)
 
     return replace(source, entries=tuple(map(counted, source.entries)))
 
