@@ -50,7 +50,12 @@ machine_tests(
 machine_tests(
     name="metal",
     sources=["metal_test.py"],
-    builds=["os/image:strake", "os/image:kubernetes-sysext", "os/image:metal"],
+    builds=[
+        "os/image:strake",
+        "os/image:kubernetes-sysext",
+        "os/image:metal",
+        "os/image:metal-iso",
+    ],
 )
 
 machine_tests(

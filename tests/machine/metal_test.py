@@ -1,10 +1,11 @@
-"""One boot of the metal flavor, by a BIOS and with a server's devices. See `./strake try metal`."""
+"""The metal flavor on a used server, and with a BIOS. See also `./strake try metal`."""
 
 from __future__ import annotations
 
 import json
 import re
 from collections.abc import Iterator
+from dataclasses import replace
 
 import pytest
 
@@ -13,6 +14,7 @@ from tests.plugins.machines import Boot, log_in, root, wait_for_boot
 from tests.plugins.outputs import built
 from tests.storage import metal_server as server
 from tools.vm import Image, VirtualMachine
+from tools.vm.spec import Bus
 
 MODULE_FILES = """\
     - {path: /etc/modules-load.d/ipvs.conf, contents: {inline: ip_vs}}
@@ -63,17 +65,31 @@ def problems(machine: VirtualMachine, kind: str) -> list[str]:
 
 
 @pytest.fixture(scope="module")
-def machine(boot: Boot, tmp_path_factory: pytest.TempPathFactory) -> Iterator[VirtualMachine]:
+def metal() -> Image:
+    return Image.load(built("os/image:metal", "image.json", "STRAKE_METAL_DIR"))
+
+
+@pytest.fixture(scope="module")
+def machine(boot: Boot, metal: Image, tmp_path_factory) -> Iterator[VirtualMachine]:
     directory = tmp_path_factory.mktemp("server")
-    config = directory / "config.bu"
+    disk, config = directory / "system.raw", directory / "config.bu"
+    devices = (*server.devices(directory), *server.LARGE_SECTORS)
+    iso = built("os/image:metal-iso", "system.iso", "STRAKE_METAL_ISO_DIR") / "system.iso"
+    live = Image(iso, None, None, None, "")
+    with boot("live", other=live, extra=(*devices, *server.system_disk(disk))) as installer:
+        log_in(installer)
+        wait_for_boot(installer)
+        output(installer, server.EARLIER_USE)
+        output(installer, "coreos-install -d /dev/nvme0n1")
+
     config.write_text(server.CONFIG + MODULE_FILES + NETWORK_FILES)
-    extra = (*server.devices(directory), "-fw_cfg", f"name=opt/org.strake/config,file={config}")
+    extra = (*devices, "-fw_cfg", f"name=opt/org.strake/config,file={config}")
     extra += tuple(argument for name in INTERFACES for argument in interface(name))
-    metal = Image.load(built("os/image:metal", "image.json", "STRAKE_METAL_DIR"))
-    with boot("metal", other=metal, bios=True, nic=server.NIC, disk_size=4096, extra=extra) as it:
-        log_in(it)
-        wait_for_boot(it)
-        yield it
+    installed = replace(metal, disk=disk)
+    with boot("metal", other=installed, bus=Bus.NVME, nic=server.NIC, extra=extra) as booted:
+        log_in(booted)
+        wait_for_boot(booted)
+        yield booted
 
 
 def test_no_unit_has_failed(machine: VirtualMachine) -> None:
@@ -83,6 +99,7 @@ def test_no_unit_has_failed(machine: VirtualMachine) -> None:
 
 def test_the_kernel_is_locked_down_and_has_the_drivers(machine: VirtualMachine) -> None:
     server.check_kernel(machine)
+    expect_output(machine, "blockdev --getss /dev/disk/by-id/coreos-boot-disk", "4096")
 
 
 def test_raid_xfs_and_btrfs_are_provisioned(machine: VirtualMachine) -> None:
@@ -139,17 +156,19 @@ def test_a_container_runs_with_a_network(machine: VirtualMachine) -> None:
     assert denials(machine) == []
 
 
-def test_the_bios_boot_is_counted_and_marked_good(machine: VirtualMachine) -> None:
-    assert root(machine, "cat /run/strake/boot-count").endswith("+2-1.efi")
-    assert "+" not in root(machine, "ls /boot/EFI/Linux")
-
-
-def test_growing_state_keeps_the_bios_loader(machine: VirtualMachine) -> None:
-    loader = "/dev/disk/by-id/virtio-strake-disk0 /boot/loader/bios.img"
-    size = int(root(machine, "stat -c %s /boot/loader/bios.img"))
-    assert int(root(machine, "lsblk -bno SIZE /dev/disk/system/STATE")) > 1 << 30
-    root(machine, f"cmp -n 440 {loader}")
-    root(machine, f"cmp -i 32768 -n {size - 32768} {loader}")
+def test_a_bios_boot_is_marked_good_and_growing_state_keeps_its_loader(
+    boot: Boot, metal: Image
+) -> None:
+    with boot("bios", other=metal, bios=True, disk_size=4096) as machine:
+        log_in(machine)
+        wait_for_boot(machine)
+        assert root(machine, "cat /run/strake/boot-count").endswith("+2-1.efi")
+        assert "+" not in root(machine, "ls /boot/EFI/Linux")
+        loader = "/dev/disk/by-id/virtio-strake-disk0 /boot/loader/bios.img"
+        size = int(root(machine, "stat -c %s /boot/loader/bios.img"))
+        assert int(root(machine, "lsblk -bno SIZE /dev/disk/system/STATE")) > 1 << 30
+        root(machine, f"cmp -n 440 {loader}")
+        root(machine, f"cmp -i 32768 -n {size - 32768} {loader}")
 
 
 def test_the_kubernetes_extension_runs_containerd(machine: VirtualMachine) -> None:

@@ -23,14 +23,9 @@ from tests.storage import metal_volumes
 from tools.vm import Image, VirtualMachine
 from tools.vm.spec import Bus
 
-_SYSTEM_DISK_BYTES = 5 << 30
 _KEYS = {" ": "spc", "\n": "ret"}
 _KEY_S = 0.2
 _SCREEN: tuple[str, ...] = ("-device", "VGA,romfile=")
-_LARGE_SECTORS = (
-    *("-global", "nvme.logical_block_size=4096"),
-    *("-global", "nvme.physical_block_size=4096"),
-)
 _ARGUMENT = "mitigations=auto"
 _SEPARATE_VAR = """
 disks:
@@ -75,8 +70,7 @@ def install(setup: UpdateSetup, medium: Medium, files: Path, log: Log) -> Update
     disk = setup.directory / "system.raw"
     setup = replace(setup, nic=server.NIC, qemu_args=tuple(server.devices(setup.directory)))
     if not setup.bios:  # A BIOS cannot boot from such a disk.
-        setup = replace(setup, qemu_args=(*setup.qemu_args, *_LARGE_SECTORS))
-    target = (*server.drive(disk, _SYSTEM_DISK_BYTES), "-device", "nvme,drive=system,serial=system")
+        setup = replace(setup, qemu_args=(*setup.qemu_args, *server.LARGE_SECTORS))
     if medium is Medium.USB:
         stick, devices = files / "system.iso", _SCREEN
     else:
@@ -88,7 +82,7 @@ def install(setup: UpdateSetup, medium: Medium, files: Path, log: Log) -> Update
         bus=Bus.USB,
         memory=2048,
         secure_boot=None,
-        qemu_args=(*setup.qemu_args, *target, *devices),
+        qemu_args=(*setup.qemu_args, *server.system_disk(disk), *devices),
     )
     with live.machine("live", fresh=True) as machine:
         log(f"{machines.wait_booted(machine)} has booted from the medium {medium}")
@@ -172,7 +166,7 @@ def _use_server(setup: UpdateSetup, target: Version, log: Log) -> None:
         output(machine, "echo kept >/var/data/later")
         machine.shutdown()
     remaining = server.MIRRORS[1:]
-    sectors = () if setup.bios else _LARGE_SECTORS
+    sectors = () if setup.bios else server.LARGE_SECTORS
     degraded = replace(setup, qemu_args=(*server.devices(setup.directory, remaining), *sectors))
     with degraded.machine("server") as machine:
         machines.expect_version(machines.wait_booted(machine), first)

@@ -15,7 +15,12 @@ from tools.vm import VirtualMachine
 
 NIC = "igb"
 MIRRORS = ("mirror-a", "mirror-b")
+LARGE_SECTORS = (
+    *("-global", "nvme.logical_block_size=4096"),
+    *("-global", "nvme.physical_block_size=4096"),
+)
 _DISK_BYTES = 512 << 20
+_SYSTEM_DISK_BYTES = 5 << 30
 
 CONFIG = """\
 variant: fcos
@@ -71,6 +76,11 @@ def drive(path: Path, size: int = _DISK_BYTES) -> tuple[str, str]:
         os.truncate(path, size)
     file = str(path).replace(",", ",,")
     return "-drive", f"if=none,id={path.stem},format=raw,cache=unsafe,file={file}"
+
+
+def system_disk(path: Path) -> tuple[str, ...]:
+    """Return the QEMU arguments for the NVMe disk that a live system installs on."""
+    return *drive(path, _SYSTEM_DISK_BYTES), "-device", f"nvme,drive={path.stem},serial=system"
 
 
 def devices(directory: Path, mirrors: tuple[str, ...] = MIRRORS) -> Iterator[str]:
