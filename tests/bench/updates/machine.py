@@ -28,7 +28,7 @@ P99_LIMIT = 1.5
 _REAL_SYNCS = ("-set", "drive.disk0.cache.no-flush=off")
 """Test VMs ignore disk flushes by default, but etcd's write latency depends on them."""
 _AS_AGENT = (
-    "sudo systemd-run --quiet --pipe -p MemoryHigh=64M"
+    "sudo systemd-run --quiet --pipe -p MemoryHigh=96M"
     " -p BindReadOnlyPaths=/:/run/strake/root:norbind"
     " -E PYTHONPATH=/usr/lib/strake/python"
 )
