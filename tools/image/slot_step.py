@@ -24,6 +24,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 
+from services.lib import files
 from services.lib.disk import verity
 from services.lib.proc import run
 from services.lib.release import flavors
@@ -66,7 +67,9 @@ def build(step: guest.Step, *, salt: bytes = b"") -> None:
         sizes = {"slot_mib": new, "oldest_slot_mib": oldest}
         disk_layout = disk_layout.with_slot_size(oldest)
     tarball.write(with_labels(tree), labelled, step.epoch)
-    make_erofs(labelled, slot, disk_layout.seed, step.epoch, step.jobs)
+    # Files in an overlay's upper layer refer to their originals by UUID and inode number. So each
+    # tree has a UUID of its own, or the next release would follow those to other files.
+    make_erofs(labelled, slot, files.sha256(labelled), step.epoch, step.jobs)
     erofs_bytes = slot.stat().st_size
     salt = salt or derive.digest(disk_layout.seed, "verity salt")
     hash_info = verity.append(slot, salt, derive.uuid(disk_layout.seed, "verity"))
