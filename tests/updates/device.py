@@ -106,6 +106,7 @@ class Vendor:
         setup = self.context.update_setup(
             Image(disk, None, None, None, ""),
             server=self.context.serve(repository, load_brand(self.product).root.read_bytes()),
+            cpus=1,
             disk_size=6144,
             qemu_args=("-smbios", f"type=1,serial={_SERIAL}", "-device", "qemu-xhci,id=ports"),
         )
