@@ -12,12 +12,10 @@ from __future__ import annotations
 import gzip
 import re
 import string
-import tomllib
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from services.lib.errors import StrakeError
 from services.lib.text import textfile
 from services.lib.web import colours, style_sheet
 from tools.brand import Brand, load_brand
@@ -58,21 +56,6 @@ def _add_console(tree: dict[str, Node], step: guest.Step) -> None:
     apply.overlay(tree, list(bytecode.nodes(tree, (_BRIDGE, PAYLOAD), strict_below=PAYLOAD)))
     apply.overlay(tree, list(branded(tree, brand, template)))
     apply.overlay(tree, list(with_served_fonts(tree)))
-    changes = tomllib.loads(textfile.read(step.inputs["cockpit"] / "scripts.toml"))["change"]
-    for change in changes:
-        path = f"{PACKAGES}/{change['path']}"
-        tree[path] = replace(tree[path], blob=Blob.of(patched(content(tree, path), change)))
-
-
-def patched(script: bytes, change: Mapping[str, str]) -> bytes:
-    """Apply an entry of scripts.toml to a compressed script. Raises StrakeError."""
-    text, old = gzip.decompress(script), change["from"].encode()
-    if text.count(old) != 1:
-        raise StrakeError(
-            f"{change['path']} has {change['from']!r} {text.count(old)} times, not once",
-            "adapt os/image/cockpit/scripts.toml to this version of Cockpit",
-        )
-    return gzip.compress(text.replace(old, change["to"].encode()), mtime=0)
 
 
 def with_served_fonts(tree: Mapping[str, Node]) -> Iterator[Node]:

@@ -1,6 +1,5 @@
 """The brand's name, logo and colours in the web console."""
 
-import gzip
 import html
 import re
 from dataclasses import replace
@@ -8,10 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from services.lib.errors import StrakeError
 from services.lib.web import colours
 from tools.brand import load_brand
-from tools.image.console_step import branded, patched, stylesheet
+from tools.image.console_step import branded, stylesheet
 from tools.image.tree.nodes import content, file
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -48,11 +46,3 @@ def test_every_colour_is_readable_in_both_themes(ansi: str) -> None:
     light, dark = map(colours.parse, re.findall(r"--brand-accent: (#\w+)", text))
     assert colours.contrast(light, colours.parse("#f2f2f2")) >= colours.MIN_CONTRAST
     assert colours.contrast(dark, colours.parse("#292929")) >= colours.MIN_CONTRAST
-
-
-def test_a_change_to_a_script_must_match_exactly_once():
-    change = {"path": "a.js.gz", "from": "old", "to": "new"}
-    assert gzip.decompress(patched(gzip.compress(b"an old one"), change)) == b"an new one"
-    for text in (b"none", b"old old"):
-        with pytest.raises(StrakeError, match="not once"):
-            patched(gzip.compress(text), change)

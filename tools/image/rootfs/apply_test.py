@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import gzip
 from dataclasses import replace
 
 import pytest
@@ -57,6 +58,12 @@ def test_change_replaces_text() -> None:
     tree = tree_of(file("usr/lib/x.service", b"[Unit]\nBefore=a b\n", "p"))
     apply.apply_tree_config(tree, parse(CHANGE, "t"))
     assert content(tree, "usr/lib/x.service") == b"[Unit]\nBefore=b\n"
+
+
+def test_change_reaches_into_a_compressed_file() -> None:
+    tree = tree_of(file("usr/lib/x.gz", gzip.compress(b"Before=a b"), "p"))
+    apply.apply_tree_config(tree, parse(CHANGE.replace("x.service", "x.gz"), "t"))
+    assert gzip.decompress(content(tree, "usr/lib/x.gz")) == b"Before=b"
 
 
 def test_every_rule_that_matches_nothing_is_named() -> None:

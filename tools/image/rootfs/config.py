@@ -6,7 +6,8 @@ express. Every entry needs a reason, and all paths are absolute. The tables are:
     [[alternative]]   create `path` as a symlink to `target`, as update-alternatives would
     [[directory]]     create the empty directory `path`, which Git cannot track
     [[copy]]          copy the file `from` to `path`, as a postinst script would
-    [[change]]        replace `from` with `to` in the file `path`; it must occur exactly once
+    [[change]]        replace `from` with `to` in the file `path`, also inside a .gz file; it must
+                      occur exactly once
     [[mode]]          override the `mode` and `owner` ("user:group") of `path`
     [[dangling]]      allow symlinks that match `pattern` to have no target at build time
     [[remove]]        remove unused files and directories that match `pattern`, on all
