@@ -20,6 +20,7 @@ from tools.image.tree.nodes import Kind, Node, content
 
 _EXCLUDED_UNITS = (
     "*emergency*",
+    "breakpoint-*",
     "exit.target",
     "factory-reset*",
     "final.target",
