@@ -7,10 +7,13 @@ import sys
 import tarfile
 from collections.abc import Iterator
 from contextlib import contextmanager
+from itertools import islice
 from pathlib import Path
 
-from services.package_files.leftovers import Cleanup, Shipped
+from services.package_files import access
+from services.package_files.leftovers import Cleanup
 from services.package_files.mounts import Mounts
+from services.package_files.record import Shipped, entries_from
 
 _IMAGE = Path("/usr/share/factory")
 _LIST = Path("/usr/lib/strake/package-files.json")
@@ -31,29 +34,30 @@ def main() -> int:
             failures.append(error)
             print(f"cannot provide all files of packages: {error}", file=sys.stderr)
 
-    wanted = [Path(path) for path in json.loads(_LIST.read_bytes())] if _LIST.exists() else []
+    listed = json.loads(_LIST.read_bytes()) if _LIST.exists() else {}
+    entries = entries_from(listed.get("entries", {}))
     shipped, mounts = Shipped.load(_STATE / "shipped.json"), Mounts()
-    if not shipped.times and _LAST_ETC.exists():
+    shipped.paths.update(entries)
+    if _LAST_ETC.exists():
         with tarfile.open(_LAST_ETC) as archive:
-            shipped.times.update(int(member.mtime) * 10**9 for member in archive)
-    for path in wanted:
-        shipped.add(_IMAGE, path)
+            shipped.times.update(int(member.mtime) * 10**9 for member in islice(archive, 1))
     with going_on():
         _STATE.mkdir(mode=0o700, parents=True, exist_ok=True)
     disks = [path for path in mounts.others if str(path) in shipped.paths]
     for top in (path for path in (*_PLACES, *disks) if _is_stored(path, mounts)):
         key = f"disk on {top}" if top.is_mount() else str(top)
-        cleanup = Cleanup(
-            _IMAGE, shipped, _STATE / "removed", mounts.is_overlay, key not in shipped.searched
-        )
+        below = {path: entry for path, entry in entries.items() if path.startswith(f"{top}/")}
+        before = shipped.cleaned.get(key)
         with going_on():
-            cleanup.run(top)
-            shipped.searched.add(key)
+            Cleanup(_IMAGE, below, before, shipped, _STATE / "removed", mounts.is_overlay).run(top)
+            shipped.cleaned[key] = below
+    for path in listed.get("following", ()):
+        with going_on():
+            mounts.provide(_IMAGE, Path(path))
+    with going_on():
+        access.follow(entries, shipped.directories)
     with going_on():
         shipped.save(_STATE / "shipped.json")
-    for path in wanted:
-        with going_on():
-            mounts.provide(_IMAGE, path)
     return bool(failures)
 
 

@@ -1,16 +1,19 @@
 """Remove what an earlier release has left in the packages' directories on STATE.
 
-Releases without overlays have made links and copies there, and an overlay copies a file even if
-only its owner changes. Such a copy keeps the timestamp that all files of its image have.
+An overlay copies a file even if only its owner or its time changes. Such a copy goes when a release
+changes the file, provided that it has the content that the release before had shipped.
+
+Releases without overlays have made links and copies there, and have left no record. Their copies
+are recognised by the image's timestamp. That is no proof, so they are kept elsewhere.
 """
 
 from __future__ import annotations
 
 import filecmp
-import json
 import os
 import shutil
 import stat
+import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -18,6 +21,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from services.lib import files
+from services.package_files import clashes
+from services.package_files.record import DIRECTORY, FILE, LINK, Entries, Shipped
 
 _SECOND_NS = 10**9
 _FIRST_SEARCH_S = 30
@@ -27,50 +32,6 @@ _OPAQUE = ("trusted.overlay.opaque", "user.overlay.opaque")
 
 _Found = tuple[Path, os.stat_result, os.stat_result]
 """A path, its status, and that of its directory."""
-
-
-@dataclass(slots=True)
-class Shipped:
-    """What any release on this machine has had.
-
-    Attributes:
-        paths: files and directories, and each link as `PATH -> TARGET`.
-        times: the timestamps of the images' files, in nanoseconds.
-        searched: the directories that were searched for unknown leftovers. A directory with a disk
-            on it counts apart from the one that the disk covers.
-    """
-
-    paths: set[str] = field(default_factory=set)
-    times: set[int] = field(default_factory=set)
-    searched: set[str] = field(default_factory=set)
-
-    @classmethod
-    def load(cls, path: Path) -> Shipped:
-        """Read the record. Without one, the machine has had only releases without overlays."""
-        if not path.exists():
-            return cls()
-        fields = json.loads(path.read_bytes())
-        return cls(*(set(fields[name]) for name in cls.__slots__))
-
-    def save(self, path: Path) -> None:
-        """Write the record, if it has changed. Raises OSError."""
-        fields = {name: sorted(getattr(self, name)) for name in self.__slots__}
-        data = json.dumps({"format": 1, **fields}).encode()
-        if not path.exists() or path.read_bytes() != data:
-            files.write(path, data)
-
-    def add(self, image: Path, directory: Path) -> None:
-        """Add a directory or file of the image, given by its path on the machine."""
-        source = in_image(image, directory)
-        if source.is_symlink():
-            self.paths.add(_link_key(directory, source))
-            return
-        self.paths.add(str(directory))
-        if source.is_dir():
-            for name in os.listdir(source):
-                self.add(image, directory / name)
-        else:
-            self.times.add(source.stat().st_mtime_ns)
 
 
 def in_image(image: Path, path: Path) -> Path:
@@ -88,33 +49,37 @@ class Cleanup:
     """One pass over a directory.
 
     Attributes:
+        entries: what this release has in it.
+        before: the same for the release of the last pass, or None if there was none.
         aside: takes the files that are only presumed to be a package's.
         is_mounted: says whether a directory is in one of the overlays already.
-        is_first: whether `shipped` may lack what the earlier releases had here.
     """
 
     image: Path
+    entries: Entries
+    before: Entries | None
     shipped: Shipped
     aside: Path
     is_mounted: Callable[[Path], bool]
-    is_first: bool
     _removed: set[str] = field(default_factory=set)
+
+    @property
+    def is_first(self) -> bool:
+        """Whether `shipped` may lack what the earlier releases had here."""
+        return self.before is None
 
     def run(self, top: Path) -> None:
         """Remove the leftovers below `top`. Raises OSError."""
         found = list(self._walk(top, time.monotonic() + _FIRST_SEARCH_S if self.is_first else 0))
-        presumed = self._presumed_times(found) - self.shipped.times if self.is_first else set()
-        self.shipped.times |= presumed
+        if self.is_first:
+            self.shipped.times |= self._presumed_times(found)
         for path, info, parent in found:
-            is_known = str(path) in self.shipped.paths
-            if is_known and stat.S_ISCHR(info.st_mode) and info.st_rdev == 0:
+            if stat.S_ISREG(info.st_mode):
+                self._clean_file(top, path, info, parent)
+            elif (
+                str(path) in self.shipped.paths and stat.S_ISCHR(info.st_mode) and not info.st_rdev
+            ):
                 path.unlink()  # This is how an overlay hides a file that was deleted.
-            elif not stat.S_ISREG(info.st_mode):
-                continue
-            elif is_known and self._is_outdated(path, info):
-                self._remove(path, keep=info.st_mtime_ns in presumed)
-            elif not is_known and self.is_first and self._was_copied(top, path, info, parent):
-                self._remove(path, keep=True)
         links = [path for path, info, _ in found if stat.S_ISLNK(info.st_mode)]
         while stale := {path for path in links if self._is_stale_link(path)}:
             for path in stale:
@@ -123,6 +88,44 @@ class Cleanup:
             links = [path for path in links if path not in stale]
             self._remove_emptied(found)
         self._remove_emptied(found)
+        self._resolve_clashes({top, *(path for path, _, _ in found if is_directory(path))})
+
+    def _clean_file(
+        self, top: Path, path: Path, info: os.stat_result, parent: os.stat_result
+    ) -> None:
+        source = in_image(self.image, path)
+        if str(path) not in self.shipped.paths:
+            if self.is_first and self._was_copied(top, path, info, parent):
+                self._remove(path, keep=True)
+        elif (digest := self._replaced(path, FILE)) and digest == files.sha256(path):
+            self._remove(path, keep=False)
+        elif info.st_mtime_ns in self.shipped.times or (self.is_first and not info.st_size):
+            is_same = self._kind(path) == FILE and filecmp.cmp(path, source, shallow=False)
+            if not is_same or _access(info) == _access(source.stat()):
+                self._remove(path, keep=not is_same)
+        elif digest and self._kind(path) == FILE:
+            print(f"the release's {path} is not used: this machine has its own", file=sys.stderr)
+
+    def _kind(self, path: Path) -> str:
+        entry = self.entries.get(str(path))
+        return entry.kind if entry else ""
+
+    def _replaced(self, path: Path, kind: str) -> str:
+        """Return the content that the release before had, if this one has changed the entry."""
+        old = (self.before or {}).get(str(path))
+        return (
+            old.content if old and old.kind == kind and old != self.entries.get(str(path)) else ""
+        )
+
+    def _resolve_clashes(self, directories: set[Path]) -> None:
+        for name, entry in self.entries.items():
+            old = (self.before or {}).get(name)
+            if entry.kind == LINK:
+                if Path(name) in directories and not os.path.islink(name):
+                    links = clashes.bridge(Path(name), self.entries)
+                    self.shipped.paths.update(_link_key(link, link) for link in links)
+            elif (old is None or old.kind != entry.kind) and Path(name).parent in directories:
+                clashes.make_way(Path(name), entry.kind)
 
     def _walk(self, directory: Path, deadline: float) -> Iterator[_Found]:
         """Yield the contents of each directory before the directory."""
@@ -152,12 +155,6 @@ class Cleanup:
             and in_image(self.image, path).is_file()
         }
 
-    def _is_outdated(self, path: Path, info: os.stat_result) -> bool:
-        is_unwritten = info.st_mtime_ns in self.shipped.times or (
-            self.is_first and not info.st_size
-        )
-        return is_unwritten and not _differs_only_in_access(path, info, in_image(self.image, path))
-
     def _was_copied(
         self, top: Path, path: Path, info: os.stat_result, parent: os.stat_result
     ) -> bool:
@@ -173,7 +170,9 @@ class Cleanup:
 
     def _is_stale_link(self, path: Path) -> bool:
         source = in_image(self.image, path)
-        if path.readlink() == source or _link_key(path, path) in self.shipped.paths:
+        if os.readlink(path) in (str(source), self._replaced(path, LINK)):
+            return True
+        if _link_key(path, path) in self.shipped.paths:
             return True
         if not self.is_first:
             return False
@@ -188,11 +187,7 @@ class Cleanup:
         emptied = {os.path.dirname(path) for path in self._removed}
         for path, info, _ in found:
             is_shipped = str(path) in self.shipped.paths or str(path) in emptied
-            if (
-                stat.S_ISDIR(info.st_mode)
-                and is_shipped
-                and not in_image(self.image, path).is_dir()
-            ):
+            if stat.S_ISDIR(info.st_mode) and is_shipped and self._kind(path) != DIRECTORY:
                 with suppress(OSError):
                     path.rmdir()
                     self._remember(path, str(path))
@@ -216,10 +211,5 @@ def _link_key(path: Path, link: Path) -> str:
     return f"{path} -> {link.readlink()}"
 
 
-def _differs_only_in_access(path: Path, info: os.stat_result, source: Path) -> bool:
-    """Return whether a copy has the image's content, with an owner or mode of the machine's."""
-    if source.is_symlink() or not source.is_file():
-        return False
-    wanted = source.stat()
-    access = [(status.st_uid, status.st_gid, status.st_mode) for status in (info, wanted)]
-    return access[0] != access[1] and filecmp.cmp(path, source, shallow=False)
+def _access(info: os.stat_result) -> tuple[int, int, int]:
+    return info.st_uid, info.st_gid, info.st_mode

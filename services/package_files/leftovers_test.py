@@ -5,9 +5,17 @@ import shutil
 
 import pytest
 
-from services.package_files.leftovers import Cleanup, Shipped, in_image
+from services.lib.files import sha256
+from services.package_files.leftovers import Cleanup, in_image
+from services.package_files.record import Entry, Shipped
 
 LINK = "-> "
+
+
+def entry(path):
+    if path.is_symlink():
+        return Entry("link", os.readlink(path), 0, 0, 0o777)
+    return Entry("dir", "", 0, 0, 0o755) if path.is_dir() else Entry("file", sha256(path), 0, 0, 0)
 
 
 class Machine:
@@ -39,9 +47,15 @@ class Machine:
         self.put(in_image(self.image, self.top), release, time)
         record = self.work / "shipped.json"
         shipped = Shipped.load(record)
-        shipped.add(self.image, self.top)
-        aside = self.work / "aside"
-        Cleanup(self.image, shipped, aside, lambda _: False, not record.exists()).run(self.top)
+        source = in_image(self.image, self.top)
+        entries = {
+            str(self.top / path.relative_to(source)): entry(path)
+            for path in sorted(source.rglob("*"))
+        }
+        shipped.paths.update(entries)
+        before, aside = shipped.cleaned.get("opt"), self.work / "aside"
+        Cleanup(self.image, entries, before, shipped, aside, lambda _: False).run(self.top)
+        shipped.cleaned["opt"] = entries
         shipped.save(record)
 
     def stored(self):
@@ -95,6 +109,42 @@ def test_a_copy_with_another_mode_stays_until_the_release_changes_the_file(tmp_p
     assert machine.stored() == set()
 
 
+def test_the_machines_choice_among_shipped_contents_stays(tmp_path):
+    machine = Machine(tmp_path)
+    machine.boot(ONE, 1000)
+    machine.boot(TWO, 2000)
+    chosen = {name: ONE[name] for name in ("app/run", "app/lib/libx.so.1")}
+    machine.put(machine.top, {**chosen, "app/settings": TWO["app/plugins/opcua.js"]}, 2000)
+    machine.boot(TWO, 2000)
+    machine.boot({**TWO, "app/run": "3", "app/settings": "3"}, 3000)
+    assert machine.stored() == {*chosen, "app/settings"}
+
+
+def test_what_hides_a_path_of_another_type_waits_for_its_own_release(tmp_path):
+    machine = Machine(tmp_path)
+    one, two = {"app/rules": "1"}, {"app/rules/default": "2"}
+    machine.boot(one, 1000)
+    machine.put(machine.top, {"app/rules": "edited"}, 5)
+    machine.boot(two, 2000)
+    machine.put(machine.top, {"app/rules/site": "added"}, 6)
+    machine.boot(one, 1000)
+    assert (machine.top / "app/rules").read_text() == "edited"
+    machine.boot(two, 2000)
+    assert (machine.top / "app/rules/site").read_text() == "added"
+
+
+def test_a_directory_that_becomes_a_link_shows_the_releases_files_too(tmp_path):
+    machine = Machine(tmp_path)
+    one, two = {"app/web/index": "1"}, {"app/web": "-> web2", "app/web2/index": "2"}
+    machine.boot(one, 1000)
+    machine.put(machine.top, {"app/web/upload": "mine"}, 5)
+    for _ in range(2):
+        machine.boot(two, 2000)
+        assert (machine.top / "app/web/index").readlink() == machine.top / "app/web2/index"
+    machine.boot(one, 1000)
+    assert machine.stored() == {"app/web/upload"}
+
+
 @pytest.mark.parametrize("seed", range(20))
 def test_no_written_file_is_lost_and_no_other_hides_the_release(tmp_path, seed):
     rng, machine, written = random.Random(seed), Machine(tmp_path), set()
@@ -105,7 +155,6 @@ def test_no_written_file_is_lost_and_no_other_hides_the_release(tmp_path, seed):
         machine.boot(release, time)
         assert machine.stored() == written
         edited, touched, copied = rng.sample(sorted(release), 3)
-        machine.put(machine.top, {touched: release[touched], f"{copied}.{step}": "cp -p"}, time)
-        (machine.top / edited).parent.mkdir(parents=True, exist_ok=True)
-        (machine.top / edited).write_text("mine")
+        machine.put(machine.top, {touched: release[touched], f"{copied}.{step}": "cp -p"}, 7)
+        machine.put(machine.top, {edited: release[copied]}, time)
         written |= {edited, f"{copied}.{step}"}

@@ -25,6 +25,7 @@ def nodes(number):
         symlink("opt/app/lib/libx.so", f"libx.so.{number}", "app"),
     ]
     return [
+        directory("var/lib/app", "app", 0o750 if number == 3 else 0o755),
         *(replace(node, uid=1, gid=1, owner=("daemon", "daemon")) for node in owned),
         file("srv/site/page", f"page{number} ".encode(), "app"),
         file("usr/local/bin/app", f"#!/bin/sh\necho tool{number}".encode(), "app", 0o755),
@@ -39,7 +40,7 @@ def without_overlays(number):
         source = f"{state_files.FACTORY}/{path}"
         if node.blob:
             yield replace(node, path=source)
-        kind = "L" if node.target or not node.uid else "C" if node.blob else "d"
+        kind = "L" if node.target else "d" if not node.blob else "C" if node.uid else "L"
         argument = node.target or (f"/{source}" if node.blob else "")
         lines.append(f"{kind} /{path} - - - - {argument}\n")
     yield file(state_files.TMPFILES, "".join(lines).encode(), "app")
@@ -52,7 +53,7 @@ def release(base, work, number):
         add_node(tree, node)
     shutil.copy(base, path)
     with tarfile.open(path, "a") as out:
-        epoch = int(out.getmember("usr/lib/strake/etc.tar").mtime)
+        epoch = 1000 * number
         for name, node in sorted(tree.items()):
             member = tarfile.open(fileobj=io.BytesIO(tarball.header(node, epoch))).next()
             out.addfile(member, io.BytesIO(content(tree, name)) if node.blob else None)
@@ -82,7 +83,7 @@ def test_the_files_follow_the_release_and_the_data_stays(tmp_path):
         succeed(system, "chown -R root /opt/app; rm /opt/app/plugins/*; mkdir /var/disk")
         succeed(system, "echo '/var/disk /var/srv none bind' >>/etc/fstab")
         update(3)
-        expect_output(system, "cat /opt/app/logs/log", "1 2 1 2 3")
+        expect_output(system, "cat /opt/app/logs/log; stat -c %a /var/lib/app", "1 2 1 2 3 750")
         system.handle.use_tree(base)
         system.reboot()
         expect_output(system, "find /opt/app /srv/ /usr/local/bin ! -type d", "/opt/app/logs/log")

@@ -1,3 +1,4 @@
+import json
 from dataclasses import replace
 
 import pytest
@@ -91,7 +92,9 @@ def test_state_becomes_lines_that_change_nothing_that_exists():
         r"C /var/lib/db/my\x20seed%% :0600 :db :adm - /usr/share/factory/var/lib/db/my\x20seed%%",
         "f /var/log/db/log :0644 :root :root -",
     ]
-    assert content(tree, state_files.FOLLOWING) == b'["/var/local/bin", "/var/opt/db"]'
+    listed = json.loads(content(tree, state_files.FOLLOWING))
+    assert listed["following"] == ["/var/local/bin", "/var/opt/db"]
+    assert listed["entries"]["/var/lib/db"][::4] == ["dir", 0o750]
     assert tree["usr/share/factory/var/opt/db/run"].mode == 0o755
     assert not [path for path in tree if path.startswith(("var/", "opt/", "usr/local/"))]
 

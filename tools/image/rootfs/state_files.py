@@ -42,11 +42,13 @@ def nodes(state: Iterable[Node], tree: Mapping[str, Node]) -> Iterator[Node]:
     A path gets no line if another tmpfiles.d file of `tree` already creates it.
     """
     declared, lines = _declared(tree), []
+    entries: dict[str, tuple[object, ...]] = {}
     places = {on_state(node.path): node for node in state}
     files = [path for path, node in places.items() if node.kind is not Kind.DIRECTORY]
     following = {found[0] for path in files if (found := _FOLLOWING.match(path))}
     for path, node in sorted(places.items()):
         if (found := _FOLLOWING.match(path)) and found[0] in following:
+            entries[f"/{path}"] = _entry(node)
             yield replace(node, path=f"{FACTORY}/{path}")
             continue
         # If other users cannot enter a directory on STATE, they must not read the copies of its
@@ -62,6 +64,7 @@ def nodes(state: Iterable[Node], tree: Mapping[str, Node]) -> Iterator[Node]:
         # The prefix `:` applies a mode or an owner only when the path is created.
         if node.kind is Kind.DIRECTORY:
             lines.append(f"d {name} :{node.mode:04o} :{user} :{group} -")
+            entries[f"/{path}"] = _entry(node)
             continue
         if node.kind is Kind.SYMLINK:
             lines.append(f"L {name} - - - - {_escaped(node.target)}")
@@ -72,9 +75,15 @@ def nodes(state: Iterable[Node], tree: Mapping[str, Node]) -> Iterator[Node]:
             lines.append(f"f {name} :{node.mode:04o} :{user} :{group} -")
     text = "".join(f"{line}\n" for line in ("# The files that packages need on STATE.", *lines))
     yield file(TMPFILES, text.encode(), "tmpfiles.d")
-    if following:
-        listed = json.dumps([f"/{path}" for path in sorted(following)])
-        yield file(FOLLOWING, listed.encode(), "tmpfiles.d")
+    if entries:
+        listed = {"following": [f"/{path}" for path in sorted(following)], "entries": entries}
+        yield file(FOLLOWING, json.dumps(listed).encode(), "tmpfiles.d")
+
+
+def _entry(node: Node) -> tuple[object, ...]:
+    """Return the fields of a `services.package_files.record.Entry`."""
+    held = node.blob.sha256 if node.blob else node.target
+    return node.kind.value, held, node.uid, node.gid, node.mode
 
 
 def _declared(tree: Mapping[str, Node]) -> set[str]:
