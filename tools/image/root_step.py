@@ -10,7 +10,7 @@ from __future__ import annotations
 import shutil
 
 from tools.image import flavor
-from tools.image.tree import stack, tarball
+from tools.image.tree import stack, tarball, timestamp
 from tools.sandbox import guest
 
 
@@ -18,8 +18,8 @@ def build(step: guest.Step) -> None:
     """Build root.tar."""
     step = flavor.with_plain_inputs(step)
     (layer,) = (path for name, path in step.inputs.items() if name.endswith("-layer"))
-    base = stack.load_base(step.inputs["base"])
-    tarball.write(stack.load(base, layer), step.out / "root.tar", step.epoch, base)
+    tree = stack.load(stack.load_base(step.inputs["base"]), layer)
+    tarball.write(tree, step.out / "root.tar", timestamp.of(tree))
     for name in ("tree.json", "elf.json"):
         if (layer / name).exists():
             shutil.copyfile(layer / name, step.out / name)

@@ -34,7 +34,7 @@ from tools.image import flavor
 from tools.image.disk import derive, layout
 from tools.image.errors import ImageError
 from tools.image.rootfs.config import codename
-from tools.image.tree import stack, tarball
+from tools.image.tree import stack, tarball, timestamp
 from tools.image.tree.nodes import Kind, Node, content
 from tools.sandbox import guest
 from tools.selinux import archive, labels
@@ -69,7 +69,7 @@ def build(step: guest.Step, *, salt: bytes = b"") -> None:
     tarball.write(with_labels(tree), labelled, step.epoch)
     # Files in an overlay's upper layer refer to their originals by UUID and inode number. So each
     # tree has a UUID of its own, or the next release would follow those to other files.
-    make_erofs(labelled, slot, files.sha256(labelled), step.epoch, step.jobs)
+    make_erofs(labelled, slot, files.sha256(labelled), timestamp.of(tree), step.jobs)
     erofs_bytes = slot.stat().st_size
     salt = salt or derive.digest(disk_layout.seed, "verity salt")
     hash_info = verity.append(slot, salt, derive.uuid(disk_layout.seed, "verity"))
