@@ -17,11 +17,11 @@ def run(name: str, brand: str, variant: Variant, config: bytes | None, *, keep: 
     """Return the shell's exit status. STATE is saved at the end, for a later run with `keep`."""
     container.check_allowed()
     with claim(vm_dir(), name) as directory:
-        tree, state = build_tree(brand, variant), directory / "namespaces-state.tar"
+        tree, state = build_tree(brand, variant), directory / f"namespaces-{brand}.tar"
         if not keep:
             state.unlink(missing_ok=True)
         with Lab(ContainerBackend(tree, state)) as lab:
-            system = lab.start(name, config=config)
+            system = lab.start(name, config=config, is_online_at_boot=True)
             assert isinstance(system.handle, container.Container)
             for line in system.run(_FAILED_UNITS).text.splitlines():
                 click.echo(f"failed: {line.split()[0]}", err=True)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+from base64 import b64encode
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack
@@ -148,17 +149,28 @@ class Lab:
         self._stack.close()
 
     def start(
-        self, name: str, credentials: Sequence[Credential] = (), *, config: bytes | None = None
+        self,
+        name: str,
+        credentials: Sequence[Credential] = (),
+        *,
+        config: bytes | None = None,
+        is_online_at_boot: bool = False,
     ) -> System:
         """Start a system, and return it when it has booted and has its IP address.
 
         `config` is its user data. If it is given, the hostname and the network config are passed
-        along with it, so that they are available during provisioning.
+        along with it, so that they are available during provisioning. Without it, a system gets its
+        address after the boot, unless `is_online_at_boot`.
 
         Raises:
             LabError, VmError: the system failed to boot.
         """
         self._system_count += 1
+        if is_online_at_boot:
+            index = self._system_count
+            network = b64encode(_NETWORK.format(mac=_mac(index), address=_address(index)).encode())
+            line = b"f+~ /etc/systemd/network/10-lab.network - - - - " + network
+            credentials = (*credentials, Credential("tmpfiles.extra", line))
         return self._start(self._system_count, name, credentials, config)
 
     def replace(self, old: System, name: str, *, config: bytes | None = None) -> System:
@@ -201,8 +213,8 @@ class Lab:
         config: bytes | None,
         address: str = "",
     ) -> System:
-        mac = f"52:54:00:6c:62:{index:02x}"
-        address = address or f"10.77.0.{index}"
+        mac = _mac(index)
+        address = address or _address(index)
         if config is not None:
             seed = {
                 "user-data": config,
@@ -218,3 +230,11 @@ class Lab:
         network = _NETWORK.format(mac=mac, address=address)
         running.run(_CONFIGURE_NETWORK.format(mac=mac), stdin=network.encode())
         return System(name, address, running)
+
+
+def _mac(index: int) -> str:
+    return f"52:54:00:6c:62:{index:02x}"
+
+
+def _address(index: int) -> str:
+    return f"10.77.0.{index}"
