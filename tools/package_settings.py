@@ -37,13 +37,15 @@ WHEELS = "usr/lib/python3/wheels"
 _FILE = rf"{DIRECTORY}/[A-Za-z0-9][A-Za-z0-9+._~%-]*"
 _WORD = r"[A-Za-z0-9][A-Za-z0-9._+-]*"
 PACKAGE = StringFormat(
-    rf"(?!.*\.(deb|whl)$)[a-z0-9][a-z0-9+.-]+|{_FILE}\.(deb|whl)|{PYPI}\w[\w.,*+!=<>~ \[\]-]*",
-    f"the name of a Debian package, a .deb or .whl file in {DIRECTORY}/, or a requirement such as "
-    f"{PYPI}flask>=3",
+    r"(?!.*\.(deb|whl)$)[a-z0-9][a-z0-9+.-]+(=[0-9][A-Za-z0-9.+~:-]*)?"
+    rf"|{_FILE}\.(deb|whl)|{PYPI}\w[\w.,*+!=<>~ \[\]-]*",
+    f"a Debian package as NAME or NAME=VERSION, a .deb or .whl file in {DIRECTORY}/, or a "
+    f"requirement such as {PYPI}flask>=3",
 )
 _NAME = StringFormat(r"[a-z][a-z0-9.-]{0,31}", "up to 32 lowercase letters, digits, . and -")
 _URL = StringFormat(
-    r"https?://[^\s/@]+(/[^\s?#]*)?", "a URL without a password, such as https://apt.example.org"
+    r"https?://[^\s/@]+(/[^\s?#]*)?",
+    "a URL such as https://apt.example.org, without a password, which belongs in ~/.netrc",
 )
 _SUITE = StringFormat(
     rf"{_WORD}(/{_WORD})*/?|\.?/", "a suite such as stable, or a directory that ends with /"
@@ -104,8 +106,14 @@ def is_wheel(package: str) -> bool:
 
 
 def debian_names(packages: Iterable[str]) -> list[str]:
-    """Return the items of `packages` that apt is to look up."""
-    return [package for package in packages if not (is_file(package) or is_wheel(package))]
+    """Return the names of the items of `packages` that apt is to look up."""
+    return [item.partition("=")[0] for item in packages if not (is_file(item) or is_wheel(item))]
+
+
+def pinned_versions(packages: Iterable[str]) -> dict[str, str]:
+    """Return the versions that items such as `acme-agent=1.2` ask for, by package."""
+    parts = (item.partition("=") for item in packages if not is_wheel(item))
+    return {name: version for name, _, version in parts if version}
 
 
 def read_archives(top: Table) -> tuple[AptArchive, ...]:

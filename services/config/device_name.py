@@ -21,7 +21,8 @@ _SERIALS = (
     "firmware/devicetree/base/serial-number",
 )
 _PLACEHOLDER = re.compile(
-    r"[a-z-]*|(.)(\1|-)*|.*(123456|serial|default|filled|unknown).*|[0-9]{1,3}|[0-9]-[0-9]"
+    r"[a-z-]*|(.)(\1|-)*|\D*0?123456.*|[0-9]{1,3}|[0-9]-[0-9]"
+    r"|.*(serial|default|filled|unknown).*"
 )
 """What firmware has in place of a serial number: words, one repeated digit, or a version."""
 _PERMANENT = "0"

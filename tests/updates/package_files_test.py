@@ -52,8 +52,12 @@ def release(base, work, number):
     for node in without_overlays(1) if number == 1 else state_files.nodes(nodes(number), {}):
         add_node(tree, node)
     shutil.copy(base, path)
+    with (
+        tarfile.open(base) as root,
+        tarfile.open(fileobj=root.extractfile("usr/lib/strake/etc.tar")) as etc,
+    ):
+        epoch = int(etc.next().mtime) + number - 1
     with tarfile.open(path, "a") as out:
-        epoch = 1000 * number
         for name, node in sorted(tree.items()):
             member = tarfile.open(fileobj=io.BytesIO(tarball.header(node, epoch))).next()
             out.addfile(member, io.BytesIO(content(tree, name)) if node.blob else None)

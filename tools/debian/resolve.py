@@ -182,7 +182,7 @@ def extend(
     Raises:
         ResolveError: the packages cannot be installed. The message is apt's.
     """
-    _write_indices(root, candidates.reachable(names))
+    _write_indices(root, candidates.reachable(name.partition("=")[0] for name in names))
     given = (
         _installed({key: text for key, text in fields.items() if not key.endswith("depends")})
         for fields in system

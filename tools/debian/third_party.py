@@ -21,6 +21,7 @@ from tools.debian.catalogue import Catalogue
 from tools.debian.errors import MirrorError, SignatureError
 from tools.debian.lock import VENDOR, LockedSuite
 from tools.debian.package_list import Suite
+from tools.debian.transport import login_for
 
 _METHODS = ("copy", "file", "gpgv", "http", "https", "store")
 _TIMEOUT_S = 900
@@ -46,6 +47,8 @@ def fetch_index(
         keyring.write_bytes(data.removeprefix(b"\xef\xbb\xbf"))
         parts = "" if suite.endswith("/") else " ".join(components)
         (root / "sources.list").write_text(f"deb [signed-by={keyring}] {url} {suite} {parts}\n")
+        if login := login_for(url):
+            (root / "auth.conf").write_text("machine {} login {} password {}\n".format(url, *login))
         env = {"APT_CONFIG": str(root / "apt.conf"), **_network(catalogue.store)}
         update = [*catalogue.apt_get, "update", "--error-on=any"]
         done = run(update, env=env, check=False, timeout=_TIMEOUT_S)
@@ -83,12 +86,12 @@ def sha256_of(catalogue: Catalogue, url: str, fields: Mapping[str, str]) -> str:
 
 
 def _programs(root: Path, catalogue: Catalogue) -> dict[str, object]:
-    """Return the settings with which apt starts its helpers in the way that it was started."""
+    """Return the settings for the login, and to start apt's helpers as apt was started."""
     *loader, apt_get = catalogue.apt_get
     methods = Path(apt_get).parents[1] / "lib/apt/methods"
     commands = {f"Dir::Bin::Methods::{name}": (*loader, str(methods / name)) for name in _METHODS}
     commands["APT::Key::GPGVCommand"] = tuple(catalogue.gpgv)
-    found: dict[str, object] = {}
+    found: dict[str, object] = {"Dir::Etc::netrc": root / "auth.conf"}
     for setting, command in commands.items():
         script = found[setting] = root / setting.rpartition(":")[2]
         script.write_text(f'#!/bin/sh\nexec {shlex.join(command)} "$@"\n')

@@ -7,6 +7,7 @@ its hash. Since nothing relies on TLS for integrity, a redirect from HTTPS to HT
 from __future__ import annotations
 
 import functools
+import netrc
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -18,6 +19,7 @@ from urllib.parse import unquote, urlsplit
 
 from services.lib.http.client import Client
 from services.lib.http.errors import BUSY_STATUSES, HttpError, StatusError
+from services.lib.http.proxies import basic
 from services.lib.http.route import Response
 from services.lib.http.tls import client_context
 from services.lib.text.redaction import shown_location, without_secrets
@@ -128,6 +130,8 @@ class Transport:
     @contextmanager
     def _request(self, url: str, method: str, offset: int) -> Iterator[Response]:
         headers, shown = {"Range": f"bytes={offset}-"} if offset else {}, without_secrets(url)
+        if (login := login_for(url)) and not urlsplit(url).username:
+            headers["Authorization"] = basic(login)
         try:
             with self._client.open(
                 url, method=method, headers=headers, any_status=True
@@ -145,6 +149,15 @@ class Transport:
                 yield response
         except HttpError as error:
             raise MirrorError(f"cannot reach {shown}: {_reason(error)}", MIRROR_HINT) from error
+
+
+def login_for(url: str) -> tuple[str, str] | None:
+    """Return the user and the password that ~/.netrc has for a URL's host."""
+    try:
+        found = netrc.netrc().hosts.get(urlsplit(url).hostname or "")
+    except (OSError, ValueError, netrc.NetrcParseError):  # Most users and most hosts need none.
+        return None
+    return (found[0], found[2] or "") if found else None
 
 
 def local_path(url: str) -> Path | None:

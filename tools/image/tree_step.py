@@ -78,6 +78,7 @@ from tools.image.rootfs import (
 )
 from tools.image.tree import stack
 from tools.image.tree.nodes import Blob, Kind, Node, content, directory, file, from_directory
+from tools.package_settings import debian_names
 from tools.sandbox import guest
 from tools.selinux import labels
 from tools.selinux import policy as selinux
@@ -211,7 +212,8 @@ def _add_packages(
     packages = None
     if "installed" in step.inputs:
         packages = installed.load(step.inputs["installed"]).without(brand.first_boot)
-        installed.add_files(tree, packages, (*brand.packages, *packages.report.own_packages))
+        listed = (*debian_names(brand.packages), *packages.report.own_packages)
+        installed.add_files(tree, packages, listed)
         apply.overlay(tree, list(bytecode.nodes(packages.nodes, PYTHON_ROOTS)))
     for rule in brand.first_boot:
         apply.overlay(tree, first_boot.units(rule))

@@ -183,11 +183,12 @@ def unlocked(root: Path, brand: Brand) -> list[str]:
     """
     if not brand.packages or not lock_is_stale(root, brand):
         return []
-    present = {package.name for package in locks.load(commands.lock_path(root)).subset(IMAGE)}
+    locked = [*locks.load(commands.lock_path(root)).subset(IMAGE)]
     for architecture in debian_architectures(brand):
-        for package in load_brand_lock(brand, architecture).packages:
-            if BRAND in package.sets:
-                present.add(package.local_path or package.name)
+        packages = load_brand_lock(brand, architecture).packages
+        locked += (package for package in packages if BRAND in package.sets)
+    present = {package.local_path or package.name for package in locked}
+    present.update(f"{package.name}={package.version}" for package in locked)
     locked_for = load_brand_lock(brand).wanted.get(TOOLS)
     if locked_for and locked_for == resolution.digests(root, brand)[TOOLS]:
         present.update(brand.drivers, filter(package_settings.is_wheel, brand.packages))

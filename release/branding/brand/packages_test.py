@@ -13,6 +13,7 @@ import pytest
 from release.branding.brand import create, find_inconsistencies, lock_packages
 from release.branding.brand.packages import unlocked
 from release.branding.brand.resolution import BrandPackagesError, resolve_packages
+from services.lib.http.proxies import basic
 from tests.harness.programs import package_tree, programs
 from tools.debian import commands, deb822, fetch, local_files, signature, testkit, toolstree
 from tools.debian import lock as locks
@@ -153,6 +154,39 @@ def test_an_archive_supplies_packages_but_cannot_change_the_base(vendor, key, tm
     assert [package.name for package in others] == ["htop", "perl-base"]
     assert locks.packages_from([agent.as_dict()], "lock") == (agent,)
     assert not agent.is_debian
+    assert fetch.ensure([agent], tmp_path / "empty")["agent"].is_file()
+
+
+def test_a_version_can_be_named(vendor, key):
+    for version in ("1.0", "1:2.0"):
+        vendor.own.add("agent", version=version)
+    archives = vendor.archive(key)
+    assert vendor.resolve("agent=1.0", archives=archives).lock.packages[0].version == "1.0"
+    for item, problem in (("agent=3", "'3' for 'agent'"), ("git=3", "the base has git")):
+        with pytest.raises(BrandPackagesError, match=problem):
+            vendor.resolve(item, archives=archives)
+
+
+def test_the_password_of_an_archive_comes_from_netrc(vendor, key, tmp_path, monkeypatch):
+    serve = SimpleHTTPRequestHandler.do_GET
+
+    def guarded(handler):
+        if handler.headers["Authorization"] == basic(("acme", "p@ss/word")):
+            return serve(handler)
+        return handler.send_error(401)
+
+    monkeypatch.setattr(SimpleHTTPRequestHandler, "do_GET", guarded)
+    monkeypatch.setenv("HOME", str(tmp_path))
+    vendor.own.add("agent")
+    archives, netrc = vendor.archive(key), tmp_path / ".netrc"
+    netrc.touch(0o600)
+    netrc.write_text("machine 127.0.0.1 login acme password wrong\n")
+    with pytest.raises(BrandPackagesError, match="401") as refusal:
+        vendor.resolve("agent", archives=archives)
+    assert "wrong" not in refusal.value.message
+    netrc.write_text("machine 127.0.0.1 login acme password p@ss/word\n")
+    agent = vendor.resolve("agent", archives=archives).lock.packages[0]
+    assert "@" not in agent.url
     assert fetch.ensure([agent], tmp_path / "empty")["agent"].is_file()
 
 

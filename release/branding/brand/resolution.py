@@ -84,7 +84,10 @@ def resolve_packages(
 
 
 def _can_be_kept(package: LockedPackage, brand: Brand) -> bool:
-    """Return whether a locked package is from Debian, or from an archive that is still listed."""
+    """Return whether a locked package has the wanted version, and a source that is listed."""
+    pinned = package_settings.pinned_versions(brand.packages)
+    if pinned.get(package.name, package.version) != package.version:
+        return False
     return package.is_debian or any(
         package.url.startswith(f"{archive.url}/") for archive in brand.archives
     )
@@ -113,6 +116,7 @@ def digests(root: Path, brand: Brand) -> dict[str, str]:
         [rule.files for rule in brand.first_boot],
         *sorted(filter(package_settings.is_wheel, brand.packages)),
         *sorted(brand.drivers),
+        *sorted(package_settings.pinned_versions(brand.packages).items()),
     ]
     return {
         BRAND: PackageSet(BRAND, names, tuple(sorted(omitted)), IMAGE).digest,
@@ -193,7 +197,13 @@ class _Solver:
         wanted = sorted(
             {*names, *own, *needed, *self._catalogue.candidates.essential()} - self._image.keys()
         )
-        shipped = self._extend(wanted, candidates)
+        pinned = package_settings.pinned_versions(self._brand.packages)
+        for name in pinned.keys() & self._image.keys():
+            if (version := self._image[name].version) != pinned[name]:
+                raise BrandPackagesError(f"the base has {name} {version}", self._edit_hint)
+        shipped = self._extend(
+            [f"{name}={pinned[name]}" if name in pinned else name for name in wanted], candidates
+        )
         self._check_replaced(shipped.removed)
         sets = {BRAND: shipped.added, TOOLS: self._extend(self._rules.tools, candidates).added}
         if self._brand.architectures and catalogue.architecture == NATIVE:
