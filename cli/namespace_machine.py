@@ -6,6 +6,7 @@ import click
 
 from cli.work_tree_images import build_tree
 from services.lib.release.variants import Variant
+from services.package_files.record import PREFIX
 from tools.lab import ContainerBackend, Lab, container
 from tools.vm.launch import vm_dir
 from tools.vm.state import claim
@@ -23,6 +24,9 @@ def run(name: str, brand: str, variant: Variant, config: bytes | None, *, keep: 
         with Lab(ContainerBackend(tree, state)) as lab:
             system = lab.start(name, config=config, is_online_at_boot=True)
             assert isinstance(system.handle, container.Container)
+            for line in system.console.text.splitlines():
+                if PREFIX in line:
+                    click.echo(line[line.index(PREFIX) :], err=True)
             for line in system.run(_FAILED_UNITS).text.splitlines():
                 click.echo(f"failed: {line.split()[0]}", err=True)
             click.echo("this is a root shell; leave it to power off", err=True)

@@ -10,6 +10,6 @@ The layers, from top to bottom:
     mounts      the overlays, and links or copies where no overlay is possible
     leftovers   removes from STATE what would hide the image's files, but is not the machine's
     clashes     makes way where a file has become a directory, or the reverse
-    access      changes the owners and modes of directories, also in the rest of /var
+    var         the owners and modes of directories, and the copies in the rest of /var
     record      what this release and the earlier ones have shipped
 """

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import sys
 import tarfile
 from collections.abc import Iterator
@@ -10,16 +11,17 @@ from contextlib import contextmanager
 from itertools import islice
 from pathlib import Path
 
-from services.package_files import access
+from services.package_files import var
 from services.package_files.leftovers import Cleanup
 from services.package_files.mounts import Mounts
-from services.package_files.record import Shipped, entries_from
+from services.package_files.record import DIRECTORY, Shipped, entries_from, note
 
 _IMAGE = Path("/usr/share/factory")
 _LIST = Path("/usr/lib/strake/package-files.json")
 _STATE = Path("/var/lib/strake/packages")
 _LAST_ETC = Path("/var/lib/strake/etc/base.tar")
 _PLACES = tuple(Path("/var", name) for name in ("local", "opt", "srv", "www"))
+_PREFIXES = tuple(f"{place}/" for place in _PLACES)
 
 
 def main() -> int:
@@ -32,7 +34,7 @@ def main() -> int:
             yield
         except OSError as error:
             failures.append(error)
-            print(f"cannot provide all files of packages: {error}", file=sys.stderr)
+            note(f"cannot provide all files: {error}")
 
     listed = json.loads(_LIST.read_bytes()) if _LIST.exists() else {}
     entries = entries_from(listed.get("entries", {}))
@@ -51,13 +53,19 @@ def main() -> int:
         with going_on():
             Cleanup(_IMAGE, below, before, shipped, _STATE / "removed", mounts.is_overlay).run(top)
             shipped.cleaned[key] = below
+    without_overlay = {
+        path: entry
+        for path, entry in entries.items()
+        if entry.kind == DIRECTORY or not path.startswith(_PREFIXES)
+    }
+    with going_on():
+        var.follow(without_overlay, shipped)
+    shipped.own = set(filter(os.path.lexists, shipped.own))
+    with going_on():
+        shipped.save(_STATE / "shipped.json")
     for path in listed.get("following", ()):
         with going_on():
             mounts.provide(_IMAGE, Path(path))
-    with going_on():
-        access.follow(entries, shipped.directories)
-    with going_on():
-        shipped.save(_STATE / "shipped.json")
     return bool(failures)
 
 

@@ -8,11 +8,10 @@ does with dpkg. It then gets a link to each of the release's files that it hides
 from __future__ import annotations
 
 import os
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from services.package_files.record import DIRECTORY, FILE, Entries
+from services.package_files.record import DIRECTORY, FILE, Entries, note
 
 
 def make_way(path: Path, kind: str) -> None:
@@ -21,7 +20,7 @@ def make_way(path: Path, kind: str) -> None:
     is_in_the_way = path.is_file() if kind == DIRECTORY else path.is_dir()
     if is_in_the_way and not path.is_symlink() and not os.path.lexists(_aside(path, other)):
         path.rename(_aside(path, other))
-        print(f"this machine's {path} is now {_aside(path, other)}", file=sys.stderr)
+        note(f"this machine's {path} is now {_aside(path, other)}")
     if os.path.lexists(_aside(path, kind)) and not os.path.lexists(path):
         _aside(path, kind).rename(path)
 

@@ -1,7 +1,7 @@
 """Remove what an earlier release has left in the packages' directories on STATE.
 
 An overlay copies a file even if only its owner or its time changes. Such a copy goes when a release
-changes the file, provided that it has the content that the release before had shipped.
+changes the file, provided that it has had the content of each release since it was made.
 
 Releases without overlays have made links and copies there, and have left no record. Their copies
 are recognised by the image's timestamp. That is no proof, so they are kept elsewhere.
@@ -13,14 +13,12 @@ import filecmp
 import os
 import shutil
 import stat
-import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from services.lib import files
 from services.package_files import clashes
 from services.package_files.record import DIRECTORY, FILE, LINK, Entries, Shipped
 
@@ -87,6 +85,8 @@ class Cleanup:
                 path.unlink()
             links = [path for path in links if path not in stale]
             self._remove_emptied(found)
+        for path in filter(self._is_outdated_copy, links):
+            self._remove(path, keep=False)
         self._remove_emptied(found)
         self._resolve_clashes({top, *(path for path, _, _ in found if is_directory(path))})
 
@@ -97,25 +97,20 @@ class Cleanup:
         if str(path) not in self.shipped.paths:
             if self.is_first and self._was_copied(top, path, info, parent):
                 self._remove(path, keep=True)
-        elif (digest := self._replaced(path, FILE)) and digest == files.sha256(path):
-            self._remove(path, keep=False)
         elif info.st_mtime_ns in self.shipped.times or (self.is_first and not info.st_size):
             is_same = self._kind(path) == FILE and filecmp.cmp(path, source, shallow=False)
             if not is_same or _access(info) == _access(source.stat()):
                 self._remove(path, keep=not is_same)
-        elif digest and self._kind(path) == FILE:
-            print(f"the release's {path} is not used: this machine has its own", file=sys.stderr)
+        elif self._is_outdated_copy(path):
+            self._remove(path, keep=False)
 
     def _kind(self, path: Path) -> str:
         entry = self.entries.get(str(path))
         return entry.kind if entry else ""
 
-    def _replaced(self, path: Path, kind: str) -> str:
-        """Return the content that the release before had, if this one has changed the entry."""
-        old = (self.before or {}).get(str(path))
-        return (
-            old.content if old and old.kind == kind and old != self.entries.get(str(path)) else ""
-        )
+    def _is_outdated_copy(self, path: Path) -> bool:
+        old, new = (self.before or {}).get(str(path)), self.entries.get(str(path))
+        return self.shipped.is_outdated_copy(path, old, new)
 
     def _resolve_clashes(self, directories: set[Path]) -> None:
         for name, entry in self.entries.items():
@@ -170,9 +165,7 @@ class Cleanup:
 
     def _is_stale_link(self, path: Path) -> bool:
         source = in_image(self.image, path)
-        if os.readlink(path) in (str(source), self._replaced(path, LINK)):
-            return True
-        if _link_key(path, path) in self.shipped.paths:
+        if path.readlink() == source or _link_key(path, path) in self.shipped.paths:
             return True
         if not self.is_first:
             return False

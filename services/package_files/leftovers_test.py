@@ -120,6 +120,15 @@ def test_the_machines_choice_among_shipped_contents_stays(tmp_path):
     assert machine.stored() == {*chosen, "app/settings"}
 
 
+def test_the_machines_own_stays_after_a_release_has_shipped_the_same(tmp_path):
+    machine, own = Machine(tmp_path), {"app/settings": "off", "app/hotfix": "x", "app/l": "-> run"}
+    machine.boot(ONE, 1000)
+    machine.put(machine.top, own, 5)
+    machine.boot({**ONE, **own}, 2000)
+    machine.boot(ONE, 1000)
+    assert machine.stored() == set(own)
+
+
 def test_what_hides_a_path_of_another_type_waits_for_its_own_release(tmp_path):
     machine = Machine(tmp_path)
     one, two = {"app/rules": "1"}, {"app/rules/default": "2"}

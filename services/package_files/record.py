@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import os
+import sys
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -11,6 +13,7 @@ from typing import Any, NamedTuple
 from services.lib import files
 
 DIRECTORY, FILE, LINK = "dir", "file", "link"
+PREFIX = "packages: "
 
 
 class Entry(NamedTuple):
@@ -40,13 +43,15 @@ class Shipped:
         times: the timestamps of the images without overlays, in nanoseconds.
         cleaned: for each place, the entries of the release that has last cleaned it. A place with
             a disk on it counts apart from the directory that the disk covers.
-        directories: the entry that each directory has last had.
+        followed: the entries of the last boot that `var` follows.
+        own: the files and links that were the machine's own when a release changed their path.
     """
 
     paths: set[str] = field(default_factory=set)
     times: set[int] = field(default_factory=set)
     cleaned: dict[str, Entries] = field(default_factory=dict)
-    directories: Entries = field(default_factory=dict)
+    followed: Entries = field(default_factory=dict)
+    own: set[str] = field(default_factory=set)
 
     @classmethod
     def load(cls, path: Path) -> Shipped:
@@ -56,8 +61,23 @@ class Shipped:
             set(fields.get("paths", ())),
             set(fields.get("times", ())),
             {place: entries_from(rows) for place, rows in fields.get("cleaned", {}).items()},
-            entries_from(fields.get("directories", {})),
+            entries_from(fields.get("followed", {})),
+            set(fields.get("own", ())),
         )
+
+    def is_outdated_copy(self, path: Path, old: Entry | None, new: Entry | None) -> bool:
+        """Judge a file or a link on STATE, whose entry was `old` and is now `new`.
+
+        One that is not the old entry is the machine's own, even if a later entry equals it.
+        """
+        if old == new:
+            return False
+        if old and str(path) not in self.own and _holds(path, old):
+            return True
+        self.own.add(str(path))
+        if new and new.kind != DIRECTORY:
+            note(f"this machine keeps its own {path}, instead of the release's")
+        return False
 
     def save(self, path: Path) -> None:
         """Write the record, if it has changed. Raises OSError."""
@@ -65,3 +85,14 @@ class Shipped:
         data = json.dumps({"format": 1, **fields}, default=sorted).encode()
         if not path.exists() or path.read_bytes() != data:
             files.write(path, data)
+
+
+def note(text: str) -> None:
+    """Tell the operator. At boot, this reaches the kernel's log."""
+    print(f"{PREFIX}{text}", file=sys.stderr)
+
+
+def _holds(path: Path, entry: Entry) -> bool:
+    if path.is_symlink():
+        return entry.kind == LINK and os.readlink(path) == entry.content
+    return entry.kind == FILE and path.is_file() and files.sha256(path) == entry.content

@@ -27,6 +27,8 @@ def nodes(number):
     return [
         directory("var/lib/app", "app", 0o750 if number == 3 else 0o755),
         *(replace(node, uid=1, gid=1, owner=("daemon", "daemon")) for node in owned),
+        file("var/lib/app/template", f"template{number}".encode(), "app"),
+        file("var/lib/app/database", f"database{number}".encode(), "scripts"),
         file("srv/site/page", f"page{number} ".encode(), "app"),
         file("usr/local/bin/app", f"#!/bin/sh\necho tool{number}".encode(), "app", 0o755),
     ]
@@ -40,7 +42,8 @@ def without_overlays(number):
         source = f"{state_files.FACTORY}/{path}"
         if node.blob:
             yield replace(node, path=source)
-        kind = "L" if node.target else "d" if not node.blob else "C" if node.uid else "L"
+        is_linked = not node.uid and not path.startswith("var/lib/")
+        kind = "L" if node.target else "d" if not node.blob else "L" if is_linked else "C"
         argument = node.target or (f"/{source}" if node.blob else "")
         lines.append(f"{kind} /{path} - - - - {argument}\n")
     yield file(state_files.TMPFILES, "".join(lines).encode(), "app")
@@ -49,7 +52,9 @@ def without_overlays(number):
 
 def release(base, work, number):
     tree, path = {}, work / f"{number}.tar"
-    for node in without_overlays(1) if number == 1 else state_files.nodes(nodes(number), {}):
+    for node in (
+        without_overlays(1) if number == 1 else state_files.nodes(nodes(number), {}, "scripts")
+    ):
         add_node(tree, node)
     shutil.copy(base, path)
     with (
@@ -84,10 +89,13 @@ def test_the_files_follow_the_release_and_the_data_stays(tmp_path):
         update(2)
         update(1)
         update(2)
-        succeed(system, "chown -R root /opt/app; rm /opt/app/plugins/*; mkdir /var/disk")
+        succeed(system, "rm /var/lib/app/*; systemd-tmpfiles --create --prefix /var/lib/app")
+        succeed(system, "chown -R root /opt/app /usr/local/bin; rm /opt/app/plugins/*")
+        succeed(system, "mkdir /var/disk")
         succeed(system, "echo '/var/disk /var/srv none bind' >>/etc/fstab")
         update(3)
         expect_output(system, "cat /opt/app/logs/log; stat -c %a /var/lib/app", "1 2 1 2 3 750")
+        expect_output(system, "grep -h . /var/lib/app/*", "database2 template3")
         system.handle.use_tree(base)
         system.reboot()
         expect_output(system, "find /opt/app /srv/ /usr/local/bin ! -type d", "/opt/app/logs/log")

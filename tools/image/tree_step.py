@@ -144,7 +144,7 @@ def _build(step: guest.Step, stale: list[str]) -> None:
     units.enable(tree, units.USER)
     _list_brand_services(tree, ("brand", *(packages.report.packages if packages else ())))
     if packages or state:
-        apply.overlay(tree, list(state_files.nodes(state.values(), tree)))
+        apply.overlay(tree, list(state_files.nodes(state.values(), tree, installed.SCRIPTS)))
     if packages:
         # install.lock records the privileged files of the brand's packages, and the IDs of their
         # users and groups.

@@ -4,8 +4,8 @@ These places are on the STATE partition, which is empty at the first boot and wh
 changes. So their contents go into /usr/share/factory.
 
 - What is in /opt, /srv, /usr/local and /var/www follows the release. See `services.package_files`.
-- tmpfiles.d(5) creates the rest at each boot if it is missing, and it is then the machine's. So it
-  is with a directory in those four places that has no file of the image.
+- tmpfiles.d(5) creates the rest at each boot if it is missing, and also a directory in those four
+  places that has no file of the image. A copy that the machine has not changed is renewed.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ import shlex
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 
-from tools.image.tree.nodes import Kind, Node, content, file
+from tools.image.tree.nodes import Kind, Node, content, directory, file, parents
 
 FACTORY = "usr/share/factory"
 FOLLOWING = "usr/lib/strake/package-files.json"
@@ -36,10 +36,11 @@ def on_state(path: str) -> str:
     return ""
 
 
-def nodes(state: Iterable[Node], tree: Mapping[str, Node]) -> Iterator[Node]:
+def nodes(state: Iterable[Node], tree: Mapping[str, Node], scripts: str = "") -> Iterator[Node]:
     """Yield the files for /usr/share/factory, and the two lists that put them on STATE.
 
-    A path gets no line if another tmpfiles.d file of `tree` already creates it.
+    A path gets no line if another tmpfiles.d file of `tree` already creates it. `scripts` is the
+    origin of the files that the packages' scripts have made.
     """
     declared, lines = _declared(tree), []
     entries: dict[str, tuple[object, ...]] = {}
@@ -49,6 +50,8 @@ def nodes(state: Iterable[Node], tree: Mapping[str, Node]) -> Iterator[Node]:
     for path, node in sorted(places.items()):
         if (found := _FOLLOWING.match(path)) and found[0] in following:
             entries[f"/{path}"] = _entry(node)
+            for parent in (name for name in parents(path) if name.startswith(found[0])):
+                entries.setdefault(f"/{parent}", _entry(directory(parent, node.origin)))
             yield replace(node, path=f"{FACTORY}/{path}")
             continue
         # If other users cannot enter a directory on STATE, they must not read the copies of its
@@ -66,6 +69,9 @@ def nodes(state: Iterable[Node], tree: Mapping[str, Node]) -> Iterator[Node]:
             lines.append(f"d {name} :{node.mode:04o} :{user} :{group} -")
             entries[f"/{path}"] = _entry(node)
             continue
+        # What a script has made may be part of a database, whose files must not change singly.
+        if node.origin != scripts:
+            entries[f"/{path}"] = _entry(node)
         if node.kind is Kind.SYMLINK:
             lines.append(f"L {name} - - - - {_escaped(node.target)}")
         elif node.blob is not None and node.blob.size > 0:
