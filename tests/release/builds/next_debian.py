@@ -166,7 +166,8 @@ def run_machine(setup: UpdateSetup, first: Version, second: Version, log: Log) -
         _expect_everything(machine, [], log)
         debian = succeed(machine, "uname -r; python3 --version").split()
 
-        log(machines.update(machine, second))
+        # The delta changes every program, which takes an emulated machine a quarter of an hour.
+        log(machine.ssh(f"sudo strakectl update --to {second}", timeout=3 * UPDATE_TIMEOUT_S).text)
         machines.expect_version(machines.reboot(machine), second)
         _expect_everything(machine, debian, log)
         succeed(machine, "etcdctl put written later; echo later >/etc/written")
