@@ -36,11 +36,12 @@ def collect(root: Path) -> Iterator[Problem]:
         yield Problem("ssh-settings", "only an alias is masked, so SSH is still on", hint)
     done = proc.run(_TEST, check=False, timeout=2 * system.TIMEOUT_S)
     if not done.returncode:
-        if not all(map(os.path.isfile, re.findall(r"(?m)^revokedkeys (/.*)", done.text))):
+        if not all(map(os.path.isfile, re.findall(r"(?mi)^revokedkeys (/.*)", done.text))):
             message = "the file of RevokedKeys does not exist, so sshd refuses every key"
             yield Problem("ssh-settings", message, "create it; it may be empty", "critical")
-        keys = [key for key in re.findall(r"(?m)^hostkey (.*)", done.text) if os.path.exists(key)]
-        if keys and "\nhostkeyagent /" not in done.text and all(map(_is_unusable, keys)):
+        keys = [key for key in re.findall(r"(?mi)^hostkey (.*)", done.text) if os.path.exists(key)]
+        has_agent = "\nhostkeyagent /" in done.text.lower()
+        if keys and not has_agent and all(map(_is_unusable, keys)):
             message = "sshd has no usable host key, so nobody can log in with SSH once it restarts"
             yield Problem("ssh-settings", message, "see why: sudo sshd -t", "critical")
         return
