@@ -63,7 +63,8 @@ def update_and_roll_back(context: Context, *, bios: bool) -> None:
         for command, release in ((f"update --to {new.version}", new), ("rollback", old)):
             context.log(output(machine, f"strakectl {command}"))
             if machines.reboot(machine) != release.version:
-                expect(False, f"{release} was not kept:\n{output(machine, 'strakectl history')}")
+                history = " ".join(output(machine, "strakectl history").split())
+                expect(False, f"{release} was not kept: {history}")
             _expect_steady(machine, release, restarting_before)
             context.log(f"{release} is running, and so are its services")
 
