@@ -158,7 +158,8 @@ def _bring_up_to_date(booted: str, current: Sequence[str], running: UUID) -> str
             stack.close()
             systemctl.run("halt", "--force", "--force")
             raise
-    if any(map(steps.affects_boot, taken)):
+    is_unwanted = booted not in current and steps.is_unwanted(running, contents, wanted)
+    if is_unwanted or any(map(steps.affects_boot, taken)):
         alert(f"/dev/{booted} has the current boot files again: rebooting")
         systemctl.run("reboot", "--force", "--force")
     return booted

@@ -107,6 +107,14 @@ def affects_boot(step: Step) -> bool:
     return not isinstance(step, CopyFile | EraseFile) or step.path.lower().startswith(_LOADED)
 
 
+def is_unwanted(running: UUID, source: Contents, wanted: Contents) -> bool:
+    """Return whether a stale disk has started a release that the source would not have started.
+
+    It needs no step for that if it has used the last try of a release that the source has left.
+    """
+    return running not in (source.first, wanted.first)
+
+
 def with_tries_counted(source: Contents, disks: Iterable[Contents]) -> Contents:
     """Count against each release on trial the most tries that it has used on any of the disks.
 

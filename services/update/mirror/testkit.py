@@ -139,7 +139,9 @@ class Server:
             source = booted if booted in current else next(d for d in current if d.entries)
             everywhere = [disk.contents for disk in (booted, *current)]
             wanted = steps.with_tries_counted(source.contents, everywhere)
-            if any(map(steps.affects_boot, self.reach(wanted, booted))):
+            is_unwanted = steps.is_unwanted(self.running, source.contents, wanted)
+            is_changed = any(map(steps.affects_boot, self.reach(wanted, booted)))
+            if is_changed or (is_unwanted and booted not in current):
                 self.done["repair"] += 1
                 continue
             self.start(booted, current, selection, attached)
