@@ -7,5 +7,6 @@ The parts, from top to bottom:
     layers       the layers of container images, as changes to an in-memory tree
     stack        a root tree that is stored as a layer on top of base.tar
     tarball      reproducible tar archives of a tree, with an index for incremental rebuilds
+    timestamp    the time of modification that all files of an image have
     nodes        in-memory model of a file tree
 """
