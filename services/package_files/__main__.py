@@ -19,6 +19,7 @@ from services.package_files.record import DIRECTORY, Shipped, entries_from, note
 _IMAGE = Path("/usr/share/factory")
 _LIST = Path("/usr/lib/strake/package-files.json")
 _STATE = Path("/var/lib/strake/packages")
+_ASIDE = _STATE / "removed"
 _LAST_ETC = Path("/var/lib/strake/etc/base.tar")
 _PLACES = tuple(Path("/var", name) for name in ("local", "opt", "srv", "www"))
 _PREFIXES = tuple(f"{place}/" for place in _PLACES)
@@ -51,7 +52,7 @@ def main() -> int:
         below = {path: entry for path, entry in entries.items() if path.startswith(f"{top}/")}
         before = shipped.cleaned.get(key)
         with going_on():
-            Cleanup(_IMAGE, below, before, shipped, _STATE / "removed", mounts.is_overlay).run(top)
+            Cleanup(_IMAGE, below, before, shipped, _ASIDE, mounts.is_overlay).run(top)
             shipped.cleaned[key] = below
     without_overlay = {
         path: entry
@@ -59,7 +60,7 @@ def main() -> int:
         if entry.kind == DIRECTORY or not path.startswith(_PREFIXES)
     }
     with going_on():
-        var.follow(without_overlay, shipped)
+        var.follow(without_overlay, shipped, _ASIDE)
     shipped.own = set(filter(os.path.lexists, shipped.own))
     with going_on():
         shipped.save(_STATE / "shipped.json")

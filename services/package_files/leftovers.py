@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import filecmp
 import os
-import shutil
 import stat
 import time
 from collections.abc import Callable, Iterator
@@ -20,7 +19,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from services.package_files import clashes
-from services.package_files.record import DIRECTORY, FILE, LINK, Entries, Shipped
+from services.package_files.record import DIRECTORY, FILE, LINK, Entries, Shipped, set_aside
 
 _SECOND_NS = 10**9
 _FIRST_SEARCH_S = 30
@@ -188,9 +187,7 @@ class Cleanup:
 
     def _remove(self, path: Path, *, keep: bool) -> None:
         if keep:
-            kept = self.aside / path.relative_to("/")
-            kept.parent.mkdir(parents=True, exist_ok=True)
-            shutil.move(path, kept)
+            set_aside(path, self.aside)
         path.unlink(missing_ok=True)
         self._remember(path, str(path))
 

@@ -98,6 +98,16 @@ def test_a_shipped_machine_keeps_only_what_it_has_written(tmp_path, as_links):
         machine.boot_without_overlays(ONE, 1000, as_links=as_links)
 
 
+def test_a_file_that_the_owner_puts_back_stays(tmp_path):
+    machine = Machine(tmp_path)
+    machine.boot_without_overlays(ONE, 1000, as_links=False)
+    machine.boot(TWO, 2000)
+    settings = machine.top / "app/settings"
+    in_image(tmp_path / "aside", settings).rename(settings)
+    machine.boot(TWO, 2000)
+    assert settings.read_text() == ONE["app/settings"]
+
+
 def test_a_copy_with_another_mode_stays_until_the_release_changes_the_file(tmp_path):
     machine = Machine(tmp_path)
     machine.boot(ONE, 1000)

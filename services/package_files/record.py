@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 import sys
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -79,12 +80,27 @@ class Shipped:
             note(f"this machine keeps its own {path}, instead of the release's")
         return False
 
+    def is_unrecorded_copy(self, path: Path, new: Entry) -> bool:
+        """Presume whether a release without overlays has made a file, with other content."""
+        return path.lstat().st_mtime_ns in self.times and not _holds(path, new)
+
     def save(self, path: Path) -> None:
         """Write the record, if it has changed. Raises OSError."""
         fields = {name: getattr(self, name) for name in self.__slots__}
         data = json.dumps({"format": 1, **fields}, default=sorted).encode()
         if not path.exists() or path.read_bytes() != data:
             files.write(path, data)
+
+
+def set_aside(path: Path, aside: Path) -> None:
+    """Move away a file that is only presumed to be a package's. Raises OSError.
+
+    It loses the image's timestamp, so it counts as the machine's own if the owner puts it back.
+    """
+    kept = aside / path.relative_to("/")
+    kept.parent.mkdir(parents=True, exist_ok=True)
+    shutil.move(path, kept)
+    kept.touch()
 
 
 def note(text: str) -> None:

@@ -8,18 +8,20 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from services.package_files.record import DIRECTORY, Entries, Shipped
+from services.package_files.record import DIRECTORY, FILE, Entries, Shipped, set_aside
 
 
-def follow(entries: Entries, shipped: Shipped) -> None:
+def follow(entries: Entries, shipped: Shipped, aside: Path) -> None:
     """Apply what differs from the entries of the last boot. Raises OSError."""
     for name in entries.keys() | shipped.followed.keys():
         path, old, new = Path(name), shipped.followed.get(name), entries.get(name)
         # A service may have put a link in the place of one of its directories.
-        if old == new or not shipped.followed or path.parent.resolve() != path.parent:
+        if old == new or path.parent.resolve() != path.parent:
             continue
         if path.is_symlink() or path.is_file():
-            if shipped.is_outdated_copy(path, old, new):
+            if not old and new and new.kind == FILE and shipped.is_unrecorded_copy(path, new):
+                set_aside(path, aside)
+            elif shipped.followed and shipped.is_outdated_copy(path, old, new):
                 path.unlink()
         elif old and new and old.kind == new.kind == DIRECTORY and path.is_dir():
             os.chown(path, new.uid, new.gid)
