@@ -45,7 +45,7 @@ class Payload:
 GenerateDelta = Callable[[Payload, Payload, Path], str | None]
 """Writes the delta from an old to a new payload, and returns the root hash of the old slot.
 
-It returns None if machines that run the old release cannot apply deltas.
+It returns None if the releases are of different Debians, or the old one cannot apply deltas.
 """
 
 
@@ -114,7 +114,7 @@ def generate_deltas(
                 command=error.command,
             ) from error
         if root_hash is None:
-            delta_generator.log(f"skipped: machines that run {old.version} cannot apply deltas")
+            delta_generator.log(f"skipped: {old.version} has another Debian, or cannot apply deltas")
             continue
         size = path.stat().st_size
         if size * 2 > full_size:

@@ -118,7 +118,7 @@ def test_an_unusable_source_release_is_skipped(repository: Repository) -> None:
     messages: list[str] = []
     publish(repository, VERSIONS[2], DeltaGenerator(lambda old, new, path: None, messages.append))
     assert [line for line in messages if line.startswith("skipped")] == [
-        "skipped: machines that run 2.0.0 cannot apply deltas",
+        "skipped: 2.0.0 has another Debian, or cannot apply deltas",
         "skipped: the files of 1.0.0 are not in the repository",
     ]
     assert deltas_of(repository, "alpha", VERSIONS[2]) == {}

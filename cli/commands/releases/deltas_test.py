@@ -72,7 +72,7 @@ def test_promote_publishes_a_delta(repository: Repository) -> None:
     done = call("promote", str(THREE), "alpha", "beta")
     assert done.exception is None, done.output
     assert f"generate delta from {TWO} to {THREE}, 1/2" in done.stderr
-    assert f"skipped: machines that run {ONE} cannot apply deltas" in done.stderr
+    assert f"skipped: {ONE} has another Debian, or cannot apply deltas" in done.stderr
     checked = call("verify", "repository", "--channel", "beta", "--newest", "--apply", "--json")
     assert checked.exception is None, checked.output
     (release,) = json.loads(checked.stdout)["releases"]

@@ -1,7 +1,7 @@
 """The program that `sandboxed` runs in the sandbox, with the two releases mounted in /in.
 
 The argument is `make` to generate a delta, or `try` to verify one. The program prints the root hash
-of the old slot as JSON, or null if the old release has no liblz4 that can be used here.
+of the old slot as JSON, or null if there can be no useful delta.
 """
 
 from __future__ import annotations
@@ -30,10 +30,19 @@ def main(mode: str) -> str | None:
         return None
     delta_path = _WORK / "difference"
     if mode == "make":
-        generate_delta(old, _release("new"), delta_path, lz4)
+        new = _release("new")
+        # A new Debian changes every program. Its delta would need 20 minutes and 5 GB.
+        if _debian(old.root) != _debian(new.root):
+            return None
+        generate_delta(old, new, delta_path, lz4)
     else:
         verify_delta(delta_path, old, ReleaseFiles(_IN / "new.slot", _WORK, _IN / "new.uki"), lz4)
     return read_header(delta_path).old_root_hash
+
+
+def _debian(root: Path) -> set[str]:
+    """Tell Debian's releases apart by their Python, whose bytecode a delta relies on."""
+    return {path.name for path in root.glob("usr/lib/python3.*")}
 
 
 def _old_library(root: Path) -> Lz4 | None:

@@ -32,8 +32,8 @@ class PublishedFiles(Protocol):
 def generate_delta(old: PublishedFiles, new: PublishedFiles, target: Path) -> str | None:
     """Generate and verify the delta from `old` to `new`, and write it to `target`.
 
-    Return the root hash of the old slot. Return None if the old release has no liblz4 and therefore
-    cannot apply deltas, or if it is for arm64 and has another version of it than the tools tree.
+    Return the root hash of the old slot. Return None if the releases are of different Debians, if
+    the old one has no liblz4, or if it is for arm64 and has another liblz4 than the tools tree.
 
     Raises:
         UpdateError: a release is incomplete.

@@ -22,10 +22,13 @@ PROGRAM = text(1, 700_000)
 LIBRARIES = "usr/lib/x86_64-linux-gnu"
 
 
-def published(directory: Path, program: bytes, libraries: tuple[str, ...]) -> ReleaseFiles:
+def published(
+    directory: Path, program: bytes, libraries: tuple[str, ...], python: str = "3.13"
+) -> ReleaseFiles:
     directory.mkdir()
     files = {
         "usr/bin/program": program,
+        f"usr/lib/python{python}/LICENSE.txt": b"",
         "etc/words": b"some words",
         "usr/bin/other": text(2, 90_000),
     }
@@ -73,3 +76,9 @@ def test_a_release_without_liblz4(tmp_path: Path) -> None:
     new = published(tmp_path / "new", PROGRAM, ("liblz4.so.1",))
     assert sandboxed.generate_delta(old, new, tmp_path / "delta") is None
     assert not (tmp_path / "delta").exists()
+
+
+def test_there_is_no_delta_to_the_next_debian(tmp_path: Path) -> None:
+    old = published(tmp_path / "old", PROGRAM, ("liblz4.so.1", "libxxhash.so.0"))
+    new = published(tmp_path / "new", PROGRAM, ("liblz4.so.1", "libxxhash.so.0"), "3.14")
+    assert sandboxed.generate_delta(old, new, tmp_path / "delta") is None

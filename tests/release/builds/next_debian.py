@@ -166,8 +166,7 @@ def run_machine(setup: UpdateSetup, first: Version, second: Version, log: Log) -
         _expect_everything(machine, [], log)
         debian = succeed(machine, "uname -r; python3 --version").split()
 
-        # The delta changes every program, which takes an emulated machine a quarter of an hour.
-        log(machine.ssh(f"sudo strakectl update --to {second}", timeout=3 * UPDATE_TIMEOUT_S).text)
+        log(machines.update(machine, second))
         machines.expect_version(machines.reboot(machine), second)
         _expect_everything(machine, debian, log)
         succeed(machine, "etcdctl put written later; echo later >/etc/written")
