@@ -10,14 +10,14 @@ import json
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
 from release.source_tree.git import WorkTree
 from services.lib import proc
 from services.lib.release.version import Version, load_version, parse_version
-from tests.harness.scenario import expect, expect_in, machines
+from tests.harness.scenario import expect, expect_in, machines, wait_until
 from tests.harness.scenario.context import Context
 from tests.harness.scenario.errors import CannotRun
 from tests.harness.scenario.shell import (
@@ -98,19 +98,24 @@ class Vendor:
         version = load_version(self.product / "version.toml")
         (self.directory / f"version-{number}").write_text(str(version))
 
-    @contextmanager
-    def device(self, *, fresh: bool = False) -> Iterator[VirtualMachine]:
-        """Power on the device, whose port for USB is empty."""
+    def setup(self, *hardware: str) -> machines.UpdateSetup:
+        """Return the device, whose port for USB is empty. `hardware` are arguments of QEMU."""
+        hardware += ("-smbios", f"type=1,serial={_SERIAL}", "-device", "qemu-xhci,id=ports")
         repository = self.product / "dist/repository"
         (disk,) = repository.glob(f"targets/alpha/{self.version(0)}/*.raw.zst")
-        setup = self.context.update_setup(
+        return self.context.update_setup(
             Image(disk, None, None, None, ""),
             server=self.context.serve(repository, load_brand(self.product).root.read_bytes()),
             cpus=1,
             disk_size=6144,
-            qemu_args=("-smbios", f"type=1,serial={_SERIAL}", "-device", "qemu-xhci,id=ports"),
+            directory=self.directory,
+            qemu_args=hardware,
         )
-        with replace(setup, directory=self.directory).machine(fresh=fresh) as machine:
+
+    @contextmanager
+    def device(self, *, fresh: bool = False) -> Iterator[VirtualMachine]:
+        """Boot the device, and shut it down at the end."""
+        with self.setup().machine(fresh=fresh) as machine:
             machines.wait_booted(machine)
             yield machine
             machine.shutdown()
@@ -160,6 +165,17 @@ def _first_update(vendor: Vendor) -> None:
         machines.update(machine, vendor.version(1))
         machines.reboot(machine)
         vendor.expect_release(machine, 1, "0 1")
+
+
+def _show_logo(vendor: Vendor) -> None:
+    screen = vendor.directory / "screen.ppm"
+    with vendor.setup("-device", "VGA,romfile=").machine() as machine:
+
+        def has_logo() -> bool:
+            machine.monitor.hmp(f'screendump "{screen}"')
+            return screen.read_bytes().count(b"\xff\0\0" * sources.LOGO_SIDE) == sources.LOGO_SIDE
+
+        wait_until(has_logo, "the screen shows the logo", machines.UPDATE_TIMEOUT_S, interval=0.2)
 
 
 def _use_hardware(vendor: Vendor) -> None:
@@ -226,6 +242,7 @@ _STEPS: dict[str, Callable[[Vendor], object]] = {
     "it builds release 0": partial(Vendor.cut, number=0),
     "this base builds release 1": partial(Vendor.cut, number=1),
     "the shipped device takes release 1": _first_update,
+    "it shows the logo": _show_logo,
     "it has a name, CAN, Wi-Fi, a wheel and a container": _use_hardware,
     "release 2 is cut": partial(Vendor.cut, number=2),
     "the device takes it, and rolls back": _update_and_roll_back,

@@ -17,6 +17,7 @@ NAME = "gate"
 BAD = 4
 """The release that runs only on a new machine."""
 DRIVERS = ("can", "vcan", "mac80211_hwsim", "zd1211rw")
+LOGO_SIDE = 64
 WIFI = 'network={\n ssid="plant"\n psk="correct horse"\n}\n'
 
 _PROGRAM = """\
@@ -58,7 +59,7 @@ def write_release(product: Path, number: int) -> None:
     text = (product / "brand.toml").read_text("utf-8")
     if number and "boot_logo" not in text:
         (product / "config").mkdir(exist_ok=True)
-        (product / "config/logo.bmp").write_bytes(_red_square(64))
+        (product / "config/logo.bmp").write_bytes(_red_square(LOGO_SIDE))
         text = f'usb_updates = true\nboot_logo = "config/logo.bmp"\n{text}'
         text = text.replace("[add]\n", f"[add]\ndrivers = {json.dumps(DRIVERS)}\n")
         settings["hostname"] = f'"{NAME}-$serial"'
