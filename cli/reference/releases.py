@@ -84,8 +84,8 @@ A release's `manifest.json` lists each of its files with a *kind*, by which prog
 with its digest. This finds the disk for QEMU:
 
 ```console
-$ jq -r '.artifacts[] | select(.kind == "qcow2") | .name' manifest.json
-acme_400.0.0.qcow2
+$ jq -r '.artifacts[] | select(.kind == "metal-qcow2") | .name' manifest.json
+acme_400.0.0-metal.qcow2
 ```"""
 
 
