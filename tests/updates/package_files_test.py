@@ -56,7 +56,7 @@ def release(base, work, number):
         without_overlays(1) if number == 1 else state_files.nodes(nodes(number), {}, "scripts")
     ):
         add_node(tree, node)
-    shutil.copy(base, path)
+    shutil.copyfile(base, path)
     with (
         tarfile.open(base) as root,
         tarfile.open(fileobj=root.extractfile("usr/lib/strake/etc.tar")) as etc,
