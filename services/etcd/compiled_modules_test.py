@@ -33,6 +33,7 @@ def test_no_await_or_yield_in_except_blocks(module: str) -> None:
     assert [handler.lineno for handler in handlers if _suspends(handler)] == []
 
 
+@pytest.mark.full_size()
 def test_all_compiled_modules_are_loaded(python: Python, compiled: Path) -> None:
     done = python("-c", USE, *MODULES)
     files = done.stdout.split()

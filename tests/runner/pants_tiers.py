@@ -174,7 +174,8 @@ def warning(checks: Sequence[Check], lab: Choice) -> str:
         return ""
     return (
         f"warning: labs run in virtual machines, because {lab.reason}. "
-        f"Without KVM, that adds about {minutes} minutes.\nhint: {lab.hint}"
+        f"Without KVM, that adds about {minutes} minutes.\nhint: {lab.hint}\n"
+        "docs/contribute/tests.md lists all that labs need without root."
     )
 
 

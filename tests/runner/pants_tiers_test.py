@@ -99,7 +99,7 @@ def test_a_host_without_namespaces_is_told_what_is_slow_and_what_did_not_run():
     assert text.startswith(not_run)
     assert "power-cuts" in text.partition("--channel stable`: ")[2]
     slow = pants_tiers.warning(table.load(), Choice(Mode.MACHINES, "no newuidmap", "install it"))
-    assert re.search(r"because no newuidmap\. .* about \d+ minutes\.\nhint: install it$", slow)
+    assert re.search(r"because no newuidmap\. .* about \d+ minutes\.\nhint: install it\n", slow)
     assert pants_tiers.warning(table.load(), Choice(Mode.USER_NAMESPACES)) == ""
 
 

@@ -8,11 +8,11 @@ python_tests(
             "qualify_test.py",
             "releases_test.py",
             "repository_test.py",
-            "routine_search_test.py",
             "routine_test.py",
             "rules_test.py",
             "sources_test.py",
         ),
+        **costly_tests("routine_search_test.py", has_full_size=True),
         "audit_test.py": {
             "dependencies": ["os/brands/strake:brand", "release:data", "release:version"],
         },

@@ -1,3 +1,3 @@
 python_sources()
 
-python_tests(name="tests")
+python_tests(name="tests", overrides=costly_tests("maintenance_test.py", has_full_size=True))
