@@ -259,22 +259,27 @@ provide_venv() {
   exec 9>&-
 }
 
-# stop_stale_daemon ROOT STORE: stop the work tree's pantsd if its store was deleted. The daemon
-# keeps the deleted store open, so every build would fail until it restarts.
+# stop_stale_daemon ROOT STORE: stop the work tree's pantsd if it would not see the files as they are.
+# It keeps a deleted store open, so every build would fail. After a large checkout, it works through
+# the changes for up to minutes, and builds from the old files meanwhile.
 stop_stale_daemon() {
-  local root=$1 store=$2 known="" now file tries=0 pid
+  local root=$1 store=$2 known="" was="" now head changed=0 file tries=0 pid
   mkdir -p "$store" "$root/.pids"
-  file="$root/.pids/store"
   now="$(stat -c '%i %W' "$store") $store"
-  [[ ! -f $file ]] || known="$(<"$file")"
-  [[ $now != "$known" ]] || return 0
+  head="$(git -C "$root" rev-parse --quiet --verify HEAD 2>/dev/null)" || true
+  [[ ! -f $root/.pids/store ]] || { read -r known && read -r was; } <"$root/.pids/store" || true
+  [[ $now != "$known" || $head != "$was" ]] || return 0
+  if [[ $head != "$was" ]]; then
+    changed="$(git -C "$root" diff-tree -r --name-only "$was" "$head" 2>/dev/null | wc -l)" || was=""
+  fi
   # If the store's path has changed, pantsd restarts by itself.
   for file in "$root"/.pids/*/pantsd/pid; do
     [[ -f $file && $known == *" $store" ]] || continue
+    [[ $now != "$known" || -z $was ]] || ((changed > 100)) || continue
     pid="$(<"$file")"
     [[ "$(tr -d '\0' <"/proc/$pid/cmdline")" == "pantsd [$root]"* ]] || continue
     kill "$pid" || continue
     while [[ -n "$(tr -d '\0' <"/proc/$pid/cmdline")" ]] && ((tries++ < 100)); do sleep 0.1; done
   done 2>/dev/null
-  printf '%s\n' "$now" >"$root/.pids/store"
+  printf '%s\n' "$now" "$head" >"$root/.pids/store"
 }

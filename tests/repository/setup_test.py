@@ -130,6 +130,23 @@ def test_pantsd_is_stopped_when_its_store_is_deleted(
             daemon.kill()
 
 
+@pytest.mark.parametrize(("files", "ends"), [(100, False), (101, True)])
+def test_pantsd_is_stopped_after_a_large_checkout(files: int, ends: bool, tmp_path: Path) -> None:
+    commit = "git -c user.name=a -c user.email=a@example.org commit -q --allow-empty -m x"
+    change = f"touch $(seq {files}); git add [0-9]*; {commit}"
+    pid = tmp_path / ".pids" / "x" / "pantsd" / "pid"
+    pid.parent.mkdir(parents=True)
+    with subprocess.Popen([f"pantsd [{tmp_path}]", "60"], executable="/bin/sleep") as daemon:
+        try:
+            pid.write_text(str(daemon.pid))
+            for before in (f"git init -q -b main; {commit}", change):
+                words = ("bash", "-euc", f"{before}; {STOP_STALE_DAEMON}", SETUP, tmp_path, "store")
+                assert run(*words, env={}, cwd=tmp_path) == (0, "", "")
+            assert (daemon.poll() is not None) == ends
+        finally:
+            daemon.kill()
+
+
 @pytest.mark.parametrize(
     ("env", "config", "index", "written"),
     [

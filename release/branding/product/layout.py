@@ -285,8 +285,11 @@ class MergedTree:
         """Make the files of the base read-only, because edits to them would be lost."""
         brand_dir, version_file = self._merged_path(""), self._merged_path(VERSION)
         for path in (self.merged.root / name for name in self.merged.files()):
-            if not path.is_relative_to(brand_dir) and path != version_file:
-                path.chmod(path.stat().st_mode & ~0o222)
+            if path.is_relative_to(brand_dir) or path == version_file:
+                continue
+            # Even a chmod that changes nothing is an event that Pants' daemon must work through.
+            if (mode := path.stat().st_mode) & 0o222:
+                path.chmod(mode & ~0o222)
 
     def _ensure_base(self, base: str, local_source: Path) -> None:
         """Fetch a base commit into the merged tree, from the nearest place that has it.
