@@ -47,10 +47,10 @@ def test_the_missing_disk_of_the_system_mirror_is_named(tmp_path):
         "dev-sdb5/block": "",
     }
     write(tmp_path / "sys/block/md127/md", member)
-    names = '{"disks": {"0": "/dev/sda (ACME 123)"}}'
+    names = '{"disks": {"0": "ACME 123"}}'
     write(tmp_path, {"run/strake/mirror/array/md127": "", "var/lib/strake/mirror.json": names})
     found = summary(arrays.collect_unprivileged(tmp_path))
-    assert found.endswith("has lost disk 1 of 2, which was /dev/sda (ACME 123)")
+    assert found.endswith("has lost disk 1 of 2, which was ACME 123")
 
 
 @pytest.mark.parametrize("missing", [0, 1])

@@ -129,18 +129,24 @@ def check_mirror(host: Host, name: str, expect: str) -> Device:
             "install the machine with `boot_device.mirror`, or with `coreos-install -m`",
         )
     layout = host.layout()
-    return _find(layout, name, expect, layout.why_not_mirror)
+    device = _find(layout, name, expect, layout.why_not_mirror)
+    _run_mirror("check", device)
+    return device
 
 
 def join_mirror(host: Host, name: str, expect: str) -> dict[str, str]:
     """Erase a disk, and take it into the system mirror. Return its `device`."""
     with host.locked():
         device = check_mirror(host, name, expect)
-        done = proc.run([mirror.PROGRAM, "take-in", device.path], check=False)
+        _run_mirror("take-in", device)
+    return {"device": device.path}
+
+
+def _run_mirror(command: str, device: Device) -> None:
+    done = proc.run([mirror.PROGRAM, command, device.path], check=False)
     if done.returncode:
         message, _, hint = done.stderr.decode(errors="replace").strip().partition("\nhint: ")
         raise ConfigError(message.removeprefix("error: "), hint)
-    return {"device": device.path}
 
 
 def _find(layout: Layout, name: str, expect: str, obstacle: Callable[[Device], str]) -> Device:

@@ -40,6 +40,8 @@ def _dispatch(arguments: Sequence[str]) -> None:
             joining.request([Path(device) for device in devices])
         case ["install", first, *others]:
             joining.install(Path(first), [Path(device) for device in others])
+        case ["check", device]:
+            joining.check_take_in(Path(device))
         case ["take-in", device]:
             joining.take_in(Path(device))
         case _:

@@ -37,6 +37,8 @@ def start() -> None:
     proc.run(["mount", "-t", "efivarfs", "efivarfs", _VARIABLES], check=False)  # A BIOS has none.
     firmware = Firmware()
     found, selection = _wait_for_members(firmware)
+    for member in found:
+        disks.check_esp(member.disk)
     current = [member.disk for member in selection.current]
     running = disks.running_root()
     stale = [member.disk for member in found if member.disk not in current]
@@ -148,7 +150,7 @@ def _bring_up_to_date(booted: str, current: Sequence[str], running: UUID) -> str
             if booted not in readable:
                 raise UpdateError("its ESP is damaged")
             if booted not in current:
-                alert(f"the firmware has booted /dev/{booted}, which is stale: checking it")
+                alert(f"/dev/{booted} has missed writes, so STATE comes from /dev/{sources[0]}")
             taken = copying.reach(wanted, source, readable[booted][0], running)
         except DISK_ERRORS as error:
             alert(f"cannot bring /dev/{booted} up to date: {error}")

@@ -33,10 +33,14 @@ def candidates() -> list[str]:
 
 
 def describe(name: str) -> str:
-    """Return the device of a disk, with its model and serial number."""
+    """Return what identifies a disk in later boots, when another may have its kernel name."""
     listed = proc.run(["lsblk", "-dno", "MODEL,SERIAL", f"/dev/{name}"], check=False).text
-    details = " ".join(listed.split())
-    return f"/dev/{name} ({details})" if details else f"/dev/{name}"
+    return " ".join(listed.split()) or f"the disk at {named(name).directory.parents[1]}"
+
+
+def check_esp(name: str) -> None:
+    """Repair the unmounted ESP of a disk after a power cut. Mounting it reports what remains."""
+    proc.run(["/usr/lib/strake/check-esp", named(name).partition(ESP)], check=False)
 
 
 def running_root() -> VerityParams:

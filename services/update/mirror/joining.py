@@ -93,8 +93,8 @@ def install(first: Path, others: Sequence[Path]) -> None:
         new.stop()
 
 
-def take_in(device: Path) -> None:
-    """Erase a disk, and give it the place of one that the mirror has lost."""
+def check_take_in(device: Path) -> None:
+    """Raise UpdateError if `take_in` would refuse a disk."""
     running, name = Array.of_this_machine(), _name(device)
     working = [member.disk for member in running.members if member.is_working]
     if name in working:
@@ -104,6 +104,14 @@ def take_in(device: Path) -> None:
             "the mirror lacks no disk",
             f"to replace one that works, first run: sudo mdadm {running.device} --fail PARTITION",
         )
+    if not _keeps_partitions(running, name):
+        _check(name, working[0], running.size)
+
+
+def take_in(device: Path) -> None:
+    """Erase a disk, and give it the place of one that the mirror has lost."""
+    check_take_in(device)
+    running, name = Array.of_this_machine(), _name(device)
     upkeep.note_members(running)
     upkeep.replace_lost_primary(running)
     _join(running, name)
@@ -125,34 +133,30 @@ def _complete(running: Array, names: Sequence[str]) -> None:
     upkeep.grow(running)
 
 
-def _join(running: Array, name: str) -> None:
-    primary = mirror.primary() or ""
+def _keeps_partitions(running: Array, name: str) -> bool:
+    """Return whether the machine runs from a disk that has left the array."""
     member = array.examine(name) if name in disks.candidates() else None
     in_sync = (array.examine(state.disk) for state in running.members if state.is_in_sync)
     is_former = member is not None and any(own and own.array == member.array for own in in_sync)
-    keeps_partitions = name == primary or (is_former and _is_in_use(name))
+    return name == mirror.primary() or (is_former and _is_in_use(name))
+
+
+def _join(running: Array, name: str) -> None:
+    """The boot files come first, so that a member with all the data can boot the machine."""
+    primary, keeps_partitions = mirror.primary() or "", _keeps_partitions(running, name)
     if not keeps_partitions:
         _check(name, primary, running.size)
     for state in running.members:
         if not state.is_working:
             running.remove(state)
-    if keeps_partitions:
-        # The machine runs from this disk, so its partitions stay. Its STATE is copied in full.
-        if name != primary:
-            upkeep.follow_primary(name)
-        if member:
-            proc.run(["mdadm", "--zero-superblock", disks.named(name).partition(disks.MEMBER)])
-        running.add(name)
-        return
-    _erase(name)
-    _prepare(name, primary)
-    # The superblock comes first, so that the next boot finishes the copy after a power cut.
-    running.add(name)
-    try:
+    if not keeps_partitions:
+        _erase(name)
+        _prepare(name, primary)
+    if name != primary:
         upkeep.follow_primary(name)
-    except copying.DISK_ERRORS:
-        running.fail(name)
-        raise
+    if array.examine(name):  # Without its superblock, the member is copied in full.
+        proc.run(["mdadm", "--zero-superblock", disks.named(name).partition(disks.MEMBER)])
+    running.add(name)
 
 
 def _check(name: str, primary: str, size: int) -> None:

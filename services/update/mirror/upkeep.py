@@ -98,6 +98,7 @@ def _take_back(running: Array) -> None:
             continue
         try:
             if member.disk != mirror.primary():
+                disks.check_esp(member.disk)
                 follow_primary(member.disk)
             running.add(member.disk)
         except SourceError:
