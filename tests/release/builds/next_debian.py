@@ -70,6 +70,7 @@ Type=oneshot
 User=postgres
 WorkingDirectory=/var/lib/postgresql
 ExecStart=/usr/lib/acme/restore-databases
+ExecStartPost=+systemctl start --no-block postgresql@18-main.service
 
 [Install]
 WantedBy=multi-user.target
@@ -77,9 +78,14 @@ WantedBy=multi-user.target
 _RESTORE_SCRIPT = """\
 #!/bin/sh -e
 PATH=/usr/lib/postgresql/18/bin:$PATH
+config=/etc/postgresql/18/main
+mkdir -p $config
+cp -aT /etc/postgresql/17/main $config
+sed -i 's|17/main|18/main|; s|17-main|18-main|' $config/postgresql.conf
 rm -rf 18/new
 initdb --auth-local peer --auth-host scram-sha-256 --locale C.UTF-8 18/new
-pg_ctl -D 18/new -o "-h '' -k $PWD" start
+options="--config-file=$config/postgresql.conf --data-directory=$PWD/18/new"
+pg_ctl -D 18/new -o "$options -h '' -k $PWD -p 5432" start
 grep -vx 'CREATE ROLE postgres;' dump.sql | psql -h "$PWD" -q -v ON_ERROR_STOP=1
 pg_ctl -D 18/new stop
 mv --backup=numbered -T 18/new 18/main
