@@ -114,7 +114,9 @@ def generate_deltas(
                 command=error.command,
             ) from error
         if root_hash is None:
-            delta_generator.log(f"skipped: {old.version} has another Debian, or cannot apply deltas")
+            delta_generator.log(
+                f"skipped: {old.version} has another Debian, or cannot apply deltas"
+            )
             continue
         size = path.stat().st_size
         if size * 2 > full_size:

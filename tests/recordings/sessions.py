@@ -11,4 +11,9 @@ SESSIONS = {
     "product": product.record,
     "downloads": downloads.record,
 }
-SCENES = (*rollout.RolloutScene, *cluster.ClusterScene, *machine.MachineScene, *product.ProductScene)
+SCENES = (
+    *rollout.RolloutScene,
+    *cluster.ClusterScene,
+    *machine.MachineScene,
+    *product.ProductScene,
+)
