@@ -52,5 +52,24 @@ def test_a_confined_container_has_a_network(machine, tiny):
     assert denials(machine) == []
 
 
+def test_no_module_gets_an_unknown_parameter(machine):
+    assert "unknown parameter" not in root(machine, "dmesg")
+
+
+def test_an_esp_that_was_in_use_at_a_power_cut_is_repaired(machine):
+    script = """
+    cd /var/tmp
+    mkfs.vfat -F 32 -C used 40000 >/dev/null
+    mount -o loop used /mnt
+    mkdir -p /mnt/EFI/Linux && echo whole >/mnt/EFI/Linux/a.efi && : >/mnt/EFI/Linux/b.efi
+    sync && cp used cut && umount /mnt
+    od -An -tu1 -j65 -N1 cut
+    /usr/lib/strake/check-esp cut
+    od -An -tu1 -j65 -N1 cut
+    mount -o loop cut /mnt && ls /mnt/EFI/Linux && umount /mnt
+    """
+    assert root(machine, script).split() == ["1", "0", "a.efi"]
+
+
 def test_power_button_shuts_down(machine):
     assert machine.shutdown()

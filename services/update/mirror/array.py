@@ -20,6 +20,7 @@ from services.update.mirror.members import Member, Survivor
 _NAME = "STATE"
 _BITMAP_CHUNK = "--bitmap-chunk=1G"
 """A small array gets 4 KiB for its bitmap. With such chunks, that is enough to grow to 30 TiB."""
+_MAX_MARGIN = 2 << 30
 _VARIABLE = ("MirrorSurvivor", "6b1f4a52-93c7-4d0e-8a35-2f7c9e60d4b8")
 _SURVIVOR = struct.Struct("<16s16sQ")
 
@@ -93,8 +94,13 @@ class Array:
     @property
     def can_grow(self) -> bool:
         """Whether every member has room for a larger array."""
-        sizes = (int(path.read_text()) << 10 for path in self._directory.glob("dev-*/size"))
-        return min(sizes) > self.size + (1 << 20)
+        return self._full_size > self.size
+
+    @property
+    def _full_size(self) -> int:
+        """Disks that are sold as one size differ a little, so a margin is left for the next one."""
+        room = min(int(path.read_text()) << 10 for path in self._directory.glob("dev-*/size"))
+        return (room - min(room // 100, _MAX_MARGIN)) >> 20 << 20
 
     @property
     def members(self) -> list[mirror.MemberState]:
@@ -121,8 +127,8 @@ class Array:
         _mdadm("--grow", self.device, f"--raid-devices={width}")
 
     def grow(self) -> None:
-        """Make it as large as its smallest member."""
-        _mdadm("--grow", self.device, "--size=max")
+        """Make it almost as large as its smallest member."""
+        _mdadm("--grow", self.device, f"--size={self._full_size >> 10}K")
 
     def wait(self) -> None:
         """Wait for the end of a rebuild. mdadm's status tells only whether it had to wait."""
