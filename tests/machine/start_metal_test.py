@@ -8,7 +8,7 @@ import os
 
 import pytest
 
-from tests.harness.scenario.shell import denials
+from tests.harness.scenario.shell import denials, expect_output
 from tests.plugins import healthy
 from tests.plugins.machines import CPUS, log_in, root, wait_for_boot
 from tests.plugins.outputs import built
@@ -59,7 +59,7 @@ def test_no_module_gets_an_unknown_parameter(machine):
 def test_an_esp_that_was_in_use_at_a_power_cut_is_repaired(machine):
     script = """
     cd /var/tmp
-    mkfs.vfat -F 32 -C used 40000 >/dev/null
+    mkfs.vfat -F 32 -C used 40000 >/dev/null 2>&1
     mount -o loop used /mnt
     mkdir -p /mnt/EFI/Linux && echo whole >/mnt/EFI/Linux/a.efi && : >/mnt/EFI/Linux/b.efi
     sync && cp used cut && umount /mnt
@@ -68,7 +68,7 @@ def test_an_esp_that_was_in_use_at_a_power_cut_is_repaired(machine):
     od -An -tu1 -j65 -N1 cut
     mount -o loop cut /mnt && ls /mnt/EFI/Linux && umount /mnt
     """
-    assert root(machine, script).split() == ["1", "0", "a.efi"]
+    expect_output(machine, script, "1 0 a.efi")
 
 
 def test_power_button_shuts_down(machine):
