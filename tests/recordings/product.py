@@ -30,8 +30,8 @@ def record(context: Context, root: Path) -> None:
     directory.write_text(str(clone))
 
     def shell(script: str) -> Completed:
-        argv = ["sh", "-ec", f'cd "$(cat "$0")"\ntrap \'pwd >"$0"\' EXIT\n{script}', directory]
-        done = run(argv, base=vendor_environment(), check=False)
+        in_place = f'cd "$(cat "$0")"\ntrap \'pwd >"$0"\' EXIT\n{script}'
+        done = run(["sh", "-ec", in_place, directory], base=vendor_environment(), check=False)
         context.log(done.text)
         lines = done.text.replace(str(context.work), "~").splitlines()
         shown = groupby(line if _RESULT.match(line) else "…" for line in lines)
