@@ -2,18 +2,12 @@
 
 from __future__ import annotations
 
-from tests.recordings import cluster, downloads, machine, product, rollout
+from tests.recordings import cluster, downloads, machine, rollout
 
 SESSIONS = {
     "rollout": rollout.record,
     "cluster": cluster.record,
     "machine": machine.record,
-    "product": product.record,
     "downloads": downloads.record,
 }
-SCENES = (
-    *rollout.RolloutScene,
-    *cluster.ClusterScene,
-    *machine.MachineScene,
-    *product.ProductScene,
-)
+SCENES = (*rollout.RolloutScene, *cluster.ClusterScene, *machine.MachineScene)
