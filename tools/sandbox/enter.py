@@ -134,8 +134,8 @@ def unshare_with_user_namespace(flags: int) -> None:
     uid, gid = os.geteuid(), os.getegid()
     check(libc.unshare(flags | CLONE_NEWUSER), "create a user namespace")
     write("/proc/self/setgroups", "deny")
-    write("/proc/self/uid_map", "0 %d 1" % uid)
-    write("/proc/self/gid_map", "0 %d 1" % gid)
+    write("/proc/self/uid_map", f"0 {uid} 1")
+    write("/proc/self/gid_map", f"0 {gid} 1")
 
 
 def write(path: str, text: str) -> None:
@@ -214,14 +214,14 @@ def build_root(config: Config) -> None:
     tree = os.open(config["root"], os.O_PATH | os.O_CLOEXEC)
     mount("tmpfs", new, "tmpfs", MS_NOSUID | MS_NODEV, "mode=755")
     taken = {target.split("/")[1] for _, target, _ in binds}
-    bind_tree("/proc/self/fd/%d/." % tree, new, config["files"], taken)
+    bind_tree(f"/proc/self/fd/{tree}/.", new, config["files"], taken)
     for name in ("proc", "tmp", "run"):
         os.makedirs(os.path.join(new, name), exist_ok=True)
     mount("proc", os.path.join(new, "proc"), "proc", MS_NOSUID | MS_NODEV | MS_NOEXEC)
     mount("tmpfs", os.path.join(new, "tmp"), "tmpfs", MS_NOSUID | MS_NODEV, "mode=1777")
     make_dev(new, config["devices"], config["terminal"])
     for handle, (_, target, writable) in zip(handles, binds, strict=True):
-        bind("/proc/self/fd/%d" % handle, new + target, writable)
+        bind(f"/proc/self/fd/{handle}", new + target, writable)
     os.makedirs(new + config["cwd"], exist_ok=True)
     pivot_root(new)
     mount("none", "/", None, MS_BIND | MS_REMOUNT | MS_RDONLY | MS_NOSUID | MS_NODEV)
