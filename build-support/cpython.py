@@ -48,7 +48,7 @@ _WHEELS = "sys.base_prefix + '/share/python-wheels"
 It lacks the closing quote, so that it can also replace the start of a longer string literal, such
 as `'/usr/share/python-wheels/*.whl'`.
 """
-_PROBE = "import ctypes, ensurepip, hashlib, lzma, sqlite3, ssl, uuid, venv, zlib"
+_PROBE = "import ctypes, ensurepip, hashlib, lzma, sqlite3, ssl, termios, uuid, venv, zlib"
 
 
 def main(store, lock, name):

@@ -36,8 +36,7 @@ _LOCKED = ("bin", "lib", "lib32", "lib64", "libexec", "libx32", "sbin", "share",
 _CA_VARIABLES = ("SSL_CERT_FILE", "PIP_CERT")
 """Variables that name a CA bundle, which may be in the host's /usr."""
 
-# Constants of linux/sched.h and linux/mount.h.
-_CLONE_NEWNS, _CLONE_NEWUSER = 0x00020000, 0x10000000
+# Constants of linux/mount.h.
 _MS_RDONLY, _MS_REMOUNT, _MS_BIND, _MS_REC = 1, 1 << 5, 1 << 12, 1 << 14
 _MS_UNBINDABLE, _MS_PRIVATE, _MS_SLAVE = 1 << 17, 1 << 18, 1 << 19
 _MNT_DETACH = 2
@@ -86,7 +85,7 @@ def _become(uid: int, gid: int) -> None:
         "uid_map": f"{uid} {os.geteuid()} 1",
         "gid_map": f"{gid} {os.getegid()} 1",
     }
-    _check(_libc.unshare(_CLONE_NEWUSER | _CLONE_NEWNS), "a user namespace")
+    _check(_libc.unshare(os.CLONE_NEWUSER | os.CLONE_NEWNS), "a user namespace")
     for name, text in maps.items():
         Path("/proc/self", name).write_text(text)
     _mount("none", Path("/"), _MS_REC | _MS_SLAVE)

@@ -139,7 +139,8 @@ PY
 # mounted at another path.
 locked_python() {
   local pins="$ROOT/3rdparty/debian/$2.lock" key python link
-  key="$(cat "$pins" "$ROOT/build-support/cpython.py" | sha256sum)"
+  # On a host with an older C library, the interpreter names its own loader by an absolute path.
+  key="$(cat "$pins" "$ROOT/build-support/cpython.py" - <<<"$STORE" | sha256sum)"
   link="$STORE/cpython/for-${key:0:16}"
   if [[ ! -x $link ]]; then
     export_snapshot_setting
@@ -169,7 +170,7 @@ provide_python() {
   fi
   if [[ "$(readlink "$link")" != "$target" ]]; then
     mkdir -p "$STORE/bin"
-    [[ $1 != 11 ]] || replace_link python3.11 "$STORE/bin/python3"
+    [[ $2 != STRAKE_PYTHON ]] || replace_link "python3.$1" "$STORE/bin/python3"
     replace_link "$target" "$link"
   fi
   INTERPRETER="$(cd "$STORE/bin" && readlink -f "$target")"
@@ -224,7 +225,7 @@ install_packages() {
 }
 
 # venv_dir: print the path of the virtual environment in which ./strake and the tests run.
-# Call `provide_python 11` first. Increment the number whenever the output of provide_venv changes.
+# Call `provide_python 15` first. Increment the number whenever the output of provide_venv changes.
 venv_dir() {
   local key
   key="$(sha256sum <"$ROOT/3rdparty/python/default.lock")"

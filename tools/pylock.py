@@ -66,7 +66,7 @@ class Pin:
 TARGETS = tuple(
     Target(python, machine)
     for machine in ("x86_64", "aarch64")
-    for python in ("3.11", "3.12", "3.13", "3.14")
+    for python in ("3.15", "3.14", "3.13")
 )
 """Versions are resolved for the first target. The others only add hashes for those versions."""
 

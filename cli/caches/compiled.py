@@ -74,6 +74,7 @@ def _cache_inputs(root: Path) -> Iterator[bytes]:
     """Yield every input of the compilation, for the cache key."""
     yield (root / LOCK).read_bytes()
     yield (root / compiler.LOCK).read_bytes()
+    yield sys.version.encode()
     directories = [root / NATIVE_TOOLS, *(root / name for name in SOURCES)]
     for path in sorted(path for directory in directories for path in directory.rglob("*.py")):
         if not path.name.endswith("_test.py") and not path.name.endswith("_pb2.py"):

@@ -66,8 +66,7 @@ def test_a_missing_compiler_falls_back_to_interpretation(
     assert compiled.prepare(root, tmp_path, {}) is None
     output = capsys.readouterr().err
     assert output == (
-        "note: etcd runs without its compiled modules: no mirror has gcc\n"
-        "hint: set STRAKE_MIRROR\n"
+        "note: etcd runs without its compiled modules: no mirror has gcc\nhint: set STRAKE_MIRROR\n"
     )
 
 

@@ -10,7 +10,7 @@ The rules only declare the inputs and outputs of sandboxes. The work is done in 
 - `protobuf`: Python code generation for `protobuf_source(s)`, with protoc from a locked wheel.
 - `compiled`: `compiled_modules`, a library built with mypyc.
 - `pytest_venv`: runs tests in the virtual environment of `./strake`.
-- `ruff_format`: `ruff format` for the lint and fmt goals.
+- `ruff`: ruff for the lint, fix and fmt goals.
 - `script_lint`: ShellCheck and ESLint for the lint goal.
 - `container` and `container_target`: `container_image`, an image that is built as a step.
 - `suite_inputs`: `source_tree` and `test_suites`, for tests that read the tree or run other tests.
@@ -18,5 +18,5 @@ The rules only declare the inputs and outputs of sandboxes. The work is done in 
 - `layout`: pure functions for the sandbox layout. It does not import Pants.
 - `register`: the plugin's entry point.
 
-These modules run on Pants' CPython 3.9, not on the 3.11 that the rest of the tree uses.
+These modules run on Pants' CPython 3.9, not on the 3.15 that the rest of the tree uses.
 """

@@ -50,7 +50,7 @@ class Mypyc(PythonToolRequirementsBase):
     help = "Compiles type-annotated Python modules to C extensions."
     default_version = "mypy"
     default_requirements = ["mypy"]
-    default_interpreter_constraints = ["CPython==3.11.*"]
+    default_interpreter_constraints = ["CPython==3.15.*"]
     register_interpreter_constraints = True
     # Pants requires this attribute but never reads it, because pants.toml sets a resolve.
     default_lockfile_resource = ("strake", "unused.lock")

@@ -82,7 +82,7 @@ async def generate_python(request: GeneratePythonFromProtobuf) -> GeneratedSourc
         Get(StrippedSourceFiles, SourceFilesRequest(importable)),
         Get(StrippedSourceFiles, SourceFilesRequest([target[ProtobufSourceField]])),
         Get(Digest, CreateDigest([Directory(_OUT), *map(_plugin, _STUB_PLUGINS)])),
-        Get(SitePackages, SitePackagesRequest("grpcio-tools", "3.11")),
+        Get(SitePackages, SitePackagesRequest("grpcio-tools", "3.15")),
         Get(SourceRoot, SourceRootRequest, SourceRootRequest.for_target(target)),
     )
     outputs = ["python", "mypy"]

@@ -19,7 +19,7 @@ from strake import (
     packages,
     protobuf,
     pytest_venv,
-    ruff_format,
+    ruff,
     script_lint,
     step,
     suite_inputs,
@@ -56,7 +56,7 @@ def rules() -> Iterable[Rule | UnionRule]:
         *step.rules(),
         *suite_inputs.rules(),
         *protobuf.rules(),
-        *ruff_format.rules(),
+        *ruff.rules(),
         *script_lint.rules(),
         *wheels.rules(),
     ]

@@ -99,7 +99,7 @@ async def unpack_wheels(request: WheelSourcesRequest, python: PythonSetup) -> Wh
     if request.machine:
         site = await Get(
             SitePackages,
-            SitePackagesRequest(python.default_resolve, "3.11", request.machine, request.names),
+            SitePackagesRequest(python.default_resolve, "3.15", request.machine, request.names),
         )
         return WheelSources(await Get(Digest, DigestSubset(site.digest, PathGlobs(_SHIPPED))))
     # Only PEX finds the dependencies of the named packages.

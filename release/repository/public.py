@@ -121,7 +121,7 @@ def _await_timestamp(store: Store, client: Client, base: str, log: Callable[[str
                 policy = response.getheader("Cache-Control") or ""
                 served = response.read_all(LIMITS.timestamp_max_length)
         except HttpError as error:
-            if isinstance(error, StatusError) and error.status < 500 or failures >= 2:
+            if (isinstance(error, StatusError) and error.status < 500) or failures >= 2:
                 raise _error(base, error.message) from error
             problem = error.message
         else:

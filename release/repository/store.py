@@ -270,8 +270,9 @@ class Store:
         results = (directory / "qualifications").key
         return directory.bucket.indexed(
             [(directory / name).key for name in _READ_BY_PAGES],
-            lambda key: key.endswith((".manifest.json", ".html", ".pem"))
-            or key.startswith(results),
+            lambda key: (
+                key.endswith((".manifest.json", ".html", ".pem")) or key.startswith(results)
+            ),
         )
 
     def mirror(self, source: Path, path: Path) -> None:

@@ -301,9 +301,9 @@ class _Team:
                 if running in channel.versions and place == 1 and _reach(channel):
                     # The routes that the commands show must include what this machine has done.
                     routes = update_routes(channel)
-                    assert any(
-                        running in r.starts and r.steps == steps for r in routes
-                    ), "the effect"
+                    assert any(running in r.starts and r.steps == steps for r in routes), (
+                        "the effect"
+                    )
 
     def _count_days(self, days: int) -> None:
         """Add `days` to the time for which each release has been offered to machines.
@@ -482,9 +482,9 @@ class _Team:
                 for offer in {*new.offers} - {*old.offers}
             )
         if _stuck(new) - _stuck(old):
-            assert (
-                isinstance(request, requests.WithdrawRelease) and request.allow_stranding
-            ), "a path"
+            assert isinstance(request, requests.WithdrawRelease) and request.allow_stranding, (
+                "a path"
+            )
         if isinstance(request, requests.WithdrawRelease) and new.exemptions != old.exemptions:
             self.counts["stranding is accepted"] += 1
             self.account = replace(self.account, damaged=self.account.damaged | {new.name})

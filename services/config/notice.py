@@ -76,7 +76,7 @@ def misspelling_of(word: str, known: Iterable[str]) -> str:
 
 def _differs_by(slips: int, one: str, other: str) -> bool:
     """Return whether so many added, omitted, wrong or swapped letters turn one into the other."""
-    shared = len(os.path.commonprefix((one, other)))
+    shared = len(os.path.commonprefix((one, other)))  # noqa: RUF071
     one, other = one[shared:], other[shared:]
     if one == other or not slips:
         return one == other

@@ -127,7 +127,9 @@ SLOW: dict[str, Callable[[], str]] = {
     "an unterminated MIME header": lambda: "content-type: multipart/" + "a" * 400_000,
     "a long number": lambda: f"{CLOUD}coreos: {{fleet: {{verbosity: {'1' * 9000}}}}}",
     "a long mode": lambda: f"{BUTANE}storage: {{files: [{{path: /etc/a, mode: {'1' * 9000}}}]}}",
-    "many links": lambda: _IGNITION
-    % json.dumps({"links": [{"path": f"/etc/{n}", "target": "a"} for n in range(10_000)]}),
+    "many links": lambda: (
+        _IGNITION
+        % json.dumps({"links": [{"path": f"/etc/{n}", "target": "a"} for n in range(10_000)]})
+    ),
 }
 """Configs that an algorithm with quadratic time, or a conversion without a limit, fails on."""

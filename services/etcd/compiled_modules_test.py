@@ -33,7 +33,7 @@ def test_no_await_or_yield_in_except_blocks(module: str) -> None:
     assert [handler.lineno for handler in handlers if _suspends(handler)] == []
 
 
-@pytest.mark.full_size()
+@pytest.mark.full_size
 def test_all_compiled_modules_are_loaded(python: Python, compiled: Path) -> None:
     done = python("-c", USE, *MODULES)
     files = done.stdout.split()
@@ -47,7 +47,7 @@ def test_excluded_modules_import_no_compiled_code(python: Python) -> None:
     assert set(MODULES).isdisjoint(done.stdout.split())
 
 
-@pytest.mark.full_size()
+@pytest.mark.full_size
 @pytest.mark.time_limit(900)  # It runs hundreds of tests.
 def test_the_transport_suite_passes(python: Python) -> None:
     assert_passes(python, "services/lib/transport")

@@ -31,7 +31,7 @@ def programs(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def env(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
-    """An environment with CPython 3.11 and an empty home directory to unpack into."""
+    """An environment with CPython 3.15 and an empty home directory to unpack into."""
     home = str(tmp_path_factory.mktemp("home"))
     path = f"{Path(sys.executable).resolve().parent}:{os.environ['PATH']}"
     return {"PATH": path, "HOME": home, "LANG": "C.UTF-8"}
@@ -71,4 +71,4 @@ def test_programs_work_together(
 
 
 def test_the_server_runs_compiled_modules(member: Member) -> None:
-    assert "/services/etcd/native/modules-3.11.so" in Path(f"/proc/{member.pid}/maps").read_text()
+    assert "/services/etcd/native/modules-3.15.so" in Path(f"/proc/{member.pid}/maps").read_text()

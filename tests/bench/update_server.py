@@ -128,8 +128,8 @@ class _Run:
         pem, key = write_certificate(self._work)
         tls = ssl.create_default_context(cafile=pem)
         # The host's openssl.cnf may prefer P-384, which costs five times as much. Machines offer
-        # X25519, which costs a little less than P-256, but which Python 3.11 cannot select.
-        tls.set_ecdh_curve("prime256v1")
+        # X25519.
+        tls.set_groups("X25519")
         with self._server(f"--tls-cert={pem}", f"--tls-key={key}") as server:
             machines = Machines(server.port, tls, keep_alive=False, updated=updated)
             yield await self._cpu_cost("check, new TLS connection", server, machines)

@@ -17,14 +17,14 @@ _AT_SETUP = pytest.StashKey[float]()
 
 
 @pytest.hookimpl(tryfirst=True, wrapper=True)
-def pytest_runtest_setup(item: pytest.Item) -> Generator[None, None, None]:
+def pytest_runtest_setup(item: pytest.Item) -> Generator[None]:
     """Note the CPU time before the test."""
     item.stash[_AT_SETUP] = _used()
     return (yield)
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, None, None]:
+def pytest_runtest_teardown(item: pytest.Item) -> Generator[None]:
     """Record the CPU time since then."""
     try:
         return (yield)

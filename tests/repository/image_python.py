@@ -1,7 +1,7 @@
 """Run unit tests again, under the image's Python.
 
-Pants runs tests with Python 3.11. The image has a newer Python with other defaults, for example
-for TLS, and Debian's versions of PyYAML, cryptography and jeepney.
+Pants runs tests with Python 3.15. The image has the older Python of Debian's stable release,
+and Debian's versions of PyYAML, cryptography and jeepney.
 """
 
 import os

@@ -82,7 +82,7 @@ def next_release(old: Path, directory: Path, removed_ca: str) -> Path:
         tree |= {node.path: node for node in certificates.nodes(tree)}
         tree |= {node.path: node for node in etc_snapshot.nodes(tree, directory / "etc.tar", 0)}
         for name, node in tree.items():
-            member = tarfile.open(fileobj=io.BytesIO(tarball.header(node, 0))).next()
+            member = tarfile.open(fileobj=io.BytesIO(tarball.header(node, 0))).next()  # noqa: SIM115
             out.addfile(member, io.BytesIO(content(tree, name)) if node.blob else None)
     return path
 

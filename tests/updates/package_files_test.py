@@ -64,7 +64,7 @@ def release(base, work, number):
         epoch = int(etc.next().mtime) + number - 1
     with tarfile.open(path, "a") as out:
         for name, node in sorted(tree.items()):
-            member = tarfile.open(fileobj=io.BytesIO(tarball.header(node, epoch))).next()
+            member = tarfile.open(fileobj=io.BytesIO(tarball.header(node, epoch))).next()  # noqa: SIM115
             out.addfile(member, io.BytesIO(content(tree, name)) if node.blob else None)
     return path
 

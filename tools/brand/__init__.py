@@ -27,11 +27,11 @@ from tools.brand.model import (
 from tools.brand.parser import load_brand, load_for_image, read_brand, read_lines, removed_packages
 
 __all__ = [
+    "DEFAULT_BRAND",
+    "DEFAULT_SLOT_MIB",
     "Brand",
     "BrandError",
     "CarriedImage",
-    "DEFAULT_BRAND",
-    "DEFAULT_SLOT_MIB",
     "Keys",
     "Line",
     "ScanRules",

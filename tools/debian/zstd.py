@@ -1,4 +1,4 @@
-"""A Zstandard (RFC 8878) reader on libzstd, because Python has one only from 3.14.
+"""A Zstandard (RFC 8878) reader on libzstd, because the Python 3.13 of build steps has none.
 
 A brand's own .deb file may be compressed with zstd, which is the default of Ubuntu's dpkg-deb. The
 library is used rather than the `zstd` program, because dpkg and systemd depend on the library. It

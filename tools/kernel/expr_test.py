@@ -66,9 +66,9 @@ def exprs() -> st.SearchStrategy[Expr]:
     leaves: st.SearchStrategy[Expr] = atoms | st.builds(Compare, atoms, operators, atoms)
     return st.recursive(
         leaves,
-        lambda inner: st.builds(Not, inner)
-        | st.builds(And, inner, inner)
-        | st.builds(Or, inner, inner),
+        lambda inner: (
+            st.builds(Not, inner) | st.builds(And, inner, inner) | st.builds(Or, inner, inner)
+        ),
         max_leaves=12,
     )
 

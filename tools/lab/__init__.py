@@ -28,13 +28,13 @@ from tools.lab.lab import Backend, ByName, Lab, SwitchPort, System
 from tools.lab.machine import VmBackend
 
 __all__ = [
+    "Backend",
     "ByName",
     "ContainerBackend",
     "Lab",
     "LabError",
-    "VmBackend",
     "NotAllowed",
     "SwitchPort",
     "System",
-    "Backend",
+    "VmBackend",
 ]

@@ -283,7 +283,7 @@ def set_up_root(config: Config, console: str) -> None:
         os.mkdir(new + "/run/tmpfiles.d")
         with open(new + "/run/tmpfiles.d/lab.conf", "w", encoding="ascii") as file:
             file.write(PODMAN_NETWORKS)
-    mount("/proc/self/fd/%d/." % state, new + "/state", None, MS_BIND)
+    mount(f"/proc/self/fd/{state}/.", new + "/state", None, MS_BIND)
     mount("proc", new + "/proc", "proc", NOSUID_NODEV | MS_NOEXEC)
     for path in ("/proc/sys", "/proc/sys/net"):
         bind(new + path, new + path, path.endswith("/net"))
@@ -296,7 +296,7 @@ def set_up_root(config: Config, console: str) -> None:
     mount("sysfs", new + "/sys", "sysfs", NOSUID_NODEV | MS_NOEXEC | MS_RDONLY)
     mount("cgroup2", new + "/sys/fs/cgroup", "cgroup2", NOSUID_NODEV | MS_NOEXEC)
     set_up_dev(new, console)
-    bind("/proc/self/fd/%d/." % work, new + HOST, True)
+    bind(f"/proc/self/fd/{work}/.", new + HOST, True)
     pivot(new)
 
 

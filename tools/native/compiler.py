@@ -9,7 +9,7 @@ from tools.native.interpreters import DEFAULT_INTERPRETER, Interpreter
 
 LOCK = "3rdparty/debian/bookworm.lock"
 SET = "cc"
-NEWER_LOCK = "3rdparty/debian/trixie.lock"
+STABLE_LOCK = "3rdparty/debian/trixie.lock"
 
 _GCC_LIBEXEC = "usr/lib/gcc/x86_64-linux-gnu/12"
 """The directory of gcc's internal programs, other than the assembler and the linker."""
@@ -28,8 +28,8 @@ def locked_compiler(root: Path, store: Path, python: Interpreter = DEFAULT_INTER
 
 
 def locked_interpreters(root: Path, store: Path) -> tuple[Interpreter, ...]:
-    """Return the CPython versions of Debian 12 and 13. Raises DebianError if a fetch fails."""
-    tree, programs = _fetch_tools(root / NEWER_LOCK, "cpython313", store)
+    """Return the project's CPython and that of Debian 13. Raises DebianError if a fetch fails."""
+    tree, programs = _fetch_tools(root / STABLE_LOCK, "cpython313", store)
     return DEFAULT_INTERPRETER, Interpreter(
         "3.13", str(programs / "python3.13"), tree / "usr/include/python3.13"
     )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
+import sysconfig
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -18,7 +19,7 @@ _PROBE = (
 
 @dataclass(frozen=True, slots=True)
 class Interpreter:
-    """A CPython: its version (such as 3.11), its executable, and the directory of `Python.h`."""
+    """A CPython: its version (such as 3.15), its executable, and the directory of `Python.h`."""
 
     version: str
     program: str
@@ -30,8 +31,10 @@ class Interpreter:
         return f"-I{self.headers}", f"-idirafter{self.headers.parent}"
 
 
-DEFAULT_INTERPRETER = Interpreter("3.11", sys.executable, Path("=/usr/include/python3.11"))
-"""The project's own interpreter. Its headers come with the compiler; `=` means the sysroot."""
+DEFAULT_INTERPRETER = Interpreter(
+    sysconfig.get_python_version(), sys.executable, Path(sysconfig.get_path("include"))
+)
+"""The interpreter that runs this program."""
 
 
 def installed_interpreter(program: str) -> Interpreter:

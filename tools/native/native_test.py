@@ -128,12 +128,14 @@ def test_an_already_imported_module_is_rejected(tmp_path: Path) -> None:
     assert not any(str(tmp_path) in str(vars(finder)) for finder in sys.meta_path)
 
 
-def test_the_newer_interpreter_loads_its_own_library(tree: Path) -> None:
-    _, newer = locked_interpreters(ROOT, store_dir())
-    compiler = locked_compiler(ROOT, store_dir(), newer)
-    build(tree, ["things.shapes", "things.sums"], packages("mypyc", newer.version), compiler, tree)
+def test_debians_interpreter_loads_its_own_library(tree: Path) -> None:
+    _, debians = locked_interpreters(ROOT, store_dir())
+    compiler = locked_compiler(ROOT, store_dir(), debians)
+    build(
+        tree, ["things.shapes", "things.sums"], packages("mypyc", debians.version), compiler, tree
+    )
     env = {"PYTHONPATH": os.pathsep.join((str(tree), str(ROOT)))}
-    output = subprocess.check_output([newer.program, "-Bc", USE, tree], env=env, timeout=60)
+    output = subprocess.check_output([debians.program, "-Bc", USE, tree], env=env, timeout=60)
     assert b"/modules-3.13.so" in output
 
 

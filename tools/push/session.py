@@ -43,7 +43,7 @@ class Session:
     def __init__(self, name: str, ssh: Sequence[str], env: Mapping[str, str]) -> None:
         self.name, self._ssh, self._env = name, ssh, env
         self._process: subprocess.Popen[bytes] | None = None
-        self._errors = tempfile.TemporaryFile()  # It lasts as long as the session.
+        self._errors = tempfile.TemporaryFile()  # noqa: SIM115  It lasts as long as the session.
 
     @property
     def has_ended(self) -> bool:

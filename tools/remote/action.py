@@ -2,7 +2,7 @@
 
     src/, in/, packages/, step.json   the step's sandbox, as Pants prepared it
     store/                            the step's package files
-    python/                           CPython 3.11 and its libraries, for the driver
+    python/                           CPython 3.15 and its libraries, for the driver
     entry.py                          the program
 
 The lock gives the hash and size of each package file, which together are its digest. A package is
@@ -25,14 +25,14 @@ from tools.remote.merkle import Blobs, Entries, File
 _STORE = "store"
 _ENTRY = "entry.py"
 _PYTHON = "python/usr/bin/python3"
-_UNUSED_MODULES = ("config-", "distutils", "ensurepip", "lib2to3", "pydoc_data", "test", "venv")
+_UNUSED_MODULES = ("config-", "ensurepip", "pydoc_data", "test", "venv")
 # --argv0 makes this script `sys.executable`, which the driver uses to start the sandbox.
 _LAUNCHER = b"""\
 #!/bin/sh
 bin=${0%/*}
 lib=$bin/../lib/x86_64-linux-gnu
 exec "$lib/ld-linux-x86-64.so.2" --inhibit-cache --library-path "$lib" --argv0 "$0" \\
-  "$bin/python3.11" "$@"
+  "$bin/python3.15" "$@"
 """
 
 
@@ -100,10 +100,10 @@ def package_files(packages: Iterable[LockedPackage], store: Path) -> dict[str, F
 
 
 def runtime_files(tree: Path) -> dict[str, File | None]:
-    """Return the inputs that run the driver, given the tools tree of the set `cpython311`."""
-    modules = (tree / "usr/lib/python3.11").iterdir()
+    """Return the inputs that run the driver, given the tools tree of the set `cpython315`."""
+    modules = (tree / "usr/lib/python3.15").iterdir()
     wanted = [
-        tree / "usr/bin/python3.11",
+        tree / "usr/bin/python3.15",
         *(tree / "usr/lib/x86_64-linux-gnu").glob("*.so.*"),
         *(path for path in modules if not path.name.startswith(_UNUSED_MODULES)),
     ]

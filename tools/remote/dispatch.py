@@ -24,7 +24,7 @@ from tools.remote.execution import Execution, Result
 from tools.remote.protocol import Key
 from tools.sandbox.step import StepSpec
 
-_PYTHON_LOCK = Path(__file__).resolve().parents[2] / "3rdparty/debian/bookworm.lock"
+_PYTHON_LOCK = Path(__file__).resolve().parents[2] / "3rdparty/debian/forky.lock"
 _SANDBOX_DIRECTORIES = ("src", "in", "packages")
 _ENV = {"PYTHONPATH": "src", "PATH": "/usr/bin:/bin:/usr/sbin:/sbin"}
 _DONE = re.compile(r"done in [\d.]+ s")
@@ -52,7 +52,7 @@ def run_step(
     """
     spec = StepSpec.parse(spec_file.read_text())
     packages = {one for path in (spec.tools, *spec.debs) for one in lock.load_packages(path)}
-    interpreter = lock.load(_PYTHON_LOCK).subset("cpython311")
+    interpreter = lock.load(_PYTHON_LOCK).subset("cpython315")
     if not toolstree.tree_path(interpreter, store).exists():
         log("unpack the Python interpreter for workers (first use only)")
     python = toolstree.materialise(interpreter, store)

@@ -8,12 +8,10 @@ name, and a note is printed to standard error.
 
 from __future__ import annotations
 
-import ctypes
 import json
 import os
+import socket
 import sys
-
-CLONE_NEWUTS, CLONE_NEWUSER = 0x04000000, 0x10000000
 
 
 def _map(name: str, text: str) -> None:
@@ -22,17 +20,16 @@ def _map(name: str, text: str) -> None:
 
 
 def _change_user_and_host(uid: int, hostname: str) -> None:
-    libc = ctypes.CDLL(None, use_errno=True)
     euid, egid = os.geteuid(), os.getegid()
-    if libc.unshare(CLONE_NEWUSER | CLONE_NEWUTS) != 0:
-        reason = os.strerror(ctypes.get_errno())
-        print(f"note: user and host name are not varied: {reason}", file=sys.stderr)
+    try:
+        os.unshare(os.CLONE_NEWUSER | os.CLONE_NEWUTS)
+    except OSError as error:
+        print(f"note: user and host name are not varied: {error.strerror}", file=sys.stderr)
         return
     _map("setgroups", "deny")
     _map("uid_map", f"{uid} {euid} 1")
     _map("gid_map", f"{uid} {egid} 1")
-    name = hostname.encode()
-    libc.sethostname(name, len(name))
+    socket.sethostname(hostname)
 
 
 def main(text: str) -> None:

@@ -11,7 +11,7 @@ An example spec, with all paths relative to the current directory:
 
 The driver downloads the locked packages into the store and unpacks the tools tree. It then runs the
 program in a sandbox that has no network and only the listed inputs. The driver runs on the host's
-CPython 3.11, so it must not import third-party packages.
+CPython 3.15, so it must not import third-party packages.
 
 In the spec, `tools` lists the packages of the *tools tree*, which is the sandbox's root file
 system. `debs` lists packages that the program gets as .deb files. `epoch` becomes

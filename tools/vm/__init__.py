@@ -47,9 +47,9 @@ from tools.vm.spec import Credential
 __all__ = [
     "Credential",
     "Image",
-    "VirtualMachine",
     "Options",
     "Programs",
+    "VirtualMachine",
     "VmError",
     "launched",
     "locate",

@@ -18,7 +18,7 @@ from typing import TypeAlias, cast
 
 from tools.vm.errors import QmpError, VmEnded, VmTimeout
 
-Json: TypeAlias = "None | bool | int | float | str | list[Json] | dict[str, Json]"
+Json: TypeAlias = "bool | int | float | str | list[Json] | dict[str, Json] | None"
 
 _RESPONSE_TIMEOUT_S = 30.0
 _MAX_MESSAGE = 16 << 20

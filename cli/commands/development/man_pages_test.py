@@ -26,9 +26,9 @@ def test_pages_have_all_sections_and_no_stray_troff_requests() -> None:
     for name, text in pages(strake, "strake"):
         for part in ("NAME", "SYNOPSIS", "DESCRIPTION", "OPTIONS"):
             assert f"\n.SH {part}\n" in text, name
-        assert all(
-            REQUEST.match(line) for line in text.splitlines() if line[:1] in (".", "'")
-        ), name
+        assert all(REQUEST.match(line) for line in text.splitlines() if line[:1] in (".", "'")), (
+            name
+        )
 
 
 def test_troff_special_characters_are_escaped() -> None:

@@ -42,8 +42,8 @@ def package(pure: bool, directory: Path | None, python: Path | None) -> None:
     strake             etcd, fleetctl, gear, rkt, strake.etcd, strake.buildkit, the strake command
     strake_programs    etcd, etcdctl, fleetctl, gear and the other programs as commands
 
-    The strake package has two wheels: a pure Python wheel, and a compiled wheel for CPython 3.11
-    and 3.13 on x86-64, whose etcd server is twice as fast. The packages are reproducible, and every
+    The strake package has two wheels: a pure Python wheel, and a compiled wheel for CPython 3.13
+    and 3.15 on x86-64, whose etcd server is twice as fast. The packages are reproducible, and every
     cut signs and publishes them.
     """
     interpreter = installed_interpreter(str(python)) if python else None

@@ -35,7 +35,7 @@ def test_the_routine_holds(tmp_path):
     assert [name for name, count in counts.items() if not count] == []
 
 
-@pytest.mark.full_size()
+@pytest.mark.full_size
 @pytest.mark.parametrize("function", FAULTS)
 def test_the_search_finds_a_known_fault(function, tmp_path, monkeypatch):
     fault, rule = FAULTS[function]

@@ -420,7 +420,7 @@ def _compare(release: _Release, offer: Offer) -> None:
     for name in sorted(set(manifest.architectures) - set(offer.architecture_names)):
         release.fail(
             MANIFEST,
-            f"has {name}, which the channel does not offer;" " withdraw it, or cut a new one",
+            f"has {name}, which the channel does not offer; withdraw it, or cut a new one",
         )
     for kind, blob in offered:
         in_manifest = [

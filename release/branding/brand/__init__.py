@@ -30,11 +30,11 @@ from release.branding.brand.traces import ScanResult, find_traces
 __all__ = [
     "BrandCreationError",
     "ScanResult",
+    "allow_internal_names",
     "create",
     "find_inconsistencies",
     "find_traces",
-    "lock_packages",
     "internal_names",
+    "lock_packages",
     "replace_test_key",
-    "allow_internal_names",
 ]

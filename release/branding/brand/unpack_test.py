@@ -9,7 +9,7 @@ import zipfile
 from collections.abc import Mapping
 
 import pytest
-from backports import zstd
+from compression import zstd
 
 from release.branding.brand.unpack import ExtractedFile, Unpacker
 

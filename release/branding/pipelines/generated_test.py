@@ -25,7 +25,7 @@ def test_random_saves_and_edits(tmp_path):
             lines.insert(rng.randint(0, len(lines)), EDIT)
             (tmp_path / name).write_text("".join(lines))
         before, force = contents(), rng.random() < 0.3
-        texts = {name: f"step: {step}\n" for name in rng.sample(NAMES, rng.randint(1, 3))}
+        texts = dict.fromkeys(rng.sample(NAMES, rng.randint(1, 3)), f"step: {step}\n")
         settings = Settings("acme", f"/srv/{step}", "release", "test")
         try:
             save(tmp_path, "*.yml", texts, settings, force=force)

@@ -34,7 +34,7 @@ if [ -n "${PUSH_TOKEN:-}" ]; then
   export "GIT_CONFIG_KEY_$count=remote.origin.pushurl" "GIT_CONFIG_VALUE_$count=$url"
   export GIT_CONFIG_COUNT=$((count + 1))
 fi"""
-_HOSTED_IMAGE = "python:3.11-trixie"
+_HOSTED_IMAGE = "python:3.15-trixie"
 _CACHE = "dist/ci-cache"
 """GitLab caches only what is in the checkout."""
 _RESTORE_CACHE = f"mkdir -p {_CACHE} {scripts.KERNELS} && cp -a {_CACHE}/. {scripts.KERNELS}"

@@ -103,7 +103,7 @@ def test_round_trip_in_both_directions(tmp_path: Path, name: str) -> None:
     assert reproduces(tmp_path / "back", other, one, library)
 
 
-@pytest.mark.full_size()
+@pytest.mark.full_size
 def test_kernel_with_several_lz4_blocks(tmp_path: Path) -> None:
     """Content that moved to the next LZ4 block is still matched."""
     kernel = random.Random(4).randbytes(9 << 20)

@@ -12,4 +12,4 @@ The parts, from top to bottom:
 from release.contents.provenance.build_info import gather
 from release.contents.provenance.statement import PREDICATE, BuildInfo, Dependency, statement
 
-__all__ = ["PREDICATE", "Dependency", "BuildInfo", "gather", "statement"]
+__all__ = ["PREDICATE", "BuildInfo", "Dependency", "gather", "statement"]

@@ -21,7 +21,7 @@ from release.contents.wheel.modules import GENERATED_FROM
 from release.contents.wheel.tree import source_archive
 from services.lib.proc import ProgramError, run
 
-_RELEASED_PYTHONS = ("3.11", "3.13")
+_RELEASED_PYTHONS = ("3.13", "3.15")
 """The CPython versions that a release's compiled wheel supports."""
 
 

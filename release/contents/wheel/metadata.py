@@ -11,7 +11,8 @@ from release.contents.wheel.names import installed_name
 
 LICENCE = "LICENSE"
 LOCK = "3rdparty/python/default.lock"
-PYTHON = ">=3.11"
+PYTHON = ">=3.13"
+"""The version in Debian 13, on which the same programs run in the image."""
 
 _DISTRIBUTIONS = {
     "dns": "dnspython",

@@ -72,7 +72,7 @@ def _range_response(path: Path, range_header: str, size: int, common: dict[str, 
             return Response(200, common, path, 0, size)
     else:
         start, end = max(0, size - int(match[2])), size - 1
-    if start >= size or match[2] == "0" and not match[1]:
+    if start >= size or (match[2] == "0" and not match[1]):
         return Response(416, {**common, "Content-Range": f"bytes */{size}"})
     content = {**common, "Content-Range": f"bytes {start}-{end}/{size}"}
     return Response(206, content, path, start, end - start + 1)

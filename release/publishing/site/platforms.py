@@ -221,10 +221,10 @@ PLATFORMS = (
         "Tools for your own computer",
         "etcd, etcdctl, fleetctl, and the command for building your own product.",
         (
-            InstallMethod("wheel", "Python 3.11 or newer, on any machine", "pipx install ./FILE"),
+            InstallMethod("wheel", "Python 3.13 or newer, on any machine", "pipx install ./FILE"),
             InstallMethod(
                 "wheel-compiled",
-                "Python 3.11 or 3.13 on x86-64 Linux: etcd is twice as fast",
+                "Python 3.13 or 3.15 on x86-64 Linux: etcd is twice as fast",
                 "pipx install ./FILE",
             ),
         ),

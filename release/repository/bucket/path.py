@@ -108,11 +108,11 @@ class BucketPath(Path):
         """Return the text of a small object. Raises FileNotFoundError."""
         return self.read_bytes().decode(encoding or "utf-8", errors or "strict")
 
-    def iterdir(self) -> Generator[Self, None, None]:
+    def iterdir(self) -> Generator[Self]:
         """Yield the objects and folders in this folder."""
         yield from (self / name for name in self.bucket.names(self.key))
 
-    def glob(self, pattern: str) -> Generator[Self, None, None]:
+    def glob(self, pattern: str) -> Generator[Self]:
         """Yield the paths that match a pattern, in which `**` is not special."""
         first, _, rest = pattern.partition("/")
         for path in self.iterdir():

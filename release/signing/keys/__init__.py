@@ -33,10 +33,10 @@ from release.signing.keys.source import open_signer, sign_bytes, sign_sha256
 from release.signing.keys.testkeys import is_test_key
 
 __all__ = [
-    "MetadataDraft",
     "KeyDirectory",
     "Keyring",
     "KeysError",
+    "MetadataDraft",
     "RsaSigner",
     "ThresholdError",
     "WrongKeyError",
@@ -45,11 +45,11 @@ __all__ = [
     "has_own_keys",
     "is_test_key",
     "load_keyring",
+    "make_test_keyring",
     "open_rsa",
-    "require_key_directory",
     "open_signer",
+    "require_key_directory",
     "sign_bytes",
     "sign_sha256",
-    "make_test_keyring",
     "write_keyring",
 ]

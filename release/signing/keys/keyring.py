@@ -59,7 +59,7 @@ DEFAULT_LIFETIME_DAYS: Mapping[str, int] = {
     "targets": 365,
     "snapshot": 14,
     "timestamp": 2,
-} | {channel: 90 for channel in CHANNELS}
+} | dict.fromkeys(CHANNELS, 90)
 """The default metadata lifetime of each role. Frequently fetched metadata expires soonest."""
 
 

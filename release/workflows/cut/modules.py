@@ -174,8 +174,7 @@ def _imported(text: bytes, name: str, *, package: bool) -> Iterator[str]:
                 yield source
                 yield from (f"{source}.{each.name}" for each in names)
             case ast.Call(
-                ast.Name("__import__" | "import_module")
-                | ast.Attribute(_, "import_module"),
+                ast.Name("__import__" | "import_module") | ast.Attribute(_, "import_module"),
                 [first, *_],
             ):
                 yield from _string_literal(first) or _wildcard(first)

@@ -41,6 +41,7 @@ _LOCKS = (
     _BASE_LOCK,
     "3rdparty/debian/bookworm.lock",
     "3rdparty/debian/bullseye.lock",
+    "3rdparty/debian/forky.lock",
 )
 TEST_SETS = frozenset({"diff", "peers", "plainhost", "vm", "vm-arm64"})
 """The package sets that no build of a release uses, and that the archive may therefore lack."""

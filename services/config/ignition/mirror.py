@@ -54,11 +54,8 @@ def check(tree: Object, is_supported: bool, report: Report) -> None:
     if array.get("level") not in ("raid1", "1", "mirror") or array.get("spares"):
         report.error(place, "the system disk can only be a RAID 1 without spares")
     for index, disk in enumerate(storage["disks"]):
-        if (
-            not all(map(_is_generated, disk.get("partitions", ())))
-            and disk in disks
-            or disk.get("device") == BOOT_DISK
-            and disk not in disks
+        if (not all(map(_is_generated, disk.get("partitions", ()))) and disk in disks) or (
+            disk.get("device") == BOOT_DISK and disk not in disks
         ):
             report.error(("storage", "disks", index), _NO_PARTITIONS)
     for kind in ("filesystems", "luks", "raid"):

@@ -43,9 +43,9 @@ _METAL_ONLY: Mapping[tuple[str, str], Callable[[Any], str]] = {
         "xfs": "no mkfs.xfs in this image: use ext4, a mount unit for a disk that already has XFS, "
         "or the metal flavor",
     }.get(kind, ""),
-    ("Storage", "raid"): lambda arrays: "raid is not supported by this image: use the metal flavor"
-    if arrays
-    else "",
+    ("Storage", "raid"): lambda arrays: (
+        "raid is not supported by this image: use the metal flavor" if arrays else ""
+    ),
 }
 _SYSTEM_DISK = (
     "the partitions of the system disk are fixed: STATE, which holds /var, grows automatically; "
@@ -80,9 +80,9 @@ def _device(device: str) -> str:
 
 
 _LIMITS: Mapping[tuple[str, str], Callable[[Any], str]] = {
-    ("Directory", "path"): lambda path: ""
-    if writable_paths.is_standard_directory(path)
-    else _path(path),
+    ("Directory", "path"): lambda path: (
+        "" if writable_paths.is_standard_directory(path) else _path(path)
+    ),
     ("Disk", "device"): lambda device: "" if device == BOOT_DISK else _device(device),
     ("File", "path"): _path,
     ("Filesystem", "device"): _device,

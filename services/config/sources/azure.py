@@ -124,7 +124,7 @@ def report_ready(client: Client) -> None:
         return
 
 
-def _report() -> Generator[Request, bytes | None, None]:
+def _report() -> Generator[Request, bytes | None]:
     state = as_text((yield Request("machine/?comp=goalstate", headers=_WIRE, retryable=_RETRYABLE)))
     names = ("Incarnation", "ContainerId", "InstanceId")
     values = {name: re.search(rf"<{name}>\s*([^<>]+?)\s*</{name}>", state) for name in names}

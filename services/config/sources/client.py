@@ -105,7 +105,7 @@ class Client:
                 delay = max(next(delays), min(failure.retry_after, _MAX_RETRY_AFTER_S))
                 if self._now() + delay >= deadline:
                     raise SourceError(
-                        f"{self._urls[0]} did not respond within {allowed:.0f} s: " f"{failure}"
+                        f"{self._urls[0]} did not respond within {allowed:.0f} s: {failure}"
                     ) from failure
                 self._sleep(delay)
                 if failure.is_offline:

@@ -69,7 +69,7 @@ async def listing(etcd: Client, prefix: bytes, ranges: Sequence[Range], start: b
 
 async def _scan(
     etcd: Client, prefix: bytes, ranges: Sequence[Range], start: bytes, revision: int
-) -> AsyncGenerator[tuple[KeyValue, int], None]:
+) -> AsyncGenerator[tuple[KeyValue, int]]:
     """Yield keys, each with the number of keys that it stands for."""
     for each in ranges:
         position, unread = max(start, each.start), 0

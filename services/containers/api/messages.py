@@ -14,7 +14,7 @@ from typing import Any
 from services.containers.api.errors import Invalid
 
 Progress = Callable[[str], None]
-Stream = Generator[bytes, None, None]
+Stream = Generator[bytes]
 
 
 def new_request_id() -> str:

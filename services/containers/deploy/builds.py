@@ -45,7 +45,7 @@ def archive(directory: Path) -> Iterator[bytes]:
         with spool:
             yield from iter(lambda: spool.read(_CHUNK_BYTES), b"")
 
-    spool = tempfile.TemporaryFile()
+    spool = tempfile.TemporaryFile()  # noqa: SIM115
     try:
         with tarfile.open(fileobj=spool, mode="w") as tar:
             tar.add(directory.resolve(), ".", filter=source_only)

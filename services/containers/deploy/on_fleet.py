@@ -384,7 +384,7 @@ def _apply(cluster: FleetCluster, step: _Step, timeout: float) -> None:
         # last error is read now.
         lines = cluster.journal(step.unit) if step.action is Action.CREATE else ()
         if causes := [line for line in lines if line.lower().startswith("error: ")]:
-            raise FleetError(f"{step.id} did not start: {causes[-1][len('error: '):]}") from error
+            raise FleetError(f"{step.id} did not start: {causes[-1][len('error: ') :]}") from error
         if step.action is Action.CREATE:
             error.hint = f"see `journalctl -u {step.unit}` on that machine" if lines else ""
         raise

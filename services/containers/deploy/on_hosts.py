@@ -208,7 +208,7 @@ class _Deployment:
         if not self._request.rollback:
             return self._request.links
         current, previous = self._record.current, self._record.rollback_target()
-        return {name: () for name in (current.links if current else ())} | dict(previous.links)
+        return dict.fromkeys(current.links if current else (), ()) | dict(previous.links)
 
     def _warnings(self, steps: Sequence[Step]) -> Iterator[str]:
         """Yield the warnings about a plan. Raises Conflict if it would lose data."""

@@ -156,9 +156,6 @@ def _probe(pid: str, link: Link, address: str | None) -> LinkState:
 
 
 def _enter_network(pid: str) -> None:
-    """Move the calling thread into a process's network namespace. os.setns needs Python 3.12."""
-    import ctypes
-
+    """Move the calling thread into a process's network namespace."""
     with open(f"/proc/{pid}/ns/net", "rb") as namespace:
-        if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), 0):
-            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+        os.setns(namespace)

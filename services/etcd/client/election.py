@@ -85,7 +85,7 @@ class Election:
         """Return the current leader's key and value, or None if there is no leader."""
         return (await self._kv.do(first_in_line(self._prefix))).first
 
-    async def observe(self) -> AsyncGenerator[GetResult, None]:
+    async def observe(self) -> AsyncGenerator[GetResult]:
         """Yield the current leader's key and value, and then every change of leader or value.
 
         If a leader proclaims several values in quick succession, only the latest is guaranteed to

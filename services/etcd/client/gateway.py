@@ -147,7 +147,7 @@ class GatewayClient:
         first, *others = errors
         raise GatewayError(first, "; ".join(others))
 
-    async def stream(self, path: str, request: Json) -> AsyncGenerator[Json, None]:
+    async def stream(self, path: str, request: Json) -> AsyncGenerator[Json]:
         """Yield the messages of a streaming call, such as a watch. It ends if its member fails."""
         url, rest, transport = await self._member(), b"", None
         try:

@@ -69,7 +69,7 @@ class Leases:
             await renewals.aclose()
         raise errors.LeaseNotFoundError(errors.LEASE_NOT_FOUND, grpc.StatusCode.NOT_FOUND)
 
-    async def keep_alive(self, lease_id: int) -> AsyncGenerator[Lease, None]:
+    async def keep_alive(self, lease_id: int) -> AsyncGenerator[Lease]:
         """Renew a lease for as long as the generator is iterated, and yield each renewal.
 
         Reconnects after connection and member failures. Stops when the server reports that the

@@ -68,9 +68,9 @@ class Node:
         deadline = time.monotonic() + START_TIMEOUT_S
         while time.monotonic() < deadline and self.process.poll() is None:
             if self._is_ready():
-                assert (
-                    self.process.poll() is None
-                ), "another process is listening on the member's port"
+                assert self.process.poll() is None, (
+                    "another process is listening on the member's port"
+                )
                 return
             time.sleep(0.05)
         raise AssertionError(f"{self.name} did not come up: {self.log.read_text()[-2000:]}")

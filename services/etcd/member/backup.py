@@ -53,7 +53,7 @@ class BackupError(ServerError):
 async def stream(machine: StateMachine, conf_state: ConfState, directory: Path) -> SnapshotStream:
     """Write the current state to a temporary file and return it as a stream. Raises OSError."""
     # `_read_and_close` closes the file, which also deletes it.
-    file = tempfile.TemporaryFile(dir=directory)
+    file = tempfile.TemporaryFile(dir=directory)  # noqa: SIM115
     try:
         size = await _write_cooperatively(file.fileno(), machine, conf_state)
     except BaseException:

@@ -210,7 +210,7 @@ class Store:
         """
         hashing.run_to_completion(self.load_steps(chunks))
 
-    def load_steps(self, chunks: Iterable[bytes]) -> Generator[None, None, None]:
+    def load_steps(self, chunks: Iterable[bytes]) -> Generator[None]:
         """Run `load` incrementally, one frame per step. Only the last step modifies the store."""
         restored = yield from restore.read_steps(chunks)
         before = self.revision

@@ -121,7 +121,7 @@ class FrameReader:
         self._buffer = bytearray()
         self.limit = limit
 
-    def feed(self, data: bytes) -> Generator[tuple[FrameKind, bytes], None, None]:
+    def feed(self, data: bytes) -> Generator[tuple[FrameKind, bytes]]:
         """Buffer `data` and yield all complete frames. Raises PeerError."""
         buffer = self._buffer
         buffer += data

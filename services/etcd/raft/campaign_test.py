@@ -55,9 +55,13 @@ def test_node_with_unapplied_conf_change_does_not_campaign(
         leader.propose_conf_change(ConfChange(ChangeType.REMOVE_NODE, node).as_v2())
         group.settle()
     assert leader.conf_state.voters == (1,)
-    group.passes = lambda message: message.sender == message.to or 1 not in (
-        message.sender,
-        message.to,
+    group.passes = lambda message: (
+        message.sender == message.to
+        or 1
+        not in (
+            message.sender,
+            message.to,
+        )
     )
     group.nodes[2].campaign()
     leader.propose(b"x")

@@ -37,10 +37,10 @@ class ReadTracker:
     __slots__ = (
         "_acks",
         "_confirmed",
+        "_lease_revoked",
+        "_postponed",
         "_round",
         "_sent",
-        "_postponed",
-        "_lease_revoked",
         "pending",
     )
 

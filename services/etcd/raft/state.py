@@ -37,7 +37,6 @@ class Raft:
     """
 
     __slots__ = (
-        "messages_after_append",
         "config",
         "election_elapsed",
         "heartbeat_elapsed",
@@ -48,6 +47,7 @@ class Raft:
         "log",
         "logger",
         "messages",
+        "messages_after_append",
         "pending_conf_index",
         "randomized_election_tick",
         "read_states",

@@ -141,10 +141,8 @@ def bounded_range(draw: st.DrawFn) -> Step:
 @st.composite
 def compaction(draw: st.DrawFn) -> Step:
     distance, physical = draw(back), draw(flag)
-    return lambda both: (
-        both.compare(
-            "Compact", p.CompactionRequest(revision=revision(both, distance), physical=physical)
-        )
+    return lambda both: both.compare(
+        "Compact", p.CompactionRequest(revision=revision(both, distance), physical=physical)
     )
 
 
@@ -162,8 +160,8 @@ steps = st.one_of(
     .map(step_for("LeaseGrant")),
     st.builds(p.LeaseRevokeRequest, ID=lease).map(step_for("LeaseRevoke")),
     st.builds(p.LeaseTimeToLiveRequest, ID=lease, keys=flag).map(
-        lambda request: lambda both: both.compare(
-            "LeaseTimeToLive", request, normalise=normalise_ttl
+        lambda request: (
+            lambda both: both.compare("LeaseTimeToLive", request, normalise=normalise_ttl)
         )
     ),
     st.just(

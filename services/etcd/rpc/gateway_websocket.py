@@ -104,7 +104,7 @@ class _Connection:
         self._frames: asyncio.Queue[bytes | None] = asyncio.Queue()
         self._queue_slots = asyncio.Semaphore(_MAX_QUEUED_FRAMES)
 
-    async def frames(self, incoming: Body) -> AsyncGenerator[bytes, None]:
+    async def frames(self, incoming: Body) -> AsyncGenerator[bytes]:
         """Yield the outgoing frames until either side closes. Implements `http.Tunnel`.
 
         Raises CallEnded if the peer disconnects.

@@ -172,7 +172,7 @@ class Recipes:
 
     async def events(
         self, call: Caller, key: bytes, range_end: bytes, revision: int
-    ) -> AsyncGenerator[Event, None]:
+    ) -> AsyncGenerator[Event]:
         """Yield the events on a key or range, starting at `revision`.
 
         Raises GrpcError if permission is denied or the revision has been compacted.

@@ -85,7 +85,7 @@ class Entry:
     Like `Put`, this is a plain class, because mypyc does not compile a NamedTuple's constructor.
     """
 
-    __slots__ = ("info", "field_number", "payload", "request_id")
+    __slots__ = ("field_number", "info", "payload", "request_id")
 
     def __init__(self, request_id: int, info: AuthInfo, field_number: int, payload: bytes) -> None:
         self.request_id: Final = request_id

@@ -19,9 +19,9 @@ class MemoryHandle:
     def write(self, offset: int, data: bytes) -> None:
         self._files.before("write", self.name)
         content = self._files.volatile[self.name]
-        assert offset + len(data) <= len(content) or self.name.endswith(
-            ".tmp"
-        ), "file must not grow"
+        assert offset + len(data) <= len(content) or self.name.endswith(".tmp"), (
+            "file must not grow"
+        )
         content[offset : offset + len(data)] = data
         self._files.unsynced.append((self.name, offset, data))
 

@@ -220,7 +220,7 @@ class Feed:
     async def __aexit__(self, *exc: object) -> None:
         await cancel(*self._tasks)
 
-    async def __aiter__(self) -> AsyncGenerator[Sequence[Event], None]:
+    async def __aiter__(self) -> AsyncGenerator[Sequence[Event]]:
         """Yield batches of events. Raises StoreError if a watch fails."""
         yield self._snapshot
         while True:

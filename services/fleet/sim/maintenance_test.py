@@ -112,7 +112,7 @@ FAULTS = {
 }
 
 
-@pytest.mark.full_size()
+@pytest.mark.full_size
 @pytest.mark.parametrize(("patch", "expected"), FAULTS.values(), ids=FAULTS)
 def test_the_search_finds_a_known_fault(patch, expected, monkeypatch):
     monkeypatch.setattr(*patch)

@@ -102,7 +102,7 @@ class ResponseParser:
 
     # The methods below are generators. Each yields when it needs more input.
 
-    def _parse(self) -> Generator[None, None, None]:
+    def _parse(self) -> Generator[None]:
         response = yield from self._status_and_headers()
         while response.status < 200:
             response = yield from self._status_and_headers()
@@ -129,7 +129,7 @@ class ResponseParser:
             headers[name.strip().lower()] = value.strip()
         raise ProtocolError("the response has too many headers")
 
-    def _read_body(self, headers: Mapping[str, str]) -> Generator[None, None, None]:
+    def _read_body(self, headers: Mapping[str, str]) -> Generator[None]:
         if "chunked" in headers.get("transfer-encoding", "").lower():
             yield from self._chunks()
         elif (length := headers.get("content-length")) is not None:
@@ -142,7 +142,7 @@ class ResponseParser:
                 self._take(len(self._buffer))
                 yield
 
-    def _chunks(self) -> Generator[None, None, None]:
+    def _chunks(self) -> Generator[None]:
         while True:
             digits = (yield from self._line()).partition(b";")[0].strip()
             if not _CHUNK_SIZE.fullmatch(digits):
@@ -156,7 +156,7 @@ class ResponseParser:
         if self._buffer:  # Some servers close the connection in place of the final empty line.
             yield from self._headers()
 
-    def _exactly(self, size: int) -> Generator[None, None, None]:
+    def _exactly(self, size: int) -> Generator[None]:
         self._count(size)
         while size := size - self._take(size):
             yield from self._more()
@@ -170,7 +170,7 @@ class ResponseParser:
         del self._buffer[: end + 1]
         return line
 
-    def _more(self) -> Generator[None, None, None]:
+    def _more(self) -> Generator[None]:
         if self._closed:
             raise ProtocolError("the response is truncated")
         yield

@@ -41,10 +41,9 @@ def client_context(
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     if not verify:
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    # Python 3.13 sets both of the next flags by default, and 3.11 sets neither. They are set here
-    # to match curl and Go. STRICT is off, because it rejects a CA without a key usage extension,
-    # which is what `openssl req -x509` creates. PARTIAL_CHAIN is on, so that an intermediate CA can
-    # be trusted without its root.
+    # As in curl and Go, STRICT is off, because it rejects a CA without a key usage extension, which
+    # is what `openssl req -x509` creates. PARTIAL_CHAIN is on, so that an intermediate CA can be
+    # trusted without its root.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     if extra_cas:

@@ -51,7 +51,6 @@ async def cancel(*tasks: asyncio.Future[Any] | None) -> None:
     """Cancel tasks and wait until they have ended. Their results and errors are dropped.
 
     If the caller is cancelled meanwhile, it still waits, so that their cleanup is not cut short.
-    The tasks must not use `asyncio.wait_for`, which can swallow a cancellation before Python 3.12.
     """
     given = [task for task in tasks if task is not None]
     for task in given:
@@ -97,8 +96,7 @@ async def stop_signal(
 async def until_first_error(*coroutines: Coroutine[Any, Any, T]) -> list[T]:
     """Run coroutines concurrently, and return their results. An exception cancels the others.
 
-    `asyncio.gather` would leave them running. A `TaskGroup` would lose a cancellation that
-    coincides with an error, before Python 3.13.
+    `asyncio.gather` would leave them running. A `TaskGroup` would wrap the exception in a group.
     """
     if not coroutines:
         return []

@@ -194,7 +194,7 @@ class HttpRequest:
         return default
 
 
-Tunnel = Callable[[Body], AsyncGenerator[bytes, None]]
+Tunnel = Callable[[Body], AsyncGenerator[bytes]]
 """The handler of an upgraded connection: it reads the client's bytes and yields bytes to send."""
 
 

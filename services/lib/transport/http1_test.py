@@ -162,7 +162,7 @@ async def numbers() -> AsyncIterator[bytes]:
         yield b"%d" % n
 
 
-async def echo(incoming: Body) -> AsyncGenerator[bytes, None]:
+async def echo(incoming: Body) -> AsyncGenerator[bytes]:
     async for data in incoming:
         if data == b"bye":
             return

@@ -115,9 +115,11 @@ Build = Callable[[FakeClient], bytes]
             id="6.9 WINDOW_UPDATE of three bytes",
         ),
         pytest.param(
-            lambda w: w.headers(1, HOLD)
-            + frames.window_update(1, frames.MAX_WINDOW - frames.DEFAULT_WINDOW)
-            + frames.settings([(frames.INITIAL_WINDOW_SIZE, frames.MAX_WINDOW)]),
+            lambda w: (
+                w.headers(1, HOLD)
+                + frames.window_update(1, frames.MAX_WINDOW - frames.DEFAULT_WINDOW)
+                + frames.settings([(frames.INITIAL_WINDOW_SIZE, frames.MAX_WINDOW)])
+            ),
             ErrorCode.FLOW_CONTROL_ERROR,
             id="6.9.2 SETTINGS overflow a stream window",
         ),
@@ -137,8 +139,10 @@ Build = Callable[[FakeClient], bytes]
             id="4.3 header block interrupted",
         ),
         pytest.param(
-            lambda w: frames.frame(frames.HEADERS, 0, 1, b"\x82")
-            + frames.frame(frames.CONTINUATION, 4, 3, b""),
+            lambda w: (
+                frames.frame(frames.HEADERS, 0, 1, b"\x82")
+                + frames.frame(frames.CONTINUATION, 4, 3, b"")
+            ),
             ErrorCode.PROTOCOL_ERROR,
             id="6.10 CONTINUATION of another stream",
         ),
@@ -296,8 +300,9 @@ def test_invalid_connection_preface(opening: bytes) -> None:
             id="8.3.1 no path",
         ),
         pytest.param(
-            lambda w: w.headers(1, extra=(("content-length", "7"),))
-            + data(1, grpc_message(b""), True),
+            lambda w: (
+                w.headers(1, extra=(("content-length", "7"),)) + data(1, grpc_message(b""), True)
+            ),
             ErrorCode.PROTOCOL_ERROR,
             id="8.1.1 body shorter than content-length",
         ),

@@ -175,7 +175,7 @@ class World:
     def atomic_writer(self, path: Path, **options) -> AbstractContextManager[BinaryIO]:
         if self.full_during_download and path.name == "difference":
             self.full_during_download = False
-            return Path("/dev/full").open("wb", buffering=0)  # noqa: SIM115
+            return Path("/dev/full").open("wb", buffering=0)
         return atomic_writer(path, **options)
 
 

@@ -107,7 +107,7 @@ class Comparison:
 
     def _scan(self, version: Version, error: StrakeError) -> Tree:
         here = self._releases.of(version)
-        if here is None or not here.root_hash and here.place is Place.RUNNING:
+        if here is None or (not here.root_hash and here.place is Place.RUNNING):
             raise error
         if os.geteuid() != 0:
             raise NotOfferedError(error.message, "run the command with sudo to read the release")

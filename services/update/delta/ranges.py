@@ -27,9 +27,7 @@ _QUEUED_PIECES = 16
 _POLL_S = 0.1
 
 
-def download(
-    fetch: Fetch, spans: Sequence[Span], connections: int = 1
-) -> Generator[Piece, None, None]:
+def download(fetch: Fetch, spans: Sequence[Span], connections: int = 1) -> Generator[Piece]:
     """Yield the blocks of the spans, each once, in any order. Close the generator to stop early.
 
     If one of the parallel requests fails, the cause may be that the server allows only one

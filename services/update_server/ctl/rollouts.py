@@ -59,8 +59,10 @@ _FIELDS: Columns = {
     "Updated": lambda row: "{done} of {total} machines".format(**row["progress"]),
     "Failed": lambda row: row["progress"].get("failed") or "",
     "Silent": lambda row: row["progress"].get("silent") or "",
-    "Updates": lambda row: f"{row['granted']} granted, {row['succeeded']} succeeded,"
-    f" {row['failed'] - row['silent']} had failures",
+    "Updates": lambda row: (
+        f"{row['granted']} granted, {row['succeeded']} succeeded,"
+        f" {row['failed'] - row['silent']} had failures"
+    ),
     "Time left": lambda row: span(left) if (left := row["progress"]["seconds_left"]) else "",
     # The last three rollouts that this one has replaced, and that go on for some machines.
     "Also running": lambda row: [

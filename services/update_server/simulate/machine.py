@@ -19,7 +19,7 @@ _ERRORS = (
     (ErrorCode.NO_SPACE, "/var has no space for the download"),
 )
 
-Life = Generator[AppRequest | float, UpdateCheck | None, None]
+Life = Generator[AppRequest | float, UpdateCheck | None]
 """Yields a request, and receives the answer to its update check, or yields seconds to sleep."""
 
 

@@ -23,7 +23,7 @@ ACTIONS = tuple(
         "group": "created updated paused unpaused deleted",
         "rollout": "created approved paused resumed advanced reset cancelled"
         " stage waiting stopped stalled recovered finished alarm alarm-cleared",
-        "machine": "updated ordered order-cancelled deleted failed rolled-back silent" " shared-id",
+        "machine": "updated ordered order-cancelled deleted failed rolled-back silent shared-id",
         "lock": "updated released expired deleted",
         "token": "created revoked",
         "user": "logged-in deleted",

@@ -42,11 +42,13 @@ _BUSY = Prepared(
     )
 )
 _TOTALS = Prepared(
-    lambda _: sa.select(grants.c.time, grants.c.downloads, grants.c.reboots)
-    .where(grants.c.app_id == _APP, grants.c.group_id == _GROUP)
-    .where(grants.c.time <= sa.bindparam("at"))
-    .order_by(grants.c.time.desc())
-    .limit(1)
+    lambda _: (
+        sa.select(grants.c.time, grants.c.downloads, grants.c.reboots)
+        .where(grants.c.app_id == _APP, grants.c.group_id == _GROUP)
+        .where(grants.c.time <= sa.bindparam("at"))
+        .order_by(grants.c.time.desc())
+        .limit(1)
+    )
 )
 
 

@@ -52,14 +52,14 @@ def _add_to_tally(conn: AsyncConnection) -> sa.Executable:
 
 _SELECT = sa.select(*(machines.c[name] for name in _FIELDS))
 _LOCK = Prepared(
-    lambda conn: _SELECT.where(_listed(conn, machines.c.id))
-    .order_by(machines.c.id)
-    .with_for_update()
+    lambda conn: (
+        _SELECT.where(_listed(conn, machines.c.id)).order_by(machines.c.id).with_for_update()
+    )
 )
 _SEEN = Prepared(
-    lambda conn: machines.update()
-    .where(_listed(conn, machines.c.id))
-    .values(last_seen=sa.bindparam("time"))
+    lambda conn: (
+        machines.update().where(_listed(conn, machines.c.id)).values(last_seen=sa.bindparam("time"))
+    )
 )
 _INSERT = Rows(machines, (*_FIELDS, "lock_id"))
 _UPDATE = Rows(machines, (*_FIELDS, "lock_id"), replace=_CHANGING)

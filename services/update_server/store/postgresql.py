@@ -82,7 +82,7 @@ def parse(url: str) -> Address:
             "leave out --database to use SQLite in the data directory",
         )
     match = _URL.fullmatch(url)
-    pairs = [each.partition("=") for each in (match and match["query"] or "").split("&") if each]
+    pairs = [each.partition("=") for each in ((match and match["query"]) or "").split("&") if each]
     if not (
         match
         and all(_HOST.fullmatch(host) for host in match["hosts"].split(","))

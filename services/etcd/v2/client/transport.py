@@ -17,7 +17,7 @@ from services.lib.http.http1 import Response
 if TYPE_CHECKING:
     import ssl
 
-Body = Generator[bytes, None, None]
+Body = Generator[bytes]
 """The parts of a response body as they arrive."""
 
 

@@ -161,7 +161,7 @@ class Backups:
 
 
 async def _body(
-    head: bytes, messages: AsyncGenerator[Json, None], left: int, cleanup: AsyncExitStack
+    head: bytes, messages: AsyncGenerator[Json], left: int, cleanup: AsyncExitStack
 ) -> AsyncIterator[bytes]:
     """Yield `head`, and then the `left` bytes of the snapshot that are still to come."""
     async with cleanup:

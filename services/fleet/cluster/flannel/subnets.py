@@ -66,7 +66,7 @@ class Subnets:
         entries = {self._name(kv): _entry(kv) for kv in result.get("kvs", ())}
         return Snapshot(entries, int(result["header"]["revision"]))
 
-    async def watch(self, snapshot: Snapshot) -> AsyncGenerator[None, None]:
+    async def watch(self, snapshot: Snapshot) -> AsyncGenerator[None]:
         """Keep a snapshot current, and yield after each change."""
         request = {"create_request": {**self._range, "start_revision": str(snapshot.revision + 1)}}
         async with aclosing(self._etcd.stream("watch", request)) as responses:

@@ -69,9 +69,7 @@ async def read(etcd: GatewayClient, name: str, options: Json) -> tuple[Json, Jso
     raise DeniedError(f"this machine has no permission to read {name}: see `{grant}`")
 
 
-async def changes(
-    etcd: GatewayClient, keys: Json, revision: int
-) -> AsyncGenerator[list[str], None]:
+async def changes(etcd: GatewayClient, keys: Json, revision: int) -> AsyncGenerator[list[str]]:
     """Yield the keys of a range that change after `revision`. It ends only with StoreError."""
     request = {"create_request": keys | {"start_revision": str(revision + 1)}}
     async with aclosing(etcd.stream("watch", request)) as responses:

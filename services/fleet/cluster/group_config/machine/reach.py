@@ -10,6 +10,7 @@ machines connect to its ports. And the container network is tested from inside r
 from __future__ import annotations
 
 import asyncio
+import os
 import socket
 import struct
 import threading
@@ -176,10 +177,9 @@ async def _run_in(namespace: Path | None, call: Callable[[], bool]) -> bool | No
 
 
 def _enter(namespace: Path) -> bool:
-    import ctypes  # os.setns needs Python 3.12.
-
     with suppress(OSError), namespace.open("rb") as file:
-        return not ctypes.CDLL(None).setns(file.fileno(), 0)
+        os.setns(file)
+        return True
     return False
 
 
