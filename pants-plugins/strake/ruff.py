@@ -21,7 +21,7 @@ from pants.core.util_rules.config_files import ConfigFiles, ConfigFilesRequest
 from pants.core.util_rules.partitions import PartitionerType
 from pants.core.util_rules.source_files import SourceFiles, SourceFilesRequest
 from pants.engine.fs import Digest, MergeDigests, Snapshot
-from pants.engine.process import FallibleProcessResult, ProcessResult
+from pants.engine.process import FallibleProcessResult
 from pants.engine.rules import Get, MultiGet, Rule, collect_rules, rule
 from pants.engine.unions import UnionRule
 from pants.util.logging import LogLevel
@@ -51,13 +51,13 @@ class RuffCommand:
 
 
 @rule
-async def ruff_process(command: RuffCommand, ruff: Ruff) -> VenvPexProcess:
+async def run_ruff(command: RuffCommand, ruff: Ruff) -> FallibleProcessResult:
     snapshot = command.snapshot
     program, config = await MultiGet(
         Get(VenvPex, PexRequest, ruff.to_pex_request()),
         Get(ConfigFiles, ConfigFilesRequest, ruff.config_request(snapshot.dirs)),
     )
-    return VenvPexProcess(
+    process = VenvPexProcess(
         program,
         argv=(*command.argv, *snapshot.files),
         input_digest=await Get(Digest, MergeDigests([snapshot.digest, config.snapshot.digest])),
@@ -65,6 +65,7 @@ async def ruff_process(command: RuffCommand, ruff: Ruff) -> VenvPexProcess:
         description=f"Run ruff {command.argv[0]} on {len(snapshot.files)} files",
         level=LogLevel.DEBUG,
     )
+    return await Get(FallibleProcessResult, VenvPexProcess, process)
 
 
 @rule(desc="Lint with ruff", level=LogLevel.DEBUG)
@@ -78,13 +79,13 @@ async def ruff_lint(request: RuffLintRequest.Batch[RuffFieldSet, Any], ruff: Ruf
 @rule(desc="Fix with ruff", level=LogLevel.DEBUG)
 async def ruff_fix(request: RuffFixRequest.Batch, ruff: Ruff) -> FixResult:
     command = RuffCommand(("check", "--fix-only", *ruff.args), request.snapshot)
-    result = await Get(ProcessResult, RuffCommand, command)
+    result = await Get(FallibleProcessResult, RuffCommand, command)
     return await FixResult.create(request, result, strip_chroot_path=True)
 
 
 @rule(desc="Format with ruff", level=LogLevel.DEBUG)
 async def ruff_format(request: RuffFormatRequest.Batch) -> FmtResult:
-    result = await Get(ProcessResult, RuffCommand(("format", "-q"), request.snapshot))
+    result = await Get(FallibleProcessResult, RuffCommand(("format", "-q"), request.snapshot))
     return await FmtResult.create(request, result, strip_chroot_path=True)
 
 

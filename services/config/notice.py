@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
@@ -76,8 +75,8 @@ def misspelling_of(word: str, known: Iterable[str]) -> str:
 
 def _differs_by(slips: int, one: str, other: str) -> bool:
     """Return whether so many added, omitted, wrong or swapped letters turn one into the other."""
-    shared = len(os.path.commonprefix((one, other)))  # noqa: RUF071
-    one, other = one[shared:], other[shared:]
+    while one and one[0] == other[:1]:
+        one, other = one[1:], other[1:]
     if one == other or not slips:
         return one == other
     rests = [(one[1:], other), (one, other[1:]), (one[1:], other[1:])]
