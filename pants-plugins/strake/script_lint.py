@@ -24,6 +24,7 @@ from pants.option.subsystem import Subsystem
 from pants.util.logging import LogLevel
 
 from strake import layout
+from strake.pytest_venv import PytestVenv
 
 _PROGRAM = Address("tools/lint", relative_file_path="__main__.py")
 _NEVER_SCRIPTS = (".py", ".md", ".png", ".json", ".lock", ".toml", "/BUILD")
@@ -32,6 +33,7 @@ _DOWNLOAD_SETTINGS = (
     *("http_proxy", "https_proxy", "no_proxy"),
     *("PIP_INDEX_URL", "PIP_EXTRA_INDEX_URL", "PIP_FIND_LINKS", "PIP_CERT"),
     *("NPM_CONFIG_REGISTRY", "npm_config_registry", "NODE_EXTRA_CA_CERTS"),
+    *("CONDA_CHANNEL_ALIAS", "CONDARC"),
 )
 
 
@@ -44,7 +46,7 @@ class ScriptLinters(Subsystem):
 
 
 class ScriptLintRequest(LintFilesRequest):
-    tool_subsystem = ScriptLinters
+    tool_subsystem = ScriptLinters  # type: ignore[assignment]
 
 
 @rule
@@ -58,7 +60,7 @@ async def possible_scripts(
 
 
 @rule(desc="Lint with ShellCheck and ESLint", level=LogLevel.DEBUG)
-async def lint_scripts(request: ScriptLintRequest.Batch[str, Any]) -> LintResult:
+async def lint_scripts(request: ScriptLintRequest.Batch[str, Any], venv: PytestVenv) -> LintResult:
     targets = await Get(TransitiveTargets, TransitiveTargetsRequest([_PROGRAM]))
     sources = (target.get(SourcesField) for target in targets.closure)
     program, files, settings = await MultiGet(
@@ -69,7 +71,7 @@ async def lint_scripts(request: ScriptLintRequest.Batch[str, Any]) -> LintResult
     result = await Get(
         FallibleProcessResult,
         Process(
-            argv=(f"{layout.STORE}/bin/python3", "-sBm", "tools.lint", *request.elements),
+            argv=(venv.python, "-sBm", "tools.lint", *request.elements),
             env={**settings, "PATH": "/usr/bin:/bin"},
             input_digest=await Get(Digest, MergeDigests([program.snapshot.digest, files])),
             append_only_caches={"strake": layout.STORE},

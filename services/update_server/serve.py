@@ -73,7 +73,7 @@ class _Protocol(HttpToolsProtocol):
         self._timer.cancel()
         super().connection_lost(exc)
 
-    def data_received(self, data: bytes) -> None:
+    def data_received(self, data: bytes | memoryview) -> None:
         self._head_bytes += len(data)
         super().data_received(data)
         if self._in_body:
@@ -190,7 +190,7 @@ def _tls_context(options: Options) -> ssl.SSLContext | None:
             "both must be PEM files, and the key must have no passphrase",
         ) from error
     # Each check of a machine is a new process, which has no session to resume.
-    context.num_tickets = 0  # type: ignore[attr-defined]
+    context.num_tickets = 0
     return context
 
 

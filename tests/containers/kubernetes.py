@@ -77,7 +77,7 @@ def run(context: Context) -> None:
     log, archive = context.log, context.work / "files.tar"
     first = context.release(["kubernetes"])
     log(f"get Kubernetes {VERSION}")
-    binaries = kubernetes_files.download(context.programs)
+    binaries = kubernetes_files.download()
     kubernetes_files.write_archive(binaries, context.subject.file(TREE, "root.tar"), archive)
     (second,) = first.successors(context.work, 1)
     context.publish([first, second], deltas=False)

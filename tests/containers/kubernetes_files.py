@@ -10,7 +10,6 @@ import io
 import json
 import stat
 import tarfile
-import zipfile
 from collections.abc import Iterable
 from pathlib import Path
 
@@ -20,7 +19,6 @@ from tools.buildsystem.cache import content_key, create_once
 from tools.elf.tree import from_tar
 from tools.image.boot import initrd
 from tools.image.boot.cpio import Member
-from tools.vm import Programs
 from tools.workspace import cache_dir
 
 VERSION = "1.34.3"
@@ -34,31 +32,19 @@ _COMPONENTS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "k
 _PROGRAM = stat.S_IFREG | 0o755
 
 
-def download(programs: Programs) -> Path:
+def download() -> Path:
     """Return a cached directory with kubeadm, kubectl, the kubelet and the other components."""
 
     def populate(directory: Path) -> None:
         for name, digest in _PACKAGES.items():
-            data = conda.download(f"kubernetes-{name}-{VERSION}-h6950dcc_0", digest)
-            _unpack(data, directory, programs)
+            with conda.contents(f"kubernetes-{name}-{VERSION}-h6950dcc_0", digest) as tar:
+                for member in tar:
+                    if member.name.startswith("bin/"):
+                        tar.extract(member.replace(name=Path(member.name).name), directory)
 
     target = cache_dir() / "kubernetes" / content_key(map(str.encode, _PACKAGES.values()))
     create_once(target, populate)
     return target
-
-
-def _unpack(package: bytes, directory: Path, programs: Programs) -> None:
-    """Extract the programs of a conda package, which is a zip file around a compressed tar."""
-    packed, plain = directory / "files.tar.zst", directory / "files.tar"
-    with zipfile.ZipFile(io.BytesIO(package)) as outer:
-        packed.write_bytes(outer.read(next(n for n in outer.namelist() if n.startswith("pkg-"))))
-    programs.run("zstd", "-q", "-d", "--rm", packed)
-    with tarfile.open(plain) as archive:
-        for member in archive:
-            if member.name.startswith("bin/") and (stream := archive.extractfile(member)):
-                (directory / Path(member.name).name).write_bytes(stream.read())
-                (directory / Path(member.name).name).chmod(0o755)
-    plain.unlink()
 
 
 def write_archive(binaries: Path, root_tar: Path, target: Path) -> None:

@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-import io
-import tarfile
-import zipfile
 from pathlib import Path
 
-from services.lib import files, proc
-from tests.harness.programs import programs
-from tools.buildsystem.conda import download
+from services.lib import files
+from tools.buildsystem.conda import contents
 from tools.workspace import cache_dir
 
 
@@ -17,10 +13,7 @@ def program(name: str, package: str, sha256: str) -> Path:
     """Return a package's `bin/NAME`, which is downloaded on first use. Raises DebianError."""
     path = cache_dir() / "test-programs" / sha256
     if not path.exists():
-        with zipfile.ZipFile(io.BytesIO(download(package, sha256))) as outer:
-            compressed = outer.read(f"pkg-{package}.tar.zst")
-        archive = proc.run([programs("vm") / "zstd", "-dc"], stdin=compressed).stdout
-        with tarfile.open(fileobj=io.BytesIO(archive)) as tar:
+        with contents(package, sha256) as tar:
             member = tar.extractfile(f"bin/{name}")
             assert member is not None
             path.parent.mkdir(parents=True, exist_ok=True)

@@ -1,4 +1,9 @@
-python_sources(overrides={("conda.py", "npm.py"): {"dependencies": ["3rdparty/python:locks"]}})
+python_sources(
+    overrides={
+        "conda.py": {"dependencies": ["3rdparty/python:locks"]},
+        "npm.py": {"dependencies": ["3rdparty/conda:locks"]},
+    },
+)
 
 python_tests(
     name="tests",

@@ -12,9 +12,12 @@ from __future__ import annotations
 
 import functools
 import hashlib
+import io
 import os
 import pwd
 import sys
+import tarfile
+import zipfile
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -41,12 +44,13 @@ ACTIONLINT = "actionlint-1.7.12-h8bc977c_0"
 """A package that the tests of every change need, and so the one that `check_channel` downloads."""
 
 
-def download(package: str, sha256: str) -> bytes:
-    """Return a package's `.conda` file. Raises DebianError, also if it has another hash."""
+def contents(package: str, sha256: str) -> tarfile.TarFile:
+    """Download a package, and open its files. Raises DebianError, also if it has another hash."""
     data = _read(package)
     if hashlib.sha256(data).hexdigest() != sha256:
         raise PackageError(f"{_url(package)} does not match its pinned hash")
-    return data
+    with zipfile.ZipFile(io.BytesIO(data)) as outer:
+        return tarfile.open(fileobj=io.BytesIO(outer.read(f"pkg-{package}.tar.zst")))
 
 
 def check_channel() -> None:

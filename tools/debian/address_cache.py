@@ -8,6 +8,7 @@ five seconds.
 from __future__ import annotations
 
 import socket
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -22,7 +23,7 @@ class AddressCache:
     """
 
     def __init__(self) -> None:
-        self._known: dict[tuple[str, int], list[_AddressInfo]] = {}
+        self._known: dict[tuple[str, int], Sequence[_AddressInfo]] = {}
 
     def connect(self, host_and_port: tuple[str, int], timeout: float | None) -> socket.socket:
         """Like `socket.create_connection`, try each address in turn. Raises the last OSError."""

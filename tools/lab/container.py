@@ -237,8 +237,8 @@ def _wait_ready(
     try:
         while True:
             left = max(0.0, deadline - time.monotonic())
-            readable = select.select([ready, pidfd], [], [], left)[0]
-            if ready in readable:
+            readable = select.select([ready.fileno(), pidfd], [], [], left)[0]
+            if ready.fileno() in readable:
                 if b"READY=1" in ready.recv(65536).splitlines():
                     return
                 continue

@@ -52,8 +52,9 @@ class Switch:
     def _relay(self) -> None:
         mac_table: dict[bytes, socket.socket] = {}
         while not self._stopping:
-            for source in select.select([self._wakeup_fd, *self._ports], [], [])[0]:
-                if source == self._wakeup_fd:
+            sources: list[int | socket.socket] = [self._wakeup_fd, *self._ports]
+            for source in select.select(sources, [], [])[0]:
+                if isinstance(source, int):
                     os.eventfd_read(self._wakeup_fd)
                     continue
                 # A port is not removed when its system stops. Frames sent to it are dropped.

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Protocol
 
-from compression import zstd
+from compression import zstd  # pants: no-infer-dep
 
 _MAX_DEPTH = 4
 _ZIP = b"PK\x03\x04"

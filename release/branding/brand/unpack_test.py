@@ -9,7 +9,7 @@ import zipfile
 from collections.abc import Mapping
 
 import pytest
-from compression import zstd
+from compression import zstd  # pants: no-infer-dep
 
 from release.branding.brand.unpack import ExtractedFile, Unpacker
 

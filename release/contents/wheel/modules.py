@@ -102,4 +102,4 @@ def _imported(path: Path) -> Iterator[str]:
             yield node.module
             yield from (f"{node.module}.{alias.name}" for alias in node.names)
         elif isinstance(node, ast.Constant) and _NAMED.match(str(node.value)):
-            yield node.value
+            yield str(node.value)

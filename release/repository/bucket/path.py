@@ -71,25 +71,25 @@ class BucketPath(Path):
         """Return this path, which is always absolute."""
         return self
 
-    def is_relative_to(self, *other: str | os.PathLike[str]) -> bool:
+    def is_relative_to(self, other: str | os.PathLike[str]) -> bool:
         """Return whether this path is a folder in the same bucket, or is below it."""
-        return f"{self}/".startswith(f"{other[0]}/")
+        return f"{self}/".startswith(f"{other}/")
 
-    def relative_to(self, *other: str | os.PathLike[str]) -> Self:
+    def relative_to(self, other: str | os.PathLike[str], *, walk_up: bool = False) -> Self:
         """Return the rest of this path after a folder, as an ordinary relative path."""
-        if not self.is_relative_to(*other):
-            raise ValueError(f"{self} is not inside {other[0]}")
-        return cast("Self", Path(str(self).removeprefix(str(other[0])).lstrip("/")))
+        if not self.is_relative_to(other):
+            raise ValueError(f"{self} is not inside {other}")
+        return cast("Self", Path(str(self).removeprefix(str(other)).lstrip("/")))
 
-    def is_file(self) -> bool:
+    def is_file(self, *, follow_symlinks: bool = True) -> bool:
         """Return whether this is an object."""
         return bool(self.key) and self.bucket.info(self.key) is not None
 
-    def is_dir(self) -> bool:
+    def is_dir(self, *, follow_symlinks: bool = True) -> bool:
         """Return whether there is an object below this path."""
         return self.bucket.is_folder(self.key)
 
-    def exists(self) -> bool:
+    def exists(self, *, follow_symlinks: bool = True) -> bool:
         """Return whether this is an object or a folder."""
         return self.is_file() or self.is_dir()
 
@@ -104,7 +104,9 @@ class BucketPath(Path):
         data = self.bucket.read(self.key)
         return self._missing() if data is None else data
 
-    def read_text(self, encoding: str | None = None, errors: str | None = None) -> str:
+    def read_text(
+        self, encoding: str | None = None, errors: str | None = None, newline: str | None = None
+    ) -> str:
         """Return the text of a small object. Raises FileNotFoundError."""
         return self.read_bytes().decode(encoding or "utf-8", errors or "strict")
 
@@ -112,7 +114,7 @@ class BucketPath(Path):
         """Yield the objects and folders in this folder."""
         yield from (self / name for name in self.bucket.names(self.key))
 
-    def glob(self, pattern: str) -> Generator[Self]:
+    def glob(self, pattern: str, **_options: bool | None) -> Generator[Self]:
         """Yield the paths that match a pattern, in which `**` is not special."""
         first, _, rest = pattern.partition("/")
         for path in self.iterdir():

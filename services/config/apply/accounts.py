@@ -5,6 +5,7 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, fields, replace
+from typing import Any
 
 from services.config.apply import core_ids, privileges
 from services.config.apply.steps import MakeDirectory, Remove, Run, Step, Write
@@ -92,7 +93,7 @@ def _folded(users: Iterable[User]) -> list[User]:
     result: dict[str, User] = {}
     for user in users:
         if earlier := result.get(user.name):
-            changes = {}
+            changes: dict[str, Any] = {}
             for field in fields(User):
                 old, new = getattr(earlier, field.name), getattr(user, field.name)
                 if new != field.default:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from email.message import Message
-from typing import BinaryIO
+from io import BufferedIOBase
 
 from services.containers.api.errors import Invalid, with_status
 
@@ -18,7 +18,7 @@ _CHUNK_SIZE = re.compile(rb"([0-9a-fA-F]{1,15})[ \t]*(;.*)?\r?\n")
 class Body:
     """Yields the body in pieces. Raises Invalid if it is malformed or cut short."""
 
-    def __init__(self, headers: Message, source: BinaryIO) -> None:
+    def __init__(self, headers: Message, source: BufferedIOBase) -> None:
         lengths = headers.get_all("Content-Length", [])
         codings = [coding.strip().lower() for coding in headers.get_all("Transfer-Encoding", [])]
         if len(lengths) + len(codings) > 1 or codings not in ([], ["chunked"]):

@@ -31,8 +31,9 @@ def for_image(policy: Policy, name: str) -> list[Requirement]:
 
 def for_transport(policy: Policy, transport: str, *candidates: str) -> list[Requirement]:
     """Return the requirements of the first candidate scope that exists, or else the default."""
-    table = policy.get("transports", {}).get(transport, {})
-    return next((table[scope] for scope in (*candidates, "") if scope in table), policy["default"])
+    table: dict[str, list[Requirement]] = policy.get("transports", {}).get(transport, {})
+    default: list[Requirement] = policy["default"]
+    return next((table[scope] for scope in (*candidates, "") if scope in table), default)
 
 
 def key_paths(requirement: Requirement) -> list[str]:
@@ -167,9 +168,8 @@ def reopen(policy: Policy, before: Policy) -> None:
 
 
 def _table(policy: Policy, transport: str) -> dict[str, list[Requirement]]:
-    table: dict[str, list[Requirement]]
-    table = policy.setdefault("transports", {}).setdefault(transport, {})
-    return table
+    tables: dict[str, dict[str, list[Requirement]]] = policy.setdefault("transports", {})
+    return tables.setdefault(transport, {})
 
 
 def _discard(policy: Policy, transport: str, scope: str, requirement: Requirement) -> None:

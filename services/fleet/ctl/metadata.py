@@ -98,7 +98,7 @@ def _change(client: Client, flags: Arguments, machine: Json, values: Mapping[str
     print(f"Machine {_label(machine)} has {f'the metadata {text}' if text else 'no metadata'}")
     if leaving and not flags.no_block:
         _await_first_steps(client, machine["id"], leaving)
-        waiting.for_moves(client, wait_of(flags), dict.fromkeys(leaving, machine["id"]))
+        waiting.for_moves(client, wait_of(flags), dict.fromkeys(leaving, str(machine["id"])))
     return 0
 
 

@@ -92,7 +92,8 @@ class CompiledFinder(MetaPathFinder):
         file = self._files.get(fullname)
         if file is None:
             return None
-        return spec_from_file_location(fullname, file, loader=CompiledLoader(fullname, str(file)))
+        loader = CompiledLoader(fullname, str(file))
+        return spec_from_file_location(fullname, file, loader=loader)  # type: ignore[arg-type]
 
 
 def install(directory: Path) -> CompiledFinder:

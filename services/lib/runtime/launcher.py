@@ -23,7 +23,7 @@ import marshal
 import os
 import runpy
 import sys
-from _thread import RLock  # type: ignore[attr-defined]
+from _thread import RLock
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from importlib.util import MAGIC_NUMBER, source_hash
 from types import CodeType, ModuleType

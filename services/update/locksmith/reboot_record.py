@@ -108,8 +108,9 @@ def exclusive(*, wait: bool) -> Iterator[bool]:
 
 def _record(document: Mapping[str, Any]) -> RebootRecord:
     lock, earlier = document.get("lock"), document.get("earlier")
-    nested = {"lock": lock and _lock(lock), "earlier": earlier and _record(earlier)}
-    return RebootRecord(**known_fields(RebootRecord, document) | nested)
+    known = known_fields(RebootRecord, document)
+    known |= {"lock": lock and _lock(lock), "earlier": earlier and _record(earlier)}
+    return RebootRecord(**known)
 
 
 def _lock(document: Mapping[str, Any]) -> Lock:

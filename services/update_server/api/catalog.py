@@ -202,7 +202,7 @@ async def delete_package(access: Authenticated, app_id: AppId, version: str) -> 
 
 def _package(row: sa.Row[Any]) -> Package:
     # A signed package's path differs by channel, and names one that the caller may not see.
-    return Package(**row._asdict() | {"url": "" if row.offers else row.url + row.name})
+    return Package.model_validate(row._asdict() | {"url": "" if row.offers else row.url + row.name})
 
 
 @router.get("/apps/{app_id}/channels")
@@ -294,8 +294,9 @@ async def _channels(access: Access, conn: AsyncConnection, app_id: str) -> list[
     followed: set[str] = set(await conn.scalars(sa.select(groups.c.channel).where(mine)))
     known = await catalog.load(conn, app_id)
     return [
-        Channel(
-            **rows.dump(channel) | {"version": known.head(name)}, pinned=channel.version is not None
+        Channel.model_validate(
+            rows.dump(channel)
+            | {"version": known.head(name), "pinned": channel.version is not None}
         )
         for name, channel in sorted(known.channels.items())
         if name in followed or access.caller.has(Role.VIEWER, app_id)

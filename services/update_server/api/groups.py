@@ -211,8 +211,9 @@ def _changed(group: model.Group, new: GroupChanges) -> model.Group:
             name: getattr(changes, name) for name in changes.model_fields_set - {"id", "paused"}
         }
 
-    policy = dataclasses.replace(group.policy, **given(new.policy))
-    return dataclasses.replace(group, **given(new) | {"policy": policy})
+    changed = given(new)
+    changed["policy"] = dataclasses.replace(group.policy, **given(new.policy))
+    return dataclasses.replace(group, **changed)
 
 
 async def _require_channel(conn: AsyncConnection, app_id: str, name: str) -> None:

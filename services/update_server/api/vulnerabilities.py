@@ -255,14 +255,16 @@ async def _offers(conn: AsyncConnection) -> dict[str, _GroupOffer]:
     }
 
 
-async def _counted(conn: AsyncConnection, fleet: sa.Subquery, *more: str) -> Sequence[sa.Row[Any]]:
+async def _counted(
+    conn: AsyncConnection, fleet: sa.Subquery, *more: str
+) -> Sequence[sa.Row[*tuple[Any, ...]]]:
     """Count the machines by version, variant and `more` columns."""
     columns = [fleet.c[name] for name in ("version", "variant", "restored", *more)]
     query = sa.select(*columns, sa.func.count().label("machines")).group_by(*columns)
     return (await conn.execute(query)).all()
 
 
-def _build(row: sa.Row[Any]) -> Build:
+def _build(row: sa.Row[*tuple[Any, ...]]) -> Build:
     return Build(row.version, row.variant, row.restored)
 
 

@@ -117,7 +117,7 @@ async def _read_body(headers: Mapping[bytes, bytes], receive: Receive) -> bytes:
     body, size = b"", int(headers.get(b"content-length", 0))
     while max(size, len(body)) <= omaha.MAX_BODY_BYTES:
         message = await receive()
-        body += message.get("body", b"")
+        body += bytes(message.get("body", b""))
         if not message.get("more_body") and len(body) <= omaha.MAX_BODY_BYTES:
             return body
     raise _HttpError(

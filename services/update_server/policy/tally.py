@@ -8,6 +8,7 @@ what can hold or stop the rollout. The rollout's `brake_*` totals are those of t
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import Any
 
 from services.update_server.model import Event, Participant, Rollout, State, VariantTally
 from services.update_server.policy.stages import MAX_VARIANTS
@@ -72,7 +73,9 @@ def recount(rollout: Rollout, old: Participant | None, new: Participant) -> Roll
     # be added again, although it already has a record.
     if old and old.resets != new.resets and (old.succeeded or old.failure):
         changes["brake_granted"] = 1
-    totals = {name: max(getattr(rollout, name) + by, 0) for name, by in changes.items() if by}
+    totals: dict[str, Any] = {
+        name: max(getattr(rollout, name) + by, 0) for name, by in changes.items() if by
+    }
     variant_tally = rollout.variants.get(new.variant, VariantTally())
     variant_tally = VariantTally(
         variant_tally.granted + changes["granted"],

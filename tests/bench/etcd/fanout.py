@@ -66,7 +66,7 @@ class Watcher:
             elif kind == frames.SETTINGS and not flags & frames.ACK:
                 self.connection.sendall(frames.SETTINGS_ACK)
             elif kind == frames.PING and not flags & frames.ACK:
-                self.connection.sendall(frames.ping(self._received[at + 9 : end], ack=True))
+                self.connection.sendall(frames.ping(bytes(self._received[at + 9 : end]), ack=True))
             at = end
         del self._received[:at]
 

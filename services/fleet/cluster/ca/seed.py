@@ -67,7 +67,8 @@ class Bootstrap:
     @classmethod
     def from_json(cls, stored: Mapping[str, Any]) -> Bootstrap:
         known = {name: stored[name] for name in cls.__dataclass_fields__ if name in stored}
-        return cls(**known | {"grants": tuple(stored.get("grants", ()))})
+        known["grants"] = tuple(stored.get("grants", ()))
+        return cls(**known)
 
 
 def load_bootstrap(paths: Paths = PATHS) -> Bootstrap:

@@ -78,7 +78,8 @@ class EtcdMember:
     def from_json(cls, fields: Json) -> EtcdMember:
         known = {name: fields[name] for name in cls.__dataclass_fields__ if name in fields}
         state = known["state"] if known.get("state") in tuple(State) else State.UNKNOWN
-        return cls(**known | {"state": State(state), "alarms": tuple(fields.get("alarms", ()))})
+        known |= {"state": State(state), "alarms": tuple(fields.get("alarms", ()))}
+        return cls(**known)
 
 
 @dataclass(frozen=True, slots=True)
