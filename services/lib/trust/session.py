@@ -101,7 +101,7 @@ class Target:
         except KeyError:
             raise MismatchError(f"{self.path}: the metadata has no SHA-256 hash") from None
 
-    def hashers(self) -> dict[str, hashlib._HashObject]:
+    def hashers(self) -> dict[str, hashlib._HashObjectWithOptionalLength]:
         """Return a new hash object for each algorithm in `digests`.
 
         Raises:
