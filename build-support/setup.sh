@@ -72,7 +72,7 @@ cache_dir() {
 # any_python: print a Python interpreter that can run the scripts in build-support.
 any_python() {
   local name
-  for name in python3 /usr/bin/python3 /usr/libexec/platform-python "$STORE/bin/python3"; do
+  for name in python3 /usr/bin/python3 /usr/libexec/platform-python "$STORE"/bin/python3.*; do
     "$name" -I -c 'import ctypes, lzma, sys; sys.exit(sys.version_info < (3, 6))' 2>/dev/null ||
       continue
     printf '%s\n' "$name"
@@ -161,6 +161,7 @@ replace_link() {
 # provide_python MINOR VARIABLE RELEASE: link an interpreter into the store under a
 # host-independent name, which tests, tools and steps use. It is the one that VARIABLE names, or
 # else the locked one. Afterwards, INTERPRETER has its path, and INTERPRETER_KEY a short name for it.
+# The name has the version, because clones of different commits share the store.
 provide_python() {
   local link="$STORE/bin/python3.$1" target
   if [[ -n ${!2:-} ]]; then
@@ -170,7 +171,6 @@ provide_python() {
   fi
   if [[ "$(readlink "$link")" != "$target" ]]; then
     mkdir -p "$STORE/bin"
-    [[ $2 != STRAKE_PYTHON ]] || replace_link "python3.$1" "$STORE/bin/python3"
     replace_link "$target" "$link"
   fi
   INTERPRETER="$(cd "$STORE/bin" && readlink -f "$target")"
@@ -234,7 +234,7 @@ venv_dir() {
 
 # venv_has DIR MARKER: also fails if the cache was moved or the interpreter was replaced.
 venv_has() {
-  [[ (-e $1/.ok || -e $1/$2) && -x $STORE/bin/python3 && -x $1/bin/python ]]
+  [[ (-e $1/.ok || -e $1/$2) && -x $INTERPRETER && -x $1/bin/python ]]
 }
 
 # provide_venv DIR MARKER: install the default lock, unless that is done. The marker .ok stands for

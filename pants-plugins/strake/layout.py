@@ -31,7 +31,9 @@ SITE_PACKAGES = "site-packages"
 NO_PATH_MAP: Mapping[str, str] = MappingProxyType({})
 
 DRIVER_OPTIONS = ("--store", STORE, "--spec", SPEC)
-ARGV = (f"{STORE}/bin/python3", "-s", "-B", "-m", DRIVER, *DRIVER_OPTIONS)
+PYTHON = f"{STORE}/bin/python3.15"
+"""`./pants` links the project's interpreter into the store."""
+ARGV = (PYTHON, "-s", "-B", "-m", DRIVER, *DRIVER_OPTIONS)
 
 
 class LayoutError(Exception):

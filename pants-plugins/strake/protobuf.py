@@ -55,7 +55,7 @@ from strake.wheels import SitePackages, SitePackagesRequest
 
 _OUT = "_generated"
 _TOOLS = "_tools"
-_PYTHON = (f"{layout.STORE}/bin/python3", "-S", "-B")
+_PYTHON = (layout.PYTHON, "-S", "-B")
 _STUB_PLUGINS = {"mypy": "main", "mypy_grpc": "grpc"}
 """The plugins that write type stubs, with their functions in `mypy_protobuf.main`."""
 

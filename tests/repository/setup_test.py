@@ -287,7 +287,7 @@ def test_python_trusts_the_bundle_of_a_host_that_is_not_debian(tmp_path):
 
 
 PROVIDE = """source "$0"; STORE=$PWD; locked_python() { echo /bin/true; }
-provide_python 15 STRAKE_PYTHON forky; readlink -f bin/python3; echo "$INTERPRETER_KEY" """
+provide_python 15 STRAKE_PYTHON forky; readlink -f bin/python3.15; echo "$INTERPRETER_KEY" """
 
 
 def test_the_locked_interpreter_is_used_unless_the_user_names_one(tmp_path):
