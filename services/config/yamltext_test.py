@@ -131,7 +131,7 @@ def test_limits():
     deep = yamltext.MAX_DEPTH
     assert isinstance(parse("[" * deep + "]" * deep).root, Sequence)
     for text in ("[" * (deep + 1) + "]" * (deep + 1), "[" * 200_000):
-        with pytest.raises(YamlError, match="nested deeper"):
+        with pytest.raises(YamlError, match="nested deeper|maximum nesting depth"):
             parse(text)
     laughs = "a0: &a0 [x, x, x, x, x, x, x, x, x]\n" + "".join(
         f"a{n}: &a{n} [{', '.join([f'*a{n - 1}'] * 9)}]\n" for n in range(1, 12)

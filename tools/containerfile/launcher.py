@@ -98,8 +98,4 @@ def _launch(config: dict[str, Any]) -> int:
 
 
 if __name__ == "__main__":
-    # os.execvpe imports `warnings`. By then, the root has changed and the host's Python files are
-    # out of reach, so the module is loaded now.
-    import warnings  # noqa: F401
-
     sys.exit(enter.guarded(_launch, json.loads(Path(sys.argv[1]).read_text())))

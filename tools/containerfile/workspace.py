@@ -53,7 +53,7 @@ class Workspace:
         elif node.blob is None:
             place.symlink_to(node.target)
         elif node.target and (other := first.setdefault(_file_of(node), place)) != place:
-            place.hardlink_to(other)
+            os.link(other, place, follow_symlinks=False)
         else:
             place.write_bytes(node.blob.read())
             place.chmod(node.mode)

@@ -27,6 +27,7 @@ import signal
 import socket
 import struct
 import sys
+import warnings  # noqa: F401  os.execvpe imports it, when the new root hides Python's files.
 from typing import TYPE_CHECKING, Any, NoReturn
 
 if TYPE_CHECKING:

@@ -45,6 +45,10 @@ def test_the_view_from_inside(tmp_path: Path, script: str, expected: str) -> Non
     assert sandbox(tmp_path).run(sh(script)).text.strip() == expected
 
 
+def test_a_program_is_found_in_the_path(tmp_path: Path) -> None:
+    assert sandbox(tmp_path).run(["echo", "found"]).text == "found\n"
+
+
 def test_a_root_tree_may_contain_dot_old(tmp_path: Path) -> None:
     root = tmp_path / "root"
     (root / ".old").mkdir(parents=True)

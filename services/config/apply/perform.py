@@ -257,7 +257,7 @@ def _link(step: MakeLink, root: Path, undo: ExitStack | None) -> None:
     if path.is_symlink() or path.exists():
         path.unlink()
     if step.hard:
-        path.hardlink_to(root / step.target.lstrip("/"))
+        os.link(root / step.target.lstrip("/"), path, follow_symlinks=False)
     else:
         path.symlink_to(step.target)
         _chown(path, step.owner)

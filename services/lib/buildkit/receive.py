@@ -133,7 +133,7 @@ class TreeWriter:
         if kind == stat.S_IFLNK:
             path.symlink_to(os.fsdecode(info.link))
         elif hard_link:
-            path.hardlink_to(self._staged[info.link])
+            os.link(self._staged[info.link], path, follow_symlinks=False)
         elif kind != stat.S_IFREG:
             os.mknod(path, kind | 0o600, os.makedev(info.major, info.minor))
         else:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import functools
 import re
 from collections.abc import Mapping
-from xml.etree.ElementTree import Element, TreeBuilder
+from xml.etree import ElementTree
 from xml.parsers import expat
 
 from services.lib.errors import StrakeError
@@ -61,7 +61,7 @@ def parse_request(body: bytes) -> Request:
     )
 
 
-def _app_request(app: Element, root: Element) -> AppRequest:
+def _app_request(app: ElementTree.Element, root: ElementTree.Element) -> AppRequest:
     events, check = app.findall("event"), app.find("updatecheck")
     if len(events) > MAX_EVENTS:
         raise ProtocolError(f"the request has more than {MAX_EVENTS} events for one application")
@@ -87,7 +87,7 @@ def _app_request(app: Element, root: Element) -> AppRequest:
     )
 
 
-def _event(event: Element) -> Event:
+def _event(event: ElementTree.Element) -> Event:
     if not (event.get("eventtype") and event.get("eventresult")):
         raise ProtocolError("an event needs the attributes eventtype and eventresult")
     return Event(
@@ -168,7 +168,7 @@ def parse_response(body: bytes) -> Response:
     return Response(apps, elapsed, _text(root, "server"))
 
 
-def _update_check(check: Element | None) -> UpdateCheck | None:
+def _update_check(check: ElementTree.Element | None) -> UpdateCheck | None:
     if check is None:
         return None
     status, manifest = _text(check, "status"), check.find("manifest")
@@ -191,12 +191,12 @@ def _update_check(check: Element | None) -> UpdateCheck | None:
     )
 
 
-def _package(package: Element) -> Package:
+def _package(package: ElementTree.Element) -> Package:
     name, size = _text(package, "name"), max(_number(package, "size"), 0)
     return Package(name, size, _text(package, "hash"), _text(package, "hash_sha256"))
 
 
-def _action(action: Element) -> Action:
+def _action(action: ElementTree.Element) -> Action:
     signature = _text(action, "MetadataSignatureRsa", MAX_BODY_BYTES)
     return Action(_text(action, "sha256"), signature, _text(action, "MetadataSize"))
 
@@ -257,10 +257,10 @@ def _render_action(action: Action) -> str:
     return _tag("action", attributes)
 
 
-def _document(body: bytes, name: str) -> Element:
+def _document(body: bytes, name: str) -> ElementTree.Element:
     if len(body) > MAX_BODY_BYTES:
         raise ProtocolError(f"the {name} is larger than {MAX_BODY_BYTES // 1024} KiB")
-    builder, parser = TreeBuilder(), expat.ParserCreate()
+    builder, parser = ElementTree.TreeBuilder(), expat.ParserCreate()
     parser.StartElementHandler = builder.start
     parser.EndElementHandler = builder.end
     parser.StartDoctypeDeclHandler = _refuse_doctype
@@ -280,23 +280,23 @@ def _refuse_doctype(*_: object) -> None:
     raise ProtocolError("a DOCTYPE is not allowed")
 
 
-def _text(element: Element, name: str, limit: int = MAX_NAME) -> str:
+def _text(element: ElementTree.Element, name: str, limit: int = MAX_NAME) -> str:
     value = element.get(name)
     return blank_controls(value[:limit]).strip() if value else ""
 
 
-def _flag(element: Element, name: str) -> bool:
+def _flag(element: ElementTree.Element, name: str) -> bool:
     return element.get(name, "").lower() in ("true", "1")
 
 
-def _number(element: Element, name: str) -> int:
+def _number(element: ElementTree.Element, name: str) -> int:
     text = element.get(name, "").strip() or "0"
     if not _NUMBER.fullmatch(text):
         raise ProtocolError(f"the attribute {name} of <{element.tag}> is not a number")
     return int(text)
 
 
-def _count(element: Element, name: str, limit: int) -> int:
+def _count(element: ElementTree.Element, name: str, limit: int) -> int:
     return min(max(_number(element, name), 0), limit)
 
 

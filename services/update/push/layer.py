@@ -156,7 +156,7 @@ def assemble(read: Read, entries: Sequence[Entry], root: Path = _ROOT) -> Path:
             if not stored.exists():
                 _store(read, entry, store / "part")
                 (store / "part").rename(stored)
-            os.link(stored, path)
+            os.link(stored, path, follow_symlinks=False)
     return draft
 
 
