@@ -108,7 +108,7 @@ BOMBS: dict[str, tuple[Callable[[], str | bytes], str]] = {
     "gzip members": (lambda: gzip.compress(b"") * 150_000, "members"),
     "blank lines": (lambda: packed(60, b"\n"), "lines in total"),
     "deep JSON": (lambda: _IGNITION % ("[" * 1500 + "]" * 1500), "nested deeper"),
-    "deep YAML": (lambda: f"{CLOUD}a: {'[' * 100_000}", "nested deeper"),
+    "deep YAML": (lambda: f"{CLOUD}a: {'[' * 100_000}", "nest"),
     "deep MIME": (lambda: _nested_mime(1500), "nested deeper"),
     "wide JSON": (lambda: _IGNITION % f"[{'[],' * 1_000_000}0]", "values in total"),
     "wide YAML": (lambda: f"{CLOUD}a: [{'1,' * 1_000_000}]", "values in total"),

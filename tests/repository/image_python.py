@@ -12,7 +12,7 @@ from services.lib.proc import Completed, run
 
 ROOT = Path(__file__).resolve().parents[2]
 LEFT_OUT = (
-    # It tests JavaScript, and its sandboxed browser fails to start from this Python.
+    # It tests JavaScript.
     "services/fleet/api/web_page_test.py",
     # services/etcd/compiled_modules_test.py runs its tests under this Python.
     "services/lib/transport",
