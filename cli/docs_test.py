@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import shlex
+import textwrap
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -31,8 +32,10 @@ def _commands(text: str) -> Iterator[str]:
 
 
 def _help(command: click.Command) -> Iterator[str]:
-    """Yield the help texts of a command and its subcommands."""
-    yield re.sub(r"^", "    ", command.help or "", flags=re.MULTILINE)
+    """Yield the help texts of a command and its subcommands, and their examples as blocks."""
+    yield command.help or ""
+    for examples in re.findall(r"^\x08\n(?:.+\n?)+", command.help or "", flags=re.MULTILINE):
+        yield textwrap.indent(examples, "    ")
     if isinstance(command, click.Group):
         context = click.Context(command)
         for name in command.list_commands(context):

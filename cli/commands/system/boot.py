@@ -129,16 +129,16 @@ def boot(
     """Build the image, boot it, and log in as core on its serial console.
 
     \b
-    ./strake boot                 exit with Ctrl-], or run poweroff in the machine
-    ./strake ssh                  log in from another terminal
-    ./strake boot --check         report boot times, memory and failed units
-    ./strake boot --namespaces    start in seconds, without a virtual machine
-    ./strake boot --accel tcg     boot without hardware virtualisation
-    ./strake boot --brand acme    boot the image of os/brands/acme
-    ./strake boot --flavor lean   boot the image with Strake's own kernel
-    ./strake boot --arch arm64    boot the image for arm64, under emulation
-    ./strake boot --firmware bios boot with a BIOS instead of UEFI
-    ./strake boot --config FILE   provision the machine with FILE
+    ./strake boot                  exit with Ctrl-], or run poweroff in the machine
+    ./strake ssh                   log in from another terminal
+    ./strake boot --check          report boot times, memory and failed units
+    ./strake boot --namespaces     start in seconds, without a virtual machine
+    ./strake boot --accel tcg      boot without hardware virtualisation
+    ./strake boot --brand acme     boot the image of os/brands/acme
+    ./strake boot --flavor lean    boot the image with Strake's own kernel
+    ./strake boot --arch arm64     boot the image for arm64, under emulation
+    ./strake boot --firmware bios  boot with a BIOS instead of UEFI
+    ./strake boot --config FILE    provision the machine with FILE
     ./strake boot --tpm --config FILE          with a TPM, so that FILE can encrypt STATE
     ./strake boot --cloud ec2 --config FILE    pass FILE as EC2 user data
 

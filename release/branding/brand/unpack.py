@@ -174,7 +174,7 @@ class Unpacker:
                 content = file.read(max(self._remaining, 0))
         except (NotImplementedError, zipfile.BadZipFile, OSError) as error:
             self._skip(f"{location}!{info.filename}", str(error))
-        except (EOFError, zlib.error, lzma.LZMAError):
+        except (EOFError, zlib.error, lzma.LZMAError, zstd.ZstdError):
             self._skip(f"{location}!{info.filename}", "corrupt archive member")
         self._remaining -= len(content)
         self._note_limit(f"{location}!{info.filename}", complete=True)

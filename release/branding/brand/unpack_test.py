@@ -92,10 +92,10 @@ def _encrypted_zip() -> bytes:
     return bytes(data)
 
 
-def _by_zstd() -> bytes:
-    """Return a zip archive whose member uses compression method 93 (zstd)."""
+def _by_ppmd() -> bytes:
+    """Return a zip archive whose member uses compression method 98 (PPMd)."""
     data = bytearray(zipped({"b": WORD}))
-    data[8] = data[data.index(b"PK\x01\x02") + 10] = 93
+    data[8] = data[data.index(b"PK\x01\x02") + 10] = 98
     return bytes(data)
 
 
@@ -116,7 +116,7 @@ def _deep() -> bytes:
         pytest.param(cpio({"a": WORD}).replace(b"0000", b"zzzz"), "/x: corrupt cpio", id="cpio"),
         pytest.param(zipped({"a": WORD})[:-30], "/x: corrupt zip", id="damaged zip"),
         pytest.param(_encrypted_zip(), "/x!b: encrypted", id="encrypted"),
-        pytest.param(_by_zstd(), "/x!b: That compression method is not supported", id="zip, zstd"),
+        pytest.param(_by_ppmd(), "/x!b: That compression method is not supported", id="zip, PPMd"),
         pytest.param(b"\x04\x22\x4d\x18...", "/x: LZ4 is not supported", id="LZ4"),
         pytest.param(bytes(1024) + b"\xe2\xe1\xf5\xe0", "/x: EROFS is not supported", id="EROFS"),
         pytest.param(_deep(), "/x: nested more than 4 levels deep", id="deep"),

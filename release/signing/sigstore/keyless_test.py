@@ -152,7 +152,9 @@ def test_keyless_bundle_is_rejected_without_a_trusted_identity(
     ("path", "message"),
     [
         pytest.param(
-            "/api/v2/signingCert", "cannot get a certificate: 503", id="certificate authority"
+            "/api/v2/signingCert",
+            "cannot get a certificate: service unavailable",
+            id="certificate authority",
         ),
         pytest.param("/api/v1/log/entries", "503", id="transparency log"),
     ],
@@ -172,7 +174,9 @@ def test_invalid_tokens_are_rejected(instance: FakeSigstore, disk: Path) -> None
         with pytest.raises(SigningError, match="invalid identity token"):
             _ = keyless_signer(token, instance.trust_config()).__enter__()
     foreign = FakeSigstore().identities.token(_WORKFLOW)
-    with pytest.raises(SigningError, match="cannot get a certificate: 400"):
+    with pytest.raises(
+        SigningError, match="cannot get a certificate: Signature verification failed"
+    ):
         _ = keyless_signer(foreign, instance.trust_config()).__enter__()
 
 

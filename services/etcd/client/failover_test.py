@@ -13,6 +13,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from threading import Thread
 from typing import Any
+from uuid import uuid4
 
 import pytest
 
@@ -96,7 +97,7 @@ CALLS: Mapping[str, Callable[[Client], Awaitable[object]]] = {
     "members": lambda etcd: etcd.cluster.members(),
     "alarms": lambda etcd: etcd.maintenance.alarms(),
     "users": lambda etcd: etcd.auth.users(),
-    "user": lambda etcd: etcd.auth.add_user(f"user{id(etcd)}", "word"),
+    "user": lambda etcd: etcd.auth.add_user(f"user-{uuid4()}", "word"),
     "snapshot": saved,
 }
 

@@ -62,14 +62,24 @@ def test_a_password_that_changes_during_its_check_is_refused():
     asyncio.run(run())
 
 
-def test_requests_that_wait_for_bcrypt_hold_limited_memory():
+def test_requests_that_wait_for_bcrypt_hold_limited_memory(monkeypatch):
+    all_arrived = threading.Event()
+
+    def slow(hashed, password):
+        all_arrived.wait(60)
+        return check_password(hashed, password)
+
     async def run():
         identify = credentials.Authenticator(node_with_root()).identify
         flood = (identify(request(b"root:wrong"), 10 << 20) for _ in range(10))
-        outcomes = await asyncio.gather(*flood, return_exceptions=True)
+        pending = asyncio.gather(*flood, return_exceptions=True)
+        await asyncio.sleep(0)
+        all_arrived.set()
+        outcomes = await pending
         assert [error.status for error in outcomes[6:]] == [503] * 4
         assert (await identify(request(b"root:r"), 10 << 20)).is_admin
 
+    monkeypatch.setattr(credentials, "check_password", slow)
     asyncio.run(run())
 
 
