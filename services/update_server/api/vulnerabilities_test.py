@@ -95,7 +95,7 @@ def test_the_server_says_which_machines_lack_a_fix_and_why(tmp_path, capsys):
         api.offer(OS_APP_ID, "alhpa", "typo", board="x86_64-default")
         api.offer(OS_APP_ID, "alhpa", "current", version="1.0.0")
         api.offer(OS_APP_ID, "alpha", "arm", version="2.0.0", board="arm64-usr")
-        with contextlib.closing(sqlite3.connect(tmp_path / "data/server.db", 60)) as db, db:
+        with contextlib.closing(sqlite3.connect(tmp_path / "data/server.db", timeout=60)) as db, db:
             db.execute("UPDATE machines SET state = 'gone' WHERE id = 'paused'")
             db.execute("UPDATE strays SET problem = 'forgotten' WHERE machine_id = 'off'")
         for route in ("vulnerabilities", f"vulnerabilities/{FIXED}"):
@@ -116,7 +116,7 @@ def test_the_server_says_which_machines_lack_a_fix_and_why(tmp_path, capsys):
         api("DELETE", "apps/os/groups/slow")
         assert "are not counted: 4" in " ".join(api("GET", f"vulnerabilities/{FIXED}")["notes"])
         api.offer(OS_APP_ID, "alpha", "fixed", version="2.0.0")
-        with contextlib.closing(sqlite3.connect(tmp_path / "data/server.db", 60)) as db, db:
+        with contextlib.closing(sqlite3.connect(tmp_path / "data/server.db", timeout=60)) as db, db:
             db.execute("UPDATE lineage SET heard_until = (SELECT max(last_seen) FROM machines)")
         assert exposed(FIXED)["fixed"] == ("unknown", "next-check")
         api.offer(OS_APP_ID, "alpha", "fixed", version="2.0.0")
