@@ -177,18 +177,22 @@ def _elf(candidate: Candidate) -> Iterator[str]:
 
 def _sboms(candidate: Candidate) -> Iterator[str]:
     spdx, cyclonedx = candidate.read_json("sbom-spdx"), candidate.read_json("sbom-cyclonedx")
-    licences = {entry["name"]: entry["licenseDeclared"] for entry in spdx["packages"]}
-    versions = {entry["name"]: entry["versionInfo"] for entry in spdx["packages"]}
+    # A name is not unique: Debian and the Python package index both have a tzdata.
+    licences = {
+        (entry["name"], entry["versionInfo"]): entry["licenseDeclared"]
+        for entry in spdx["packages"]
+    }
     components = {component["name"] for component in cyclonedx["components"]}
     removed = removed_packages(candidate.brand)
     for package in architectures.image_packages(candidate.source_tree, candidate.variant):
         if package.name in removed:
             continue
-        if versions.get(package.name) != package.version or package.name not in components:
+        licence = licences.get((package.name, package.version))
+        if licence is None or package.name not in components:
             yield f"{package.name} {package.version} is missing from at least one SBOM"
-        elif licences[package.name] in ("", "NOASSERTION"):
+        elif licence in ("", "NOASSERTION"):
             yield f"{package.name} has no licence"
-    if "linux" not in versions or "linux" not in components:
+    if not any(name == "linux" for name, _ in licences) or "linux" not in components:
         yield "the kernel is missing from at least one SBOM"
 
 
