@@ -73,6 +73,11 @@ def package_list_paths(root: Path, names: Collection[str] = ()) -> tuple[Path, .
     return tuple(path for name, path in known.items() if not names or name in names)
 
 
+def is_snapshot(package_list: Path) -> bool:
+    """Return whether a list wants the archive of a past day. Raises LockError."""
+    return package_lists.load(package_list).snapshot is not None
+
+
 def key_paths(wanted: Path) -> tuple[Path, ...]:
     """Return the archive keys pinned for a package list. Raises LockError if there are none."""
     folder = wanted.with_name("keys")
@@ -335,8 +340,11 @@ def check(
             locked = locks.load(lock_file_of(wanted, arch))
             edited = package_lists.load(wanted, arch).stale(locked.wanted)
             stale += (name if arch == NATIVE else f"{name} ({arch})" for name in edited)
-    packages = [package for part in _packages_by_lock(files) for package in part]
     choice = mirrors.choose_preferred(store, env)
+    if not any(isinstance(mirror, source_order.ContentMirror) for mirror in choice.mirrors):
+        # Debian's mirrors soon drop the packages of a snapshot, and locking again would not help.
+        files = tuple(path for path in files if not is_snapshot(path))
+    packages = [package for part in _packages_by_lock(files) for package in part]
     transport = Transport(settings.network(store, env))
     gone = fetch.not_on_mirrors(packages, choice, transport, progress)
     return CheckResult(len(packages), gone, tuple(stale), choice.origin)

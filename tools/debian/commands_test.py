@@ -237,6 +237,13 @@ def test_check_reports_missing_packages_and_stale_sets(workspace: Workspace) -> 
     ]
 
 
+def test_a_snapshot_need_not_stay_on_debians_mirror(workspace: Workspace) -> None:
+    for package in workspace.lock().packages:
+        (workspace.archive.root / package.pool).unlink()
+    workspace.write_package_list(f"snapshot = {testkit.NOW.date()}\n{WANTED}")
+    assert commands.check(workspace.root, workspace.store, env=workspace.env).exit_code == 0
+
+
 def test_check_needs_a_lock(workspace: Workspace) -> None:
     with pytest.raises(DebianError, match="cannot read"):
         commands.check(workspace.root, workspace.store, env=workspace.env)

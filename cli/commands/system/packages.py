@@ -115,6 +115,10 @@ def _change_over(codename: str, as_json: bool) -> None:
 def _lock(names: tuple[str, ...], as_json: bool, keep_versions: bool) -> None:
     root = repo_root()
     lists = commands.package_list_paths(root, names)
+    if not names:
+        lists = tuple(
+            path for path in lists if not (commands.is_snapshot(path) and commands.is_locked(path))
+        )
     has_base = commands.package_list_path(root) in lists
     # If the base's new lock would break a hold, `relocking` restores the old one and fails.
     with HoldCheck(root, log).relocking() if has_base else nullcontext():
