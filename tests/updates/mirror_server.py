@@ -22,6 +22,8 @@ DISK_BYTES = 4 << 30
 _ROWS = """
 import sqlite3, sys
 with sqlite3.connect("/var/rows.db") as database:
+    # By default, a power cut right after a commit undoes it.
+    database.execute("PRAGMA synchronous = EXTRA")
     database.execute("CREATE TABLE IF NOT EXISTS rows (number)")
     found = [number for number, in database.execute("SELECT number FROM rows ORDER BY 1")]
     database.executemany("INSERT INTO rows VALUES (?)", [(len(found) + n,) for n in range(100)])
