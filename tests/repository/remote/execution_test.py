@@ -42,7 +42,7 @@ def prepare(directory: Path) -> None:
         ignore = shutil.ignore_patterns("__pycache__", "*_test.py")
         shutil.copytree(ROOT / package, directory / "src" / package, ignore=ignore)
     (directory / "src/program.py").write_text(PROGRAM)
-    packages = lock.load(ROOT / "3rdparty/debian/forky.lock").subset("cpython315")
+    packages = lock.load(ROOT / "3rdparty/debian/trixie.lock").subset("newer-host")
     for path, text in (("in/text", "input"), ("packages/all.json", lock.dump_packages(packages))):
         (directory / path).parent.mkdir()
         (directory / path).write_text(text)
