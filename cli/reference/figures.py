@@ -39,11 +39,14 @@ def measurements(runs: Sequence[Run]) -> str:
         " Guests run in QEMU without KVM, so a real machine is faster.",
         'In the name of a row, "beside X" marks a ratio to X: "0.55 times as long" beside mkosi'
         " means 55 % of mkosi's time. The *root slot* is the image of the root file system, and the"
-        " *UKI* is the unified kernel image. The *metal* flavor is the image for physical servers."
+        " *UKI* is the unified kernel image. The *metal* flavor is the default image."
         " *p99* is the time within which 99 % of the requests were answered.",
     ]
     for run in runs:
-        rows = [(figure.name, figure.value, _without_goal(figure.note)) for figure in run.figures]
+        rows = [
+            (figure.name, _rounded(figure.value), _without_goal(figure.note))
+            for figure in run.figures
+        ]
         is_column_used = [any(column) for column in zip(*rows, strict=True)]
         host = "" if run.host == usual_host else f" Host: {run.host}."
         parts += [
@@ -55,6 +58,17 @@ def measurements(runs: Sequence[Run]) -> str:
             ),
         ]
     return page("Benchmark results", *parts)
+
+
+def _rounded(value: str) -> str:
+    """Keep at most three digits, because no measurement repeats more exactly than that."""
+
+    def three_digits(number: re.Match[str]) -> str:
+        if len(number[0].replace(".", "").lstrip("0")) <= 3:
+            return number[0]
+        return f"{float(f'{float(number[0]):.3g}'):,g}"
+
+    return re.sub(r"^[\d.]+", three_digits, value)
 
 
 def _without_goal(note: str) -> str:
@@ -86,7 +100,7 @@ def with_current_figures(path: str, text: str, runs: Sequence[Run]) -> str:
             return f"[{named(title.removeprefix(_NOTE)).note}]{link}"
         values = [named(name).value for name in title.split(" + ")]
         if len(values) == 1:
-            return f"[{values[0]}]{link}"
+            return f"[{_rounded(values[0])}]{link}"
         if not all(value.endswith(" kB") for value in values):
             raise GenerateError(f'{path} quotes "{title}", but only sizes in kB can be added')
         kilobytes = sum(float(value.removesuffix(" kB")) for value in values)

@@ -90,8 +90,11 @@ def test_a_recorded_result_replaces_its_run_and_reaches_the_pages(tmp_path):
         figures.with_current_figures("a.md", quote.format("1 MB", "invented"), runs)
 
 
-@pytest.mark.parametrize(("title", "shown"), [("a + b", "2.3 MB"), ("note of b", "theirs: 9 kB")])
-def test_a_page_can_quote_a_sum_or_a_note(title, shown):
+@pytest.mark.parametrize(
+    ("title", "shown"),
+    [("a", "1,530 kB"), ("b", "789 kB"), ("a + b", "2.3 MB"), ("note of b", "theirs: 9 kB")],
+)
+def test_a_page_can_quote_three_digits_a_sum_or_a_note(title, shown):
     rows = (results.Figure("a", "1532.7 kB"), results.Figure("b", "789.3 kB", "theirs: 9 kB"))
     link = f'(benchmarks.md "{title}")'
     runs = [results.Run("", "", "", "", rows)]

@@ -43,7 +43,7 @@ those checks. The columns are these:
 - **Short list** marks the only checks that a new *brand*, a distribution of your own, must pass.
   It can require others by naming them under `also` in its qualification policy.
 
-A *flavor* is a kind of image: `default` for virtual machines, or `metal` for physical servers.
+A *flavor* is a kind of image: `metal` has Debian's kernel, and `lean` has Strake's own.
 *STATE* is a machine's writable partition. *gear* runs containers as systemd services."""
 _PURPOSES = {
     "disk": "The whole disk of a new machine, compressed",
