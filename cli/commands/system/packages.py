@@ -76,7 +76,7 @@ def lock(
     To update, build, check and commit in one step, use ./strake bump.
 
     A package index must be signed by a key in the `keys` directory next to the list.
-    docs/reference/build.md explains how the mirror is chosen.
+    docs/release/packages.md explains how the mirror is chosen.
 
     In a product, this locks only the packages that brand.toml adds. The base locks the rest.
     """
