@@ -109,7 +109,8 @@ def connection(container, address, port):
 
 
 def test_a_project_changes_over_from_compose_behaves_alike_and_goes_back(system):
-    change_over, go_back = re.findall(r"```sh\n(.*?)```", MANUAL.read_text(), re.DOTALL)
+    blocks = re.findall(r"```sh\n(.*?)```", MANUAL.read_text(), re.DOTALL)
+    change_over, go_back = (block for block in blocks if "docker-compose" in block)
     shop = Project(system, "shop", SHOP, SHOP_FILES)
     rows = []
 

@@ -84,9 +84,9 @@ def tool(tmp_path, line):
     assert done.returncode == 0, done.stderr.decode()
 
 
-def run_recipe(page, containing, tmp_path, origin, mirror):
+def run_recipe(containing, tmp_path, origin, mirror):
     """Run a code block of the manual, with its registries and its stick replaced."""
-    text = (Path(__file__).parents[4] / "docs/operate" / page).read_text()
+    text = (Path(__file__).parents[4] / "docs/operate/offline.md").read_text()
     (script,) = (each for each in re.findall(r"```sh\n(.*?)```", text, re.S) if containing in each)
     script = script.replace("registry.example.org", origin).replace("/media/stick", "stick")
     script = script.replace("registry.site.example", mirror)
@@ -279,8 +279,8 @@ def test_the_manuals_mirrors_survive_garbage_collection(own, repository, verifie
             export(repository, f"oci://{origin}/os")
             export(repository, tmp_path / "stick")
             export(repository, f"oci://{mirror}/own", source=f"oci://{origin}/os")
-            run_recipe("update-registry.md", "skopeo sync", tmp_path, origin, mirror)
-            run_recipe("offline.md", "skopeo copy", tmp_path, origin, f"{mirror}/site")
+            run_recipe("skopeo sync", tmp_path, origin, mirror)
+            run_recipe("skopeo copy", tmp_path, origin, f"{mirror}/site")
             collect_garbage(tmp_path, own / "b", b)
             for copy in ("own", "os", "site/os"):
                 assert verified(f"oci://{mirror}/{copy}") == count, copy
