@@ -220,7 +220,8 @@ def qualify(
     ./strake qualify --channel beta --daily systemd | sh    install a timer
     ./strake qualify --changed-since origin/main            test a change
 
-    Exits with status 1 unless every chosen check has passed or is not applicable.
+    Exits with status 1 unless every chosen check has passed or is not applicable. With --add, it
+    does so only if a check has failed.
     """
     is_release = bool(version or newest or scheduler)
     channel = channel or destination
