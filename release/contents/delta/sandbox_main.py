@@ -7,6 +7,7 @@ of the old slot as JSON, or null if there can be no useful delta.
 from __future__ import annotations
 
 import json
+import re
 import sys
 from pathlib import Path
 
@@ -14,12 +15,16 @@ from release.contents.delta.generate import generate_delta, verify_delta
 from services.lib.errors import StrakeError
 from services.lib.proc import run
 from services.lib.release import architectures
+from services.lib.text.sizes import parse_size
 from services.update.delta.apply import read_header
 from services.update.delta.lz4 import LIBRARY, Lz4, library
 from services.update.delta.source import ReleaseFiles
 
 _IN, _WORK = Path("/in"), Path("/build")
 _FOREIGN_LIBRARY = f"usr/lib/{architectures.ARM64.triplet}/{LIBRARY}.*"
+_AGENT_UNIT = "usr/lib/systemd/system/update-engine.service"
+_AGENT_MEMORY = 80 << 20
+"""What the update agent needs for a large delta. Downloading blocks takes less."""
 
 
 def main(mode: str) -> str | None:
@@ -30,6 +35,8 @@ def main(mode: str) -> str | None:
         return None
     delta_path = _WORK / "difference"
     if mode == "make":
+        if _throttles_agent(old.root):
+            return None
         new = _release("new")
         # A new Debian changes every program. Its delta would need 20 minutes and 5 GB.
         if _debian(old.root) != _debian(new.root):
@@ -38,6 +45,13 @@ def main(mode: str) -> str | None:
     else:
         verify_delta(delta_path, old, ReleaseFiles(_IN / "new.slot", _WORK, _IN / "new.uki"), lz4)
     return read_header(delta_path).old_root_hash
+
+
+def _throttles_agent(root: Path) -> bool:
+    """Return whether a release's memory limit would make its agent crawl through a delta."""
+    unit = root / _AGENT_UNIT
+    limits = re.findall(r"(?m)^MemoryHigh=(\d+[KMG]?)$", unit.read_text()) if unit.is_file() else []
+    return any(parse_size(limit) < _AGENT_MEMORY for limit in limits)
 
 
 def _debian(root: Path) -> set[str]:

@@ -33,7 +33,8 @@ def generate_delta(old: PublishedFiles, new: PublishedFiles, target: Path) -> st
     """Generate and verify the delta from `old` to `new`, and write it to `target`.
 
     Return the root hash of the old slot. Return None if the releases are of different Debians, if
-    the old one has no liblz4, or if it is for arm64 and has another liblz4 than the tools tree.
+    the old one has no liblz4 or gives its agent too little memory, or if it is for arm64 and has
+    another liblz4 than the tools tree.
 
     Raises:
         UpdateError: a release is incomplete.

@@ -23,12 +23,17 @@ LIBRARIES = "usr/lib/x86_64-linux-gnu"
 
 
 def published(
-    directory: Path, program: bytes, libraries: tuple[str, ...], python: str = "3.13"
+    directory: Path,
+    program: bytes,
+    libraries: tuple[str, ...],
+    python: str = "3.13",
+    memory: str = "96M",
 ) -> ReleaseFiles:
     directory.mkdir()
     files = {
         "usr/bin/program": program,
         f"usr/lib/python{python}/LICENSE.txt": b"",
+        "usr/lib/systemd/system/update-engine.service": f"MemoryHigh={memory}\n".encode(),
         "etc/words": b"some words",
         "usr/bin/other": text(2, 90_000),
     }
@@ -82,3 +87,10 @@ def test_there_is_no_delta_to_the_next_debian(tmp_path: Path) -> None:
     old = published(tmp_path / "old", PROGRAM, ("liblz4.so.1", "libxxhash.so.0"))
     new = published(tmp_path / "new", PROGRAM, ("liblz4.so.1", "libxxhash.so.0"), "3.14")
     assert sandboxed.generate_delta(old, new, tmp_path / "delta") is None
+
+
+def test_an_agent_with_too_little_memory_gets_no_delta(tmp_path: Path) -> None:
+    old = published(tmp_path / "old", PROGRAM, ("liblz4.so.1", "libxxhash.so.0"), memory="64M")
+    new = published(tmp_path / "new", PROGRAM, ("liblz4.so.1", "libxxhash.so.0"))
+    assert sandboxed.generate_delta(old, new, tmp_path / "delta") is None
+    assert sandboxed.generate_delta(new, old, tmp_path / "delta") is not None
