@@ -34,6 +34,8 @@ def test_an_appliance(load):
         ("console=ttyS1,115200",),
         b"2048 1024\n",
     )
+    drop_in = files["usr/lib/systemd/system/update-engine.service.d/10-slot-size.conf"]
+    assert drop_in == b"[Service]\nMemoryHigh=160M\nMemoryMax=192M\n"
     published = extension_names.published(files[extension_names.PUBLISHED[1:]].decode())
     assert published == ("cockpit", "kubernetes")
 

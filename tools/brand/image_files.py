@@ -26,6 +26,7 @@ _HOSTNAME_SUFFIX = "usr/lib/hostname-suffix"
 """Read by `services.config.device_name`."""
 _USB_UPDATES = "usr/lib/strake/usb-updates"
 """The flag for which 90-usb-update.rules looks."""
+_AGENT_MEMORY = "usr/lib/systemd/system/update-engine.service.d/10-slot-size.conf"
 _WHEELS_PTH = "usr/lib/python3/dist-packages/00-wheels.pth"
 _WHEELS_FIRST = (
     f'import sys; sys.flags.no_user_site or sys.path.insert(-1, "/{package_settings.WHEELS}")\n'
@@ -48,6 +49,8 @@ def render_files(brand: Brand, version: Version, flavor: str = flavors.LEAN) -> 
     }
     if brand.oldest_slot_mib != DEFAULT_SLOT_MIB or brand.slot_mib != DEFAULT_SLOT_MIB:
         files[SLOT_SIZES] = f"{brand.slot_mib} {brand.oldest_slot_mib}\n".encode()
+    if brand.slot_mib > DEFAULT_SLOT_MIB:
+        files[_AGENT_MEMORY] = _agent_memory(brand.slot_mib).encode()
     if brand.hostname_suffix:
         files[_HOSTNAME_SUFFIX] = f"{brand.hostname_suffix}\n".encode()
     if brand.usb_updates:
@@ -61,6 +64,12 @@ def render_files(brand: Brand, version: Version, flavor: str = flavors.LEAN) -> 
         names = "".join(f"{name}\n" for name in (*brand.extensions, *removed))
         files[extension_names.PUBLISHED.lstrip("/")] = names.encode()
     return files
+
+
+def _agent_memory(slot_mib: int) -> str:
+    """Return a drop-in with more memory for the update agent, which holds a slot's hash tree."""
+    high = 96 + (slot_mib - DEFAULT_SLOT_MIB) // 16
+    return f"[Service]\nMemoryHigh={high}M\nMemoryMax={high + 32}M\n"
 
 
 def update_settings(brand: Brand, version: Version) -> str:

@@ -23,8 +23,10 @@ from services.update.delta.source import ReleaseFiles
 _IN, _WORK = Path("/in"), Path("/build")
 _FOREIGN_LIBRARY = f"usr/lib/{architectures.ARM64.triplet}/{LIBRARY}.*"
 _AGENT_UNIT = "usr/lib/systemd/system/update-engine.service"
-_AGENT_MEMORY = 80 << 20
-"""What the update agent needs for a large delta. Downloading blocks takes less."""
+_DELTA_MEMORY = 80 << 20
+"""What the update agent needs for a large delta."""
+_SMALL_SLOT = 350_000_000
+"""The size up to which every release's agent downloads a slot's blocks within its memory limit."""
 
 
 def main(mode: str) -> str | None:
@@ -35,7 +37,7 @@ def main(mode: str) -> str | None:
         return None
     delta_path = _WORK / "difference"
     if mode == "make":
-        if _throttles_agent(old.root):
+        if _throttles_agent(old.root) and (_IN / "new.slot").stat().st_size <= _SMALL_SLOT:
             return None
         new = _release("new")
         # A new Debian changes every program. Its delta would need 20 minutes and 5 GB.
@@ -51,7 +53,7 @@ def _throttles_agent(root: Path) -> bool:
     """Return whether a release's memory limit would make its agent crawl through a delta."""
     unit = root / _AGENT_UNIT
     limits = re.findall(r"(?m)^MemoryHigh=(\d+[KMG]?)$", unit.read_text()) if unit.is_file() else []
-    return any(parse_size(limit) < _AGENT_MEMORY for limit in limits)
+    return any(parse_size(limit) < _DELTA_MEMORY for limit in limits)
 
 
 def _debian(root: Path) -> set[str]:

@@ -106,6 +106,37 @@ class Plan:
         return sum(count for _, count in self.missing) * BLOCK
 
 
+class _BlockIndex:
+    """A hash table that finds a block of the new slot by its digest in `leaves`.
+
+    It takes 2 MiB for a slot of 1 GiB. A dict would take 60 MiB, more than the agent has left.
+    """
+
+    def __init__(self, leaves: bytes) -> None:
+        self._leaves = leaves
+        self._table = array("i", [_MISSING]) * (2 * len(leaves) // DIGEST)
+
+    def add(self, digest: bytes, at: int) -> int:
+        """Add block `at`, and return the first block that was added with its digest."""
+        bucket = self._bucket(digest)
+        if self._table[bucket] == _MISSING:
+            self._table[bucket] = at
+        return self._table[bucket]
+
+    def find(self, digest: bytes) -> int:
+        """Return the first block that was added with a digest, or `_MISSING`."""
+        return self._table[self._bucket(digest)]
+
+    def _bucket(self, digest: bytes) -> int:
+        table = self._table
+        bucket = hash(digest) % len(table)
+        while (at := table[bucket]) != _MISSING:
+            if self._leaves.startswith(digest, at * DIGEST):
+                break
+            bucket = (bucket + 1) % len(table)
+        return bucket
+
+
 def plan(
     verity: VerityParams,
     fetch: Fetch,
@@ -124,7 +155,8 @@ def plan(
     tail = b"".join(fetch(start, verity.end - start))
     leaves = verity.leaves(tail[BLOCK:])
     sources = array("i", [_MISSING]) * verity.blocks
-    needed: dict[bytes, list[int]] = {}  # The positions of the blocks not in place, by digest.
+    needed = _BlockIndex(leaves)
+    first_copy = array("i", range(verity.blocks))
     existing = _digests(target, verity, verity.blocks)
     total = (verity.blocks + local.blocks) * BLOCK
     for at in range(verity.blocks):
@@ -134,12 +166,15 @@ def plan(
         if next(existing, None) == leaf:
             sources[at] = _IN_PLACE
         else:
-            needed.setdefault(leaf, []).append(at)
+            first_copy[at] = needed.add(leaf, at)
     for source, digest in local.digests(verity):
         if source % _BATCH_BLOCKS == 0 and source < _FETCHED:
             progress((verity.blocks + source) * BLOCK, total)
-        for at in needed.pop(digest, ()):
+        at = needed.find(digest)
+        if at != _MISSING and sources[at] == _MISSING:
             sources[at] = source
+    for at, first in enumerate(first_copy):
+        sources[at] = sources[first]
     if max(sources) < _FETCHED:
         # No block comes from the cache, so whatever it holds is left over from another release.
         local.fetched.truncate(0)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import io
 import random
+import tracemalloc
 from collections.abc import Iterator
 from pathlib import Path
 from uuid import UUID
@@ -90,6 +91,35 @@ def test_only_missing_blocks_are_downloaded(tmp_path: Path, changed: int) -> Non
     tree = len(image) - COUNT * BLOCK
     assert server.sent == tree + changed * BLOCK
     hashtree.check(target, params, hashlib.sha256(image).hexdigest())
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_every_copy_of_a_local_block_is_reused(tmp_path, seed):
+    rng, kinds = random.Random(seed), content(seed, 60)
+    old, inactive, new = (rng.choices(kinds, k=count) for count in (40, 200, 200))
+    params, image = slot(tmp_path, new)
+    local = BlockSources(io.BytesIO(b"".join(old)), len(old), io.BytesIO())
+    target = io.BytesIO(b"".join(inactive))
+    plan = blocks.plan(params, Server(image), local, target)
+    lacking = [
+        block != there and block not in old for block, there in zip(new, inactive, strict=True)
+    ]
+    assert [source == blocks._MISSING for source in plan.sources] == lacking
+    update(params, Server(image), b"".join(old), target, len(old))
+    assert target.getvalue() == image
+
+
+def test_a_large_slot_fits_into_the_agents_memory(tmp_path):
+    count = 20_000
+    params, image = slot(tmp_path, content(8, count))
+    local = BlockSources(io.BytesIO(), 0, io.BytesIO())
+    tracemalloc.start()
+    try:
+        blocks.plan(params, Server(image), local, io.BytesIO())
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak / (count * BLOCK) < 40 / 1024
 
 
 @pytest.mark.parametrize("while_fetching", [True, False], ids=["fetching", "writing"])
