@@ -24,6 +24,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
 from tuf.api.exceptions import DownloadHTTPError, RepositoryError
 from tuf.api.metadata import MetaFile, Root, Snapshot, TargetFile, Targets, Timestamp
@@ -101,7 +102,7 @@ class Target:
         except KeyError:
             raise MismatchError(f"{self.path}: the metadata has no SHA-256 hash") from None
 
-    def hashers(self) -> dict[str, hashlib._HashObjectWithOptionalLength]:
+    def hashers(self) -> dict[str, Any]:
         """Return a new hash object for each algorithm in `digests`.
 
         Raises:
