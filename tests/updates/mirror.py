@@ -156,7 +156,7 @@ class _Scenario:
         (directory / "image.rows").unlink(missing_ok=True)
         devices = ["/dev/disk/by-id/virtio-strake-disk0", "/dev/disk/by-id/virtio-added"]
         setup = self.context.update_setup(
-            self.context.image(METAL), directory=directory, cpus=1, disk_size=DISK_BYTES >> 20
+            self.context.image(METAL), directory=directory, disk_size=DISK_BYTES >> 20
         ).with_disk("added", DISK_BYTES)
         boot_device = {"luks": {"tpm2": True}, "mirror": {"devices": devices}}
         setup = with_tpm(setup, "image", {"boot_device": boot_device})
@@ -206,7 +206,7 @@ def run(
     releases = [first, *(release.signed() for release in first.successors(context.work, 2))]
     context.publish(releases)
     image = context.image(METAL)
-    setup = context.update_setup(image, directory=directory, cpus=1, memory=2048, tpm=True)
+    setup = context.update_setup(image, directory=directory, memory=2048, tpm=True)
     if set(parts) != {"config"}:
         # The stick stays in the server, and the firmware turns to it if a disk does not boot.
         stick = Image(_unattended_iso(context, directory), None, None, None, "")

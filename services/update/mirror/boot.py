@@ -116,7 +116,7 @@ def _booted_disk(firmware: Firmware, names: Sequence[str], running: UUID) -> str
         name, disks.MEMBER, "NAME"
     ) == mirror.LABEL:
         return name
-    # GRUB names no disk, but it has noted this boot on its own disk if the release is on trial.
+    # GRUB names no disk, but it has noted this boot on its own disk while boots are counted.
     entry = re.search(r"strake\.entry=(\S+)", Path("/proc/cmdline").read_text())
     starters = []
     for name in names:

@@ -116,7 +116,7 @@ def is_unwanted(running: UUID, source: Contents, wanted: Contents) -> bool:
 
 
 def with_tries_counted(source: Contents, disks: Iterable[Contents]) -> Contents:
-    """Count against each release on trial the most tries that it has used on any of the disks.
+    """Give each release that is not yet marked good the most tries it has used on any disk.
 
     A boot loader counts only on its own disk. In a tie, the name on the earliest disk is taken.
     """
