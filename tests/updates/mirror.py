@@ -27,7 +27,7 @@ from tests.updates.mirror_server import DISK_BYTES, MirrorServer, path_of
 from tests.updates.progress import RunningUpdate, Stage
 from tools.vm import Image, VirtualMachine
 from tools.vm.firmware import uefi
-from tools.vm.prompt import FATAL, wait_login
+from tools.vm.prompt import FATAL, LOGIN, wait_login
 from tools.vm.spec import Bus
 
 FIRST, SECOND, NEW = "first", "second", "new"
@@ -150,7 +150,7 @@ class _Scenario:
             self.server.wait_until_whole(machine)
 
     def config(self) -> None:
-        """Another machine is mirrored by its config, and loses its first disk while it runs."""
+        """Another machine is mirrored by its config, and loses its first disk on a new release."""
         directory = self.server.setup.directory
         (directory / "added.raw").unlink(missing_ok=True)
         (directory / "image.rows").unlink(missing_ok=True)
@@ -165,14 +165,21 @@ class _Scenario:
             server.wait_booted(machine)
             self._expect_grown(machine)
             server.wait_until_whole(machine)
+            self.context.log(machines.update(machine, self.versions[1]))
+            mark = machine.console.mark()
+            machine.ssh("sudo systemctl reboot", check=False)
+            wait_console(machine, LOGIN, mark)
+            machine.wait_ssh()
             retry(machine, "dmsetup status root-copies | grep -w AA", _FAILURE_S, interval=5)
             machine.monitor.hmp("drive_del disk0")
             output(machine, "sync; echo 3 >/proc/sys/vm/drop_caches")
             server.store_rows(machine)
             retry(machine, "[ -e /run/strake/mirror/primary/vdb ]", _FAILURE_S, interval=5)
             self.context.check("strake-disk0" in server.problems(machine), "health names the disk")
-            self.context.log(machines.update(machine, self.versions[1]))
-            staged = f"findmnt -no SOURCE -t vfat -T /boot/EFI/Linux/*_{self.versions[1]}+3.efi"
+            is_good = f"[ -e /boot/EFI/Linux/*_{self.versions[1]}.efi ]"
+            retry(machine, f"{is_good} && systemctl is-system-running", _FAILURE_S, interval=5)
+            self.context.log(machines.update(machine, self.versions[2]))
+            staged = f"findmnt -no SOURCE -t vfat -T /boot/EFI/Linux/*_{self.versions[2]}+3.efi"
             expect_output(machine, staged, "/dev/vdb1")
             server.store_rows(machine)
 

@@ -25,6 +25,8 @@ from services.update.mirror.members import Member
 _NOTED = mirror.DIRECTORY / "noted"
 """Names the members for which `note_members` has run in this boot."""
 _NEW_ARRAY_BYTES = 1 << 30
+_ESP_WRITERS = ("systemd-bless-boot.service", "strake-boot-chain.service")
+"""They run once in a boot, and fail if the primary has died before."""
 
 
 def tend(running: Array) -> None:
@@ -81,6 +83,9 @@ def replace_lost_primary(running: Array) -> None:
     # A dead file system may not let go, and the automounts take the new disk at the next access.
     if systemctl.run("stop", "boot.mount", "oem.mount", check=False).returncode:
         systemctl.run("restart", "boot.automount", "oem.automount", check=False)
+    states = systemctl.show(_ESP_WRITERS, ["ActiveState"])
+    if failed := [unit for unit, state in states.items() if state["ActiveState"] == "failed"]:
+        proc.run(systemctl.unit_command("start", *failed, wait=False))
 
 
 def _take_back(running: Array) -> None:
