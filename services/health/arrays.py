@@ -22,9 +22,10 @@ KIND = "array-degraded"
 
 def collect_unprivileged(root: Path) -> Iterator[Problem]:
     """Yield the md arrays and Btrfs file systems that lack a disk."""
-    for name in _names(root / "sys/block"):
+    system = system_array(root)
+    for name in sorted(_names(root / "sys/block"), key=lambda name: name != system):
         md = root / "sys/block" / name / "md"
-        if name.startswith("md") and name == system_array(root):
+        if name == system:
             width = int(_text(md / "raid_disks").split()[0])
             yield from mirror.problems(root, name, width, _percentage(_text(md / "sync_completed")))
         elif name.startswith("md"):
@@ -47,6 +48,8 @@ def _md_array(md: Path, path: str) -> Iterator[Problem]:
     }
     failed = [f"/dev/{name}" for name, state in states.items() if "faulty" in state]
     details = f"sudo mdadm --detail {path}"
+    members = ", ".join(f"/dev/{name}" for name in states)
+    if_left_over = f"if it is left from an earlier use of {members}, erase that; otherwise "
     array_state, missing = _text(md / "array_state"), int(_text(md / "degraded") or 0)
     # A firmware RAID has a *container*, an md device that only groups the disks and is always
     # inactive. Its metadata_version is like `external:imsm`. The arrays in a container have one
@@ -55,17 +58,21 @@ def _md_array(md: Path, path: str) -> Iterator[Problem]:
     has_not_started = array_state == "inactive" and states and not is_container
     if array_state == "broken" or has_not_started:
         message = f"the RAID array {path} is not running: it lacks disks"
-        yield Problem(KIND, message, f"attach its disks, and see: {details}", "critical", path)
+        hint = f"{if_left_over if has_not_started else ''}attach its disks, and see: {details}"
+        yield Problem(KIND, message, hint, "critical", path)
     elif missing:
         total = int(_text(md / "raid_disks").split()[0])
         message = f"the RAID array {path} is degraded: it has {total - missing} of {total} disks"
         if failed:
             message += f", and {', '.join(failed)} failed"
+        hint = f"replace the disk: sudo mdadm {path} --remove failed --add NEW_DISK"
         if _text(md / "sync_action") == "recover":
             message += f"; it is being rebuilt{_percentage(_text(md / 'sync_completed'))}"
             yield Problem(KIND, message, "wait, and watch it: cat /proc/mdstat", "warning", path)
+        elif array_state == "read-auto" and not failed:
+            message += "; nothing has written to it since the boot"
+            yield Problem(KIND, message, if_left_over + hint, "warning", path)
         else:
-            hint = f"replace the disk: sudo mdadm {path} --remove failed --add NEW_DISK"
             yield Problem(KIND, message, hint, "critical", path)
     elif failed:
         message = f"the RAID array {path} is complete, but {', '.join(failed)} failed"

@@ -27,6 +27,8 @@ def summary(problems):
         ({"degraded": 1, "dev-vdc/state": "faulty"}, "it has 1 of 2 disks, and /dev/vdc failed"),
         ({"degraded": 1, "sync_action": "recover", "sync_completed": "1 / 4"}, "25% done"),
         ({"degraded": 1, "sync_action": "recover", "sync_completed": "delayed"}, "warning"),
+        ({"degraded": 1}, "critical: the RAID array /dev/md/data is degraded"),
+        ({"degraded": 1, "array_state": "read-auto"}, "warning: the RAID array /dev/md/data is"),
         ({"dev-vdd/state": "faulty,write_error"}, "is complete, but /dev/vdd failed"),
     ],
 )
@@ -39,7 +41,7 @@ def test_an_md_array(tmp_path, changes, expected):
     assert expected in found if expected else found == ""
 
 
-def test_the_missing_disk_of_the_system_mirror_is_named(tmp_path):
+def test_the_missing_disk_of_the_system_mirror_is_named_before_other_arrays(tmp_path):
     member = {
         "raid_disks": 2,
         "dev-sdb5/state": "in_sync",
@@ -49,8 +51,10 @@ def test_the_missing_disk_of_the_system_mirror_is_named(tmp_path):
     write(tmp_path / "sys/block/md127/md", member)
     names = '{"disks": {"0": "ACME 123"}}'
     write(tmp_path, {"run/strake/mirror/array/md127": "", "var/lib/strake/mirror.json": names})
-    found = summary(arrays.collect_unprivileged(tmp_path))
-    assert found.endswith("has lost disk 1 of 2, which was ACME 123")
+    write(tmp_path / "sys/block/md126/md", {"array_state": "inactive", "dev-sda3/state": "spare"})
+    lost, left_over = arrays.collect_unprivileged(tmp_path)
+    assert lost.message.endswith("has lost disk 1 of 2, which was ACME 123")
+    assert left_over.hint.startswith("if it is left from an earlier use of /dev/sda3")
 
 
 @pytest.mark.parametrize("missing", [0, 1])

@@ -20,7 +20,7 @@ ARRAY = "/dev/md/md-root"
 _PARTITION = re.compile(r"(bios|boot|esp|prep|reserved|root)-\d+")
 _ROOT = re.compile(r"/dev/disk/by-partlabel/(root-\d+)")
 _FILESYSTEM = re.compile(r"/dev/md/md-(boot|root)|/dev/disk/by-partlabel/esp-\d+")
-_NO_PARTITIONS = "STATE fills a mirrored system disk, so it has no partitions to add or resize"
+_NO_PARTITIONS = "STATE fills a mirrored system disk: remove these partitions, and use /var"
 
 
 def devices(tree: Object) -> tuple[str, ...]:
