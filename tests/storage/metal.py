@@ -57,7 +57,7 @@ def run(context: Context, medium: Medium, *, bios: bool, secure_boot: bool) -> N
     if secure_boot:  # The brand's key has signed the first release, and the test key the second.
         trusted = subject.secure_boot_certificate(context.work, METAL)
         trusted.write_bytes(trusted.read_bytes() + TEST_CERTIFICATE.read_bytes())
-    setup = context.update_setup(context.image(METAL), cpus=1, bios=bios, secure_boot=trusted)
+    setup = context.update_setup(context.image(METAL), bios=bios, secure_boot=trusted)
     _use_server(install(setup, medium, files, context.log), second.version, context.log)
     context.log("all steps passed")
 
