@@ -50,6 +50,8 @@ vgcreate old /dev/md/old && lvcreate --size 64M --name root old && sync
 """
 """Leaves a volume group on an array, and noise where STATE will begin."""
 _FAILURE_S = 300
+_TAKEOVER_S = 30
+"""Less than the minute after which mdadm looks at its arrays by itself."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,7 +176,7 @@ class _Scenario:
             machine.monitor.hmp("drive_del disk0")
             output(machine, "sync; echo 3 >/proc/sys/vm/drop_caches")
             server.store_rows(machine)
-            retry(machine, "[ -e /run/strake/mirror/primary/vdb ]", _FAILURE_S, interval=5)
+            retry(machine, "[ -e /run/strake/mirror/primary/vdb ]", _TAKEOVER_S)
             self.context.check("strake-disk0" in server.problems(machine), "health names the disk")
             is_good = f"[ -e /boot/EFI/Linux/*_{self.versions[1]}.efi ]"
             retry(machine, f"{is_good} && systemctl is-system-running", _FAILURE_S, interval=5)
