@@ -138,7 +138,7 @@ def _keeps_partitions(running: Array, name: str) -> bool:
     member = array.examine(name) if name in disks.candidates() else None
     in_sync = (array.examine(state.disk) for state in running.members if state.is_in_sync)
     is_former = member is not None and any(own and own.array == member.array for own in in_sync)
-    return name == mirror.primary() or (is_former and _is_in_use(name))
+    return name == mirror.primary() or (is_former and bool(_uses(name)))
 
 
 def _join(running: Array, name: str) -> None:
@@ -162,8 +162,9 @@ def _join(running: Array, name: str) -> None:
 def _check(name: str, primary: str, size: int) -> None:
     """Raise UpdateError unless a disk can hold a copy of the primary, with `size` for STATE."""
     device, model = disks.named(name).device, disks.named(primary).device
-    if _is_in_use(name):
-        raise UpdateError(f"{device} is in use", "unmount it, or choose another disk")
+    if uses := _uses(name):
+        hint = "run umount or swapoff, or choose another disk"
+        raise UpdateError(f"{device} is in use as {uses}", hint)
     if (disks.named(name).directory / "ro").read_text().strip() == "1":
         raise UpdateError(f"{device} is read-only")
     if sector_size(device) != sector_size(model):
@@ -196,8 +197,9 @@ def _capacity(name: str) -> int:
     return int((disks.named(name).directory / "size").read_text()) * 512
 
 
-def _is_in_use(name: str) -> bool:
-    return bool(proc.run(["lsblk", "-nro", "MOUNTPOINTS", f"/dev/{name}"]).text.strip())
+def _uses(name: str) -> str:
+    """Return the mount points on a disk, with [SWAP] for swap space."""
+    return " ".join(proc.run(["lsblk", "-nlo", "MOUNTPOINTS", f"/dev/{name}"]).text.split())
 
 
 def _create(name: str, size: int) -> Array:

@@ -752,7 +752,7 @@ def install(root: Path, args: str, **facts: str) -> Completed:
         ("", {}, "usage: coreos-install"),
         ("-d gone", {}, "gone is not a block device"),
         ("-d disk", {"kind": "part"}, "is not a whole disk"),
-        ("-d disk", {"used": "/var"}, "is in use"),
+        ("-d disk", {"used": "/var"}, "is in use as /var: run umount or swapoff"),
         ("-d disk", {"boots": "echo it is far; false"}, "boot from disk, because it is far"),
         ("-d disk", {"size": "1000"}, "is too small"),
         ("-d disk -i gone.ign", {}, "gone.ign cannot be read"),
