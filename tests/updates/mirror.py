@@ -24,7 +24,7 @@ from tests.harness.under_test import METAL
 from tests.storage import metal_server
 from tests.storage.encrypted_machine import wait_console, with_tpm
 from tests.updates.mirror_server import DISK_BYTES, MirrorServer, path_of
-from tests.updates.progress import RunningUpdate, Stage
+from tests.updates.progress import RunningUpdate
 from tools.vm import Image, VirtualMachine
 from tools.vm.firmware import uefi
 from tools.vm.prompt import FATAL, LOGIN, wait_login
@@ -49,6 +49,7 @@ mdadm --create old --run --level 1 --raid-devices 2 --metadata 1.0 --assume-clea
 vgcreate old /dev/md/old && lvcreate --size 64M --name root old && sync
 """
 """Leaves a volume group on an array, and noise where STATE will begin."""
+_IS_COPYING = "systemctl is-active strake-mirror@update | grep -qx activating"
 _FAILURE_S = 300
 _TAKEOVER_S = 30
 """Less than the minute after which mdadm looks at its arrays by itself."""
@@ -128,21 +129,19 @@ class _Scenario:
     def cuts(self) -> None:
         """Cut the power while the second disk is written. The disks take turns at booting."""
         chance, order = random.Random(self.seed), [NEW, SECOND]
-        old, new = self.versions[0], self.versions[2]
+        intact = self.versions
         for number in range(self.power_cuts):
             with self.server.powered(*order) as machine:
                 booted = self.server.wait_booted(machine)
-                self.context.check(booted in (old, new), "an intact release has booted")
-                if booted == new:
-                    old, new = new, next(v for v in self.versions[1:] if v != new)
-                stage = RunningUpdate(machine, new).wait_for_stage(Stage.FINALIZE)
-                started = time.monotonic()
-                busy = "systemctl is-active strake-mirror@update | grep -qx activating"
-                machine.ssh(f"timeout 60 sh -c 'until {busy}; do sleep 0.2; done'", check=False)
-                time.sleep(chance.random() * machine.spec.accel.scale_timeout(4))
+                self.context.check(booted in intact, "an intact release has booted")
+                installed = output(machine, "ls /boot/EFI/Linux")
+                new = next(v for v in reversed(self.versions) if str(v) not in installed)
+                intact = (booted, new)
+                RunningUpdate(machine, new)
+                retry(machine, _IS_COPYING, _FAILURE_S, interval=1)
+                time.sleep(delay := chance.random() * machine.spec.accel.scale_timeout(4))
                 machine.kill()
-                elapsed = time.monotonic() - started
-                self.context.log(f"cut {number + 1}: {elapsed:.0f} s after {stage.description}")
+                self.context.log(f"cut {number + 1}: after {delay:.0f} s of copying {new}")
             order.reverse()
         with self.server.powered(*order) as machine:
             if self.server.wait_booted(machine) != new:
