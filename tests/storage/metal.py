@@ -150,6 +150,7 @@ def _use_server(setup: UpdateSetup, target: Version, log: Log) -> None:
         server.check_kernel(machine)
         server.check_storage(machine)
         _check_layout(machine, setup)
+        expect_output(machine, "journalctl -q -t strake-config | grep cannot || true", "")
         if setup.secure_boot:
             expect_output(
                 machine, "bootctl status | grep -o 'Secure Boot: [a-z]*'", "Secure Boot: enabled"

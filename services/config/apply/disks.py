@@ -122,7 +122,8 @@ def _system_partitions(disk: Disk, volume: Volume, refusals: list[str]) -> list[
         added, replace(volume, partitions=volume.partitions[STATE_NUMBER:]), refusals, sfdisk
     )
     if steps:
-        steps += (Run(("partx", "--update", disk.device)), _SETTLE)
+        # partx adds an unused partition anew, without the label that the system finds it by.
+        steps += (Run(("partx", "--update", f"--nr={STATE_NUMBER}:", disk.device)), _SETTLE)
     if steps or added.partitions:  # the first attempt may have ended before this step
         steps.append(_GROW_STATE)
     return steps
