@@ -76,7 +76,8 @@ def machine(boot: Boot, metal: Image, tmp_path_factory) -> Iterator[VirtualMachi
     devices = (*server.devices(directory), *server.LARGE_SECTORS)
     iso = built("os/image:metal-iso", "system.iso", "STRAKE_METAL_ISO_DIR") / "system.iso"
     live = Image(iso, None, None, None, "")
-    with boot("live", other=live, extra=(*devices, *server.system_disk(disk))) as installer:
+    extra = (*devices, *server.system_disk(disk))
+    with boot("live", other=live, memory=2048, extra=extra) as installer:
         log_in(installer)
         wait_for_boot(installer)
         output(installer, server.EARLIER_USE)
