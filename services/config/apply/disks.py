@@ -122,7 +122,7 @@ def _system_partitions(disk: Disk, volume: Volume, refusals: list[str]) -> list[
         added, replace(volume, partitions=volume.partitions[STATE_NUMBER:]), refusals, sfdisk
     )
     if steps:
-        # partx adds an unused partition anew, without the label that the system finds it by.
+        # partx deletes and re-adds unused partitions, which lose the labels that udev needs.
         steps += (Run(("partx", "--update", f"--nr={STATE_NUMBER}:", disk.device)), _SETTLE)
     if steps or added.partitions:  # the first attempt may have ended before this step
         steps.append(_GROW_STATE)
