@@ -49,7 +49,7 @@ def _md_array(md: Path, path: str) -> Iterator[Problem]:
     failed = [f"/dev/{name}" for name, state in states.items() if "faulty" in state]
     details = f"sudo mdadm --detail {path}"
     members = ", ".join(f"/dev/{name}" for name in states)
-    if_left_over = f"if it is left from an earlier use of {members}, erase that; otherwise "
+    if_left_over = f"if you need none of the data on {members}, erase it; otherwise "
     array_state, missing = _text(md / "array_state"), int(_text(md / "degraded") or 0)
     # A firmware RAID has a *container*, an md device that only groups the disks and is always
     # inactive. Its metadata_version is like `external:imsm`. The arrays in a container have one

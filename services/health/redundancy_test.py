@@ -54,7 +54,7 @@ def test_the_missing_disk_of_the_system_mirror_is_named_before_other_arrays(tmp_
     write(tmp_path / "sys/block/md126/md", {"array_state": "inactive", "dev-sda3/state": "spare"})
     lost, left_over = arrays.collect_unprivileged(tmp_path)
     assert lost.message.endswith("has lost disk 1 of 2, which was ACME 123")
-    assert left_over.hint.startswith("if it is left from an earlier use of /dev/sda3")
+    assert left_over.hint.startswith("if you need none of the data on /dev/sda3")
 
 
 @pytest.mark.parametrize("missing", [0, 1])
