@@ -5,8 +5,8 @@ commands of the code blocks that are marked `console recorded SCENE`, and replac
 
 The parts, from top to bottom:
 
-    sessions                              the table of sessions
-    machine, cluster, rollout, downloads  one session each
-    transcripts                           finds and rewrites the blocks
-    pictures                              saves screenshots
+    sessions                                       the table of sessions
+    machine, cluster, rollout, product, downloads  one session each
+    transcripts                                    finds and rewrites the blocks
+    pictures                                       saves screenshots
 """

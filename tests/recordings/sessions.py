@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
-from tests.recordings import cluster, downloads, machine, rollout
+from tests.recordings import cluster, downloads, machine, product, rollout
 
 SESSIONS = {
     "rollout": rollout.record,
     "cluster": cluster.record,
     "machine": machine.record,
+    "product": product.record,
     "downloads": downloads.record,
 }
-SCENES = (*rollout.RolloutScene, *cluster.ClusterScene, *machine.MachineScene)
+SCENES = (
+    *rollout.RolloutScene,
+    *cluster.ClusterScene,
+    *machine.MachineScene,
+    *product.ProductScene,
+)

@@ -118,17 +118,18 @@ def generate(check: bool) -> None:
 @click.argument(
     "sessions",
     nargs=-1,
-    type=click.Choice(["rollout", "cluster", "machine", "downloads"]),
+    type=click.Choice(["rollout", "cluster", "machine", "product", "downloads"]),
     metavar="[SESSION]...",
 )
 def record(sessions: tuple[str, ...]) -> None:
     """Record the transcripts and pictures of the README and the manual again.
 
     \b
-    ./strake docs record            all four sessions
+    ./strake docs record            all sessions
     ./strake docs record rollout    the update server and its pictures, with simulated machines
     ./strake docs record cluster    four machines in a lab
     ./strake docs record machine    updates and rollbacks in a virtual machine
+    ./strake docs record product    a new product, up to its first stable release
     ./strake docs record downloads  the download page in dist/repository-acme
 
     A block whose command fails stays as it was, and the exit status is then 1.
