@@ -3,7 +3,7 @@
 `./strake docs generate` calls this module with the runs that `./strake bench --record` has stored.
 
 A page quotes a figure as a link to reference/benchmarks.md or start/measured.md. The link's title
-is the figure's name, and the link's text is replaced with the figure's current value:
+is the figure's name, and the link's text is replaced with the figure's range or its value:
 
     [562 kB](../start/measured.md "Root slot delta, a month of Debian updates")
 
@@ -16,6 +16,7 @@ from __future__ import annotations
 import re
 import statistics
 from collections.abc import Sequence
+from decimal import Context
 from itertools import compress
 
 from cli.reference.markdown import GenerateError, code, page, table
@@ -23,20 +24,21 @@ from services.lib.text.sizes import format_size
 from tests.bench.results import Figure, Run
 
 PAGE = "reference/benchmarks.md"
-_HEADINGS = ("Measurement", "Value", "Note")
+_HEADINGS = ("Measurement", "Value", "Range", "Note")
 _NOTE = "note of "
 _QUOTE = re.compile(r"\[[^]]*\](\([^) ]*(?:measured|benchmarks)\.md[^) ]* \"([^\"]+)\"\))")
 """A quoted figure. The groups are the link's part in parentheses, and the title within that."""
+_QUANTITY = re.compile(r"[\d.]+(?=(?: to -?[\d.]+)?(?:/s| [µm]?s\b| min| times| %| (kB|MB|MiB)))")
+"""A measured number, or the first of a range. The group is its unit if it is a size."""
 
 
 def measurements(runs: Sequence[Run]) -> str:
     """Return the page that has every figure."""
-    usual_host = statistics.mode(run.host for run in runs)
+    usual_origin = statistics.mode(map(_origin, runs))
     parts = [
-        "[Measurements](../start/measured.md) has a summary. Each table here comes from one run of"
-        " the command above it, at the commit that it names, so compare figures only within a"
-        f" table. Unless it names another host, the host had {usual_host}."
-        " Guests run in QEMU without KVM, so a real machine is faster.",
+        f"[Measurements](../start/measured.md) has a summary. {usual_origin}"
+        " Guests ran in QEMU without KVM, so a real machine is faster. Where a measurement was"
+        " repeated, its value is the median, and its range has the lowest and the highest result.",
         'In the name of a row, "beside X" marks a ratio to X: "0.55 times as long" beside mkosi'
         " means 55 % of mkosi's time. The *root slot* is the image of the root file system, and the"
         " *UKI* is the unified kernel image. The *metal* flavor is the default image."
@@ -44,14 +46,14 @@ def measurements(runs: Sequence[Run]) -> str:
     ]
     for run in runs:
         rows = [
-            (figure.name, _rounded(figure.value), _without_goal(figure.note))
+            (figure.name, _rounded(figure.value), _range(figure), _note(figure))
             for figure in run.figures
         ]
         is_column_used = [any(column) for column in zip(*rows, strict=True)]
-        host = "" if run.host == usual_host else f" Host: {run.host}."
+        origin = "" if _origin(run) == usual_origin else f" {_origin(run)}"
         parts += [
             f"## {run.title}",
-            f"{code(run.command)}.{host} Source: {run.source}. {run.method}",
+            f"{code(run.command)}.{origin} {run.method}",
             table(
                 tuple(compress(_HEADINGS, is_column_used)),
                 (tuple(compress(row, is_column_used)) for row in rows),
@@ -60,22 +62,29 @@ def measurements(runs: Sequence[Run]) -> str:
     return page("Benchmark results", *parts)
 
 
-def _rounded(value: str) -> str:
-    """Keep at most three digits, because no measurement repeats more exactly than that."""
-
-    def three_digits(number: re.Match[str]) -> str:
-        if len(number[0].replace(".", "").lstrip("0")) <= 3:
-            return number[0]
-        return f"{float(f'{float(number[0]):.3g}'):,g}"
-
-    return re.sub(r"^[\d.]+", three_digits, value)
+def _origin(run: Run) -> str:
+    return f"The figures are of {run.source}, on a host with {run.host}."
 
 
-def _without_goal(note: str) -> str:
+def _rounded(text: str) -> str:
+    """Keep three digits of a size and two of a time, rate or ratio. More would not repeat."""
+
+    def shorten(number: re.Match[str]) -> str:
+        return f"{Context(prec=3 if number[1] else 2).create_decimal(number[0]):,f}"
+
+    return _QUANTITY.sub(shorten, text)
+
+
+def _range(figure: Figure) -> str:
+    """Return the rounded range, or "" if its ends are then alike."""
+    text = _rounded(figure.range)
+    return "" if re.match(r"(\S+) to \1[ /]", text) else text
+
+
+def _note(figure: Figure) -> str:
     """Leave out the parts of a note that are for developers: limits, targets and raw series."""
-    return "; ".join(
-        part for part in note.split("; ") if not re.search(r"\b(limit|target|by tenth)\b", part)
-    )
+    parts = _rounded(figure.note).split("; ")
+    return "; ".join(part for part in parts if not re.search(r"\b(limit|target|by tenth)\b", part))
 
 
 def with_current_figures(path: str, text: str, runs: Sequence[Run]) -> str:
@@ -97,10 +106,10 @@ def with_current_figures(path: str, text: str, runs: Sequence[Run]) -> str:
     def current(quote: re.Match[str]) -> str:
         link, title = quote.groups()
         if title.startswith(_NOTE):
-            return f"[{named(title.removeprefix(_NOTE)).note}]{link}"
+            return f"[{_note(named(title.removeprefix(_NOTE)))}]{link}"
+        if " + " not in title:
+            return f"[{_range(named(title)) or _rounded(named(title).value)}]{link}"
         values = [named(name).value for name in title.split(" + ")]
-        if len(values) == 1:
-            return f"[{_rounded(values[0])}]{link}"
         if not all(value.endswith(" kB") for value in values):
             raise GenerateError(f'{path} quotes "{title}", but only sizes in kB can be added')
         kilobytes = sum(float(value.removesuffix(" kB")) for value in values)

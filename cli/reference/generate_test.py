@@ -7,7 +7,7 @@ from cli.reference import commands, figures, releases, routes, settings
 from cli.reference.markdown import GenerateError
 from services.update.settings import update_conf
 from tests.bench import results
-from tests.harness.measurements import Row
+from tests.harness.measurements import Row, median_row, ratio_row
 from tools import brand
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -99,6 +99,32 @@ def test_a_page_can_quote_three_digits_a_sum_or_a_note(title, shown):
     link = f'(benchmarks.md "{title}")'
     runs = [results.Run("", "", "", "", rows)]
     assert figures.with_current_figures("a.md", f"[]{link}", runs) == f"[{shown}]{link}"
+
+
+@pytest.mark.parametrize(
+    ("row", "shown"),
+    [
+        (ratio_row("a", (1.28, 1.82, 1.3), (1, 1, 1), None), "1.3 to 1.8 times as long"),
+        (median_row("a", (13.3, 12.9, 13.4), "s"), "13 s"),
+        (median_row("a", (118.6, 121.2), "MiB"), "119 to 121 MiB"),
+        (median_row("a", (-0.9, 1.0, 1.8), "s"), "-0.9 to 1.8 s"),
+        (Row("a", 3264, "ms"), "3,300 ms"),
+    ],
+)
+def test_a_page_quotes_a_range_where_the_rounded_repeats_differ(tmp_path, row, shown):
+    file, link = tmp_path / "results.json", '(benchmarks.md "a")'
+    file.write_text("[]")
+    results.record(file, "Image", "bench image", "commit a", [row])
+    runs = results.load(file)
+    assert figures.with_current_figures("a.md", f"[]{link}", runs) == f"[{shown}]{link}"
+    assert f"| {shown} |" in figures.measurements(runs)
+
+
+def test_only_a_table_from_another_run_names_its_commit():
+    rows = (results.Figure("a", "1 s"),)
+    runs = [results.Run("", "", "2 CPUs", f"commit {name}", rows) for name in "aab"]
+    page = figures.measurements(runs)
+    assert (page.count("commit a"), page.count("commit b")) == (1, 1)
 
 
 def test_the_page_has_no_limits_or_targets(tmp_path):

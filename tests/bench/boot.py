@@ -12,12 +12,11 @@ from __future__ import annotations
 
 import dataclasses
 import re
-import statistics
 from collections.abc import Callable, Sized
 from pathlib import Path
 
 from tests.bench import commands
-from tests.harness.measurements import AS_LONG, Row
+from tests.harness.measurements import AS_LONG, Row, median_row
 from tests.harness.scenario.machines import reboot, wait_booted
 from tools.vm.check import BootReport, Limits, boot_check
 from tools.vm.errors import VmError
@@ -164,10 +163,10 @@ def _boot_rows(
     rows = []
     if logins:
         name = f"power-on to login, {mode}"
-        rows.append(Row(name, statistics.median(logins), "s", None, _spread(logins)))
+        rows.append(median_row(name, logins, "s"))
     if used:
         name, note = f"idle memory, {mode}", "512 MiB minus available memory"
-        rows.append(Row(name, statistics.median(used), "MiB", idle_limit, note, target=idle_target))
+        rows.append(median_row(name, used, "MiB", idle_limit, note, idle_target))
     rows.append(_none_allowed(f"problems, {mode}", problems, "; ".join(problems)))
     return rows
 
@@ -179,9 +178,8 @@ def _baseline_rows(baseline: list[BootReport], current: list[BootReport]) -> lis
     rows = []
     if ratios:
         name = "power-on to login, relative to baseline"
-        ratio, note = statistics.median(ratios), _spread(ratios, 2)
-        limit, target = LOGIN_RATIO_LIMIT, LOGIN_RATIO_TARGET
-        rows.append(Row(name, ratio, "times", limit, note, 2, target=target, display=AS_LONG))
+        ratio = median_row(name, ratios, "times", LOGIN_RATIO_LIMIT, target=LOGIN_RATIO_TARGET)
+        rows.append(dataclasses.replace(ratio, decimals=2, display=AS_LONG))
     # Without this row, a baseline that never boots would let the comparison pass unnoticed.
     failed = [report for report in baseline if not report.login]
     note = "; ".join(sorted({problem for report in failed for problem in report.problems}))
@@ -198,11 +196,7 @@ def _config_cost(plain: list[BootReport], configured: list[BootReport]) -> list[
         ("login delay from a ten-key cloud-config", delays, "s"),
         ("idle memory added by the cloud-config", memory, "MiB"),
     )
-    rows = [
-        Row(name, statistics.median(values), unit, None, _spread(values))
-        for name, values, unit in measures
-        if values
-    ]
+    rows = [median_row(name, values, unit) for name, values, unit in measures if values]
     return [*rows, _none_allowed("problems with the cloud-config", problems, "; ".join(problems))]
 
 
@@ -231,10 +225,6 @@ def _search_cost(log: str) -> Row:
     start, end = map(float, times)
     name, note = "datasource search, none present", "a second boot, from dmesg"
     return Row(name, round((end - start) * 1000, 1), "ms", note=note, target=SEARCH_TARGET_MS)
-
-
-def _spread(values: list[float], decimals: int = 1) -> str:
-    return f"median of {len(values)}, {min(values):.{decimals}f} to {max(values):.{decimals}f}"
 
 
 def _boot(

@@ -16,16 +16,15 @@ from __future__ import annotations
 import os
 import re
 import shutil
-import statistics
 import time
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 
 from services.lib.errors import StrakeError
 from services.lib.files import remove_tree
-from tests.harness.measurements import Row
+from tests.harness.measurements import Row, median_row
 from tools.buildsystem import pants
 from tools.debian import lock
 from tools.debian.resolve import Candidates
@@ -178,13 +177,7 @@ def _measure(
             with file.open("a") as stream:
                 stream.write(f"# changed at {time.time_ns()}\n")
         times.append(_timed_build(tree, image, dict(os.environ), log))
-    return median_row(name, times, target)
-
-
-def median_row(name: str, times: Sequence[float], target: float | None = None) -> Row:
-    """Return the median of some times in seconds, with their range as the note."""
-    note = f"median of {len(times)}, {min(times):.1f} to {max(times):.1f}"
-    return Row(name, statistics.median(times), "s", note=note, target=target)
+    return median_row(name, times, "s", target=target)
 
 
 def time_after_change(file: Path, action: Callable[[], None]) -> float:

@@ -13,7 +13,7 @@ from statistics import median
 
 from tests.clusters import unit_history
 from tests.clusters.cluster import POWER_OFF, TTL_S, wait_for_fleet
-from tests.harness.measurements import Row
+from tests.harness.measurements import Row, median_row
 from tools.lab import System
 
 SYSTEMS = 5
@@ -42,7 +42,7 @@ def measure(systems: Sequence[System], log: Callable[[str], object]) -> Iterator
     wait_for_fleet(systems)
     log(f"starting {_STARTS} units sequentially")
     delays = [_start(systems, [f"one@{index}.service"]) for index in range(_STARTS)]
-    yield Row("start to running", 1000 * median(delays), "ms", 300, f"max {max(delays):.2f} s")
+    yield median_row("start to running", [1000 * delay for delay in delays], "ms", 300)
     count = UNITS_PER_SYSTEM * len(systems)
     log(f"starting {count} units at once")
     units = [f"many@{index}.service" for index in range(count)]
@@ -92,7 +92,7 @@ def _idle_rows(systems: Sequence[System]) -> Iterator[Row]:
     yield Row("idle: etcd writes per machine in 10 s", writes / heartbeats, "", 1)
     note = f"leader: {100 * max(cpu_shares):.2f}"
     yield Row("idle: agent CPU", 100 * median(cpu_shares), "%", note=note, decimals=2, target=0.1)
-    yield Row("agent memory", median(memory), "MB", 45, f"max {max(memory):.0f}")
+    yield median_row("agent memory", memory, "MB", 45)
 
 
 def agent_memory(system: System) -> float:

@@ -6,10 +6,9 @@ Their times are compared with the start of Python on the same machine, which the
 from __future__ import annotations
 
 import json
-import statistics
 from collections.abc import Mapping, Sequence
 
-from tests.harness.measurements import AS_LONG, Row
+from tests.harness.measurements import Row, ratio_row
 from tools.vm import VirtualMachine
 
 RATIO_TARGET = 7.0
@@ -39,16 +38,8 @@ def measure(machine: VirtualMachine) -> list[Row]:
 
 def rows(times: Mapping[str, Sequence[float]]) -> list[Row]:
     """Compare the median time of each command with that of an empty Python program."""
-    medians = {command: statistics.median(seconds) for command, seconds in times.items()}
-    baseline = medians.pop(_BASELINE)
     return [
-        Row(
-            f"{command}, beside {_BASELINE}",
-            seconds / baseline,
-            "times",
-            note=f"{seconds:.2f} s and {baseline:.2f} s, medians of {len(times[command])}",
-            target=RATIO_TARGET,
-            display=AS_LONG,
-        )
-        for command, seconds in medians.items()
+        ratio_row(f"{command}, beside {_BASELINE}", times[command], times[_BASELINE], RATIO_TARGET)
+        for command in times
+        if command != _BASELINE
     ]

@@ -8,16 +8,16 @@ from __future__ import annotations
 
 import os
 import resource
-import statistics
 import time
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
+from statistics import median
 
 from services.lib import files, proc
 from services.lib.buildkit import Client
-from tests.harness.measurements import AS_LONG, Row
+from tests.harness.measurements import Row, ratio_row
 from tests.release.builds import container_build as scenario
 from tools.buildsystem.interpreter import same_python
 
@@ -92,10 +92,6 @@ def _timed(run: Callable[[], None]) -> tuple[float, float]:
 
 
 def _row(name: str, *samples: list[tuple[float, float]]) -> Row:
-    (ours, our_cpu), (theirs, their_cpu) = (
-        map(statistics.median, zip(*each, strict=True)) for each in samples
-    )
-    note = (
-        f"{ours:.2f} s and {theirs:.2f} s; the clients' CPU {our_cpu:.2f} s and {their_cpu:.2f} s"
-    )
-    return Row(name, ours / theirs, "times", note=note, decimals=2, target=TARGET, display=AS_LONG)
+    (ours, our_cpu), (theirs, their_cpu) = (zip(*each, strict=True) for each in samples)
+    note = f"the clients' CPU {median(our_cpu):.2f} s and {median(their_cpu):.2f} s"
+    return ratio_row(name, ours, theirs, TARGET, note)

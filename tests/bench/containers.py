@@ -17,7 +17,7 @@ from typing import Any
 
 from tests.bench import containers_probes
 from tests.harness.compose import docker_compose
-from tests.harness.measurements import AS_LONG, Row
+from tests.harness.measurements import Row, ratio_row
 from tools.lab import System
 
 _INSTALL_TARGET = 1.3
@@ -53,16 +53,13 @@ def measure(system: System, rounds: int, log: Callable[[str], object]) -> Iterat
 
     log(f"installing a container {rounds} times with gear and by hand")
     gear, by_hand = probe("install")
-    note = f"{gear:.2f} s, and {by_hand:.2f} s by hand"
-    name = "install --start, beside a Quadlet"
-    yield Row(name, gear / by_hand, "times", None, note, 2, target=_INSTALL_TARGET, display=AS_LONG)
+    yield ratio_row("install --start, beside a Quadlet", gear, by_hand, _INSTALL_TARGET)
     log(f"changing a project {rounds} times with gear and with Docker Compose")
     system.run("install -D /dev/stdin /opt/bin/docker-compose", stdin=docker_compose().read_bytes())
     for measurement, suffix in (("compose", ""), ("large-compose", " of 30 services")):
         for change, (gear, compose) in probe(measurement).items():
-            note = f"{gear:.2f} s, and {compose:.2f} s with Compose"
-            name, target = f"{change}{suffix}, beside Compose", _COMPOSE_TARGETS[change]
-            yield Row(name, gear / compose, "times", None, note, 2, target=target, display=AS_LONG)
+            name = f"{change}{suffix}, beside Compose"
+            yield ratio_row(name, gear, compose, _COMPOSE_TARGETS[change])
     log("reading from the API")
     for path, seconds in probe("read").items():
         yield Row(f"GET {path}", seconds * 1000, "ms", note="median", target=_READ_TARGET_MS)

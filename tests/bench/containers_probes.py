@@ -71,8 +71,8 @@ _REMOVALS = (
 )
 
 
-def compose(rounds: int, copies: int) -> dict[str, list[float]]:
-    """Return the median seconds of each change of a project, with gear and with Docker Compose.
+def compose(rounds: int, copies: int) -> dict[str, list[list[float]]]:
+    """Return the seconds of each change of a project, with gear and with Docker Compose.
 
     The project has three services, so many times. Only the first `web` publishes its port.
     """
@@ -85,7 +85,7 @@ def compose(rounds: int, copies: int) -> dict[str, list[float]]:
                 seconds[change][tool].append(_run(commands[tool]))
                 _wait_for_server()
             _run(removal)
-    return {change: [median(times[1:]) for times in both] for change, both in seconds.items()}
+    return {change: [times[1:] for times in both] for change, both in seconds.items()}
 
 
 def _project(copies: int) -> str:
@@ -98,8 +98,8 @@ def _project(copies: int) -> str:
     return f"{head}services:{services}{''.join(more)}volumes: {{{volumes}}}\n"
 
 
-def install(rounds: int) -> tuple[float, float]:
-    """Return the median seconds of an install by gear, and of one by hand."""
+def install(rounds: int) -> tuple[list[float], list[float]]:
+    """Return the seconds of each install by gear, and of each one by hand."""
     gear, by_hand = [], []
     for _ in range(rounds + 1):
         gear.append(_run(_INSTALL.format(1)))
@@ -108,7 +108,7 @@ def install(rounds: int) -> tuple[float, float]:
         by_hand.append(_run(_BY_HAND))
         _wait_for_server()
         _run(f"systemctl stop by-hand && rm {_QUADLET} && systemctl daemon-reload")
-    return median(gear[1:]), median(by_hand[1:])  # The first round fills the caches.
+    return gear[1:], by_hand[1:]  # The first round fills the caches.
 
 
 def read() -> dict[str, float]:

@@ -5,10 +5,9 @@ from __future__ import annotations
 import json
 import math
 from collections.abc import Callable, Iterator, Sequence
-from statistics import median
 
 from tests.clusters import unit_history
-from tests.harness.measurements import Row
+from tests.harness.measurements import Row, median_row
 from tools.lab import System
 
 _MOVES = 7
@@ -47,10 +46,8 @@ def measure(systems: Sequence[System], log: Callable[[str], object]) -> Iterator
         for step in range(1, _MOVES + 1)
     ]
     systems[0].run(f"fleetctl destroy {_UNIT}")
-    note = f"max {max(delays):.2f} s"
-    yield Row(
-        "DNS record of a moved unit", 1000 * median(delays), "ms", note=note, target=_TARGET_MS
-    )
+    milliseconds = [1000 * delay for delay in delays]
+    yield median_row("DNS record of a moved unit", milliseconds, "ms", target=_TARGET_MS)
 
 
 def _move(admin: System, target: System, observer: System) -> float:

@@ -10,7 +10,6 @@ from __future__ import annotations
 import os
 import shutil
 import signal
-import statistics
 import subprocess
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -22,7 +21,7 @@ from services.lib.files import remove_tree
 from services.lib.proc import run
 from tests.bench import builds, mkosi
 from tests.bench.builds import BenchError
-from tests.harness.measurements import AS_LONG, Row
+from tests.harness.measurements import Row, median_row, ratio_row
 from tests.harness.scenario import wait_until
 from tools.vm.launch import vm_dir
 from tools.workspace import cache_dir
@@ -69,16 +68,13 @@ def rebuild_rows(
     """Return the medians of these times in seconds, and their ratios to mkosi's."""
 
     def with_ratio(name: str, times: Sequence[float], target: float | None) -> list[Row]:
-        ratio = statistics.median(times) / statistics.median(peer)
-        beside = Row(
-            f"{name}, beside mkosi", ratio, "x", decimals=2, target=target, display=AS_LONG
-        )
-        return [builds.median_row(name, times), beside]
+        beside = ratio_row(f"{name}, beside mkosi", times, peer, target)
+        return [median_row(name, times, "s"), beside]
 
     rows = with_ratio("metal rebuild", ours, REBUILD_TARGET)
     if earlier:
         rows += with_ratio("earlier metal rebuild", earlier, None)
-    return [*rows, builds.median_row("metal rebuild, mkosi", peer)]
+    return [*rows, median_row("metal rebuild, mkosi", peer, "s")]
 
 
 def push(root: Path, work: Path, rounds: int, log: Log) -> list[Row]:
@@ -109,7 +105,7 @@ def push(root: Path, work: Path, rounds: int, log: Log) -> list[Row]:
             return seconds
 
         return [
-            builds.median_row(row, [time_push(file) for _ in range(rounds)], PUSH_TARGET_S)
+            median_row(row, [time_push(file) for _ in range(rounds)], "s", target=PUSH_TARGET_S)
             for row, file in (("push of a unit file", UNIT), ("push of a Python file", MODULE))
         ]
 

@@ -6,9 +6,9 @@ from tests.bench.edit_loop import MODULE, UNIT, presubmit, rebuild, rebuild_rows
 
 
 def test_each_clone_is_compared_with_mkosi_by_its_median():
-    rows = rebuild_rows((30.0, 90.0, 25.0), (100.0, 50.0, 170.0), (80.0,))
+    rows = rebuild_rows((30.0, 90.0, 25.0), (100.0, 50.0, 170.0), (80.0,) * 3)
     found = {row.name: row for row in rows}
-    assert found["metal rebuild"].note == "median of 3, 25.0 to 90.0"
+    assert found["metal rebuild"].range == "25.0 to 90.0 s"
     assert found["metal rebuild, beside mkosi"].measured == "0.30 times as long"
     assert found["metal rebuild, beside mkosi"].target_met
     assert found["earlier metal rebuild, beside mkosi"].measured == "0.80 times as long"
@@ -56,4 +56,4 @@ def test_the_builders_take_turns_after_a_first_build(clone, tmp_path, monkeypatc
     lines = []
     rows = rebuild(clone, None, tmp_path / "work", 2, lines.append)
     assert [line.split()[0] for line in lines] == ["mkosi", "build"] * 3
-    assert rows[0].note.startswith("median of 2")
+    assert len(rows[0].repeats) == 2

@@ -8,7 +8,6 @@ compiling etcd. Only mkosi runs the packages' maintainer scripts.
 from __future__ import annotations
 
 import os
-import statistics
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -17,7 +16,7 @@ from pathlib import Path
 from services.lib.files import remove_tree
 from services.lib.proc import run
 from tests.bench import builds, mkosi
-from tests.harness.measurements import AS_LONG, Row
+from tests.harness.measurements import Row, median_row, ratio_row
 from tools.vm import Image, Options, Programs, launched
 from tools.vm.prompt import wait_login
 
@@ -49,20 +48,12 @@ def measure(root: Path, work: Path, programs: Programs, rounds: int, log: Log) -
 
 def rows(ours: BuildTimes, peer: BuildTimes) -> list[Row]:
     """Return the table of the two tools' times."""
-    rebuild, peer_rebuild = (statistics.median(times.rebuilds) for times in (ours, peer))
     return [
         Row("first boot", ours.first_boot / 60, "min", target=FIRST_BOOT_TARGET_MIN),
         Row("first boot, mkosi", peer.first_boot / 60, "min"),
-        builds.median_row("rebuild", ours.rebuilds, REBUILD_TARGET_S),
-        builds.median_row("rebuild, mkosi", peer.rebuilds),
-        Row(
-            "rebuild, beside mkosi",
-            rebuild / peer_rebuild,
-            "x",
-            decimals=2,
-            target=1.0,
-            display=AS_LONG,
-        ),
+        median_row("rebuild", ours.rebuilds, "s", target=REBUILD_TARGET_S),
+        median_row("rebuild, mkosi", peer.rebuilds, "s"),
+        ratio_row("rebuild, beside mkosi", ours.rebuilds, peer.rebuilds, 1.0),
     ]
 
 

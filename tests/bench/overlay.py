@@ -10,7 +10,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from statistics import median
 
-from tests.harness.measurements import Row
+from tests.harness.measurements import Row, median_row
 from tools.lab import System
 
 _TARGET_PERCENT = 5
@@ -97,9 +97,9 @@ def measure(
                 command = f"ip netns exec {namespace} python3 - {address} {seconds}"
                 rates[path].append(float(sender.run(command, stdin=_SENDER.encode()).text))
     # Each pair ran under nearly the same load of the host.
-    loss = median(100 * (1 - overlay / by_hand) for overlay, by_hand in zip(*rates, strict=True))
+    loss = [100 * (1 - overlay / by_hand) for overlay, by_hand in zip(*rates, strict=True)]
     note = "{:.0f} and {:.0f} Mbit/s".format(*map(median, rates))
-    yield Row(
+    yield median_row(
         "overlay slower than a tunnel made by hand", loss, "%", note=note, target=_TARGET_PERCENT
     )
 

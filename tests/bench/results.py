@@ -23,12 +23,16 @@ class ResultsError(StrakeError):
 
 @dataclass(frozen=True, slots=True)
 class Figure:
-    """A measured value with its unit. `goal` is its limit and target, and whether each is met."""
+    """A measured value with its unit. `goal` is its limit and target, and whether each is met.
+
+    `range` has the lowest and the highest of its repeats, if they differ.
+    """
 
     name: str
     value: str
     note: str = ""
     goal: str = ""
+    range: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +60,7 @@ def load(path: Path) -> tuple[Run, ...]:
 
 def record(path: Path, title: str, command: str, source: str, rows: Sequence[Row]) -> None:
     """Store the rows of a run on this host, in place of an earlier run of the same command."""
-    figures = tuple(Figure(row.label, row.measured, row.note, row.goal) for row in rows)
+    figures = tuple(Figure(row.label, row.measured, row.note, row.goal, row.range) for row in rows)
     new = Run(title, command, this_host(), source, figures)
     runs = {run.command: run for run in load(path)}
     old = runs.get(command, new)

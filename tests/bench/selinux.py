@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from tests.containers.isolation import without_selinux
-from tests.harness.measurements import Row
+from tests.harness.measurements import Row, median_row
 from tests.harness.used_machine import TINY_IMAGE
 from tools.vm import Image, Options, Programs, launched
 from tools.vm.prompt import wait_login
@@ -60,15 +60,16 @@ def rows(image: Image, programs: Programs, boots: int, log: Callable[[str], None
 
 def compare(pairs: Sequence[tuple[Sample, Sample]]) -> list[Row]:
     """Return the median differences between boots with SELinux (first) and without it."""
-    memory = statistics.median(off.available_mib - on.available_mib for on, off in pairs)
-    boot = statistics.median(100 * (on.boot_s / off.boot_s - 1) for on, off in pairs)
-    container = statistics.median(on.container_ms - off.container_ms for on, off in pairs)
+    memory = [off.available_mib - on.available_mib for on, off in pairs]
+    boot = [100 * (on.boot_s / off.boot_s - 1) for on, off in pairs]
+    container = [on.container_ms - off.container_ms for on, off in pairs]
     plain = statistics.median(off.container_ms for _, off in pairs)
-    share = f"{100 * container / plain:.1f} % of {plain:.0f} ms; target 5 ms on hardware"
+    percent = 100 * statistics.median(container) / plain
+    share = f"{percent:.1f} % of {plain:.0f} ms; target 5 ms on hardware"
     return [
-        Row("idle memory added", memory, "MiB", target=2),
-        Row("boot time added", boot, "%", target=3),
-        Row("time added to a container's run", container, "ms", note=share),
+        median_row("idle memory added", memory, "MiB", target=2),
+        median_row("boot time added", boot, "%", target=3),
+        median_row("time added to a container's run", container, "ms", note=share),
     ]
 
 

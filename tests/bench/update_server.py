@@ -28,7 +28,7 @@ import uvloop
 from tests.bench import update_server_proxy
 from tests.bench.etcd.certificate import write_certificate
 from tests.bench.update_server_load import APP_ID, GROUP, NEW, OLD, LoadError, Machines
-from tests.harness.measurements import Display, Row
+from tests.harness.measurements import Display, Row, median_row
 from tests.harness.postgres import Postgres, postgres
 from tools.buildsystem.interpreter import same_python
 
@@ -164,7 +164,7 @@ class _Run:
         yield _p99("later check, new connection", latencies, None)
         for name, query in (("list of machines", ""), ("search for a machine", "&search=abcde")):
             times = [await _page_ms(api, [f"/machines?limit=50{query}"]) for _ in range(3)]
-            yield Row(name, median(times), "ms", decimals=0)
+            yield median_row(name, times, "ms")
 
     async def _cost(
         self,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from statistics import median
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +42,8 @@ class Row:
     """The number of decimal places of `measured`."""
     target: float | None = None
     display: Display | None = None
+    repeats: tuple[float, ...] = ()
+    """The cost in each round, if there were several."""
 
     @property
     def met(self) -> bool | None:
@@ -61,6 +64,14 @@ class Row:
     def measured(self) -> str:
         """The value with its unit, for people."""
         return self._with_unit(f"{self._display.convert(self.value):.{self.decimals}f}")
+
+    @property
+    def range(self) -> str:
+        """The lowest and the highest repeat in the unit of `measured`, or "" if they are alike."""
+        shown = [f"{each:.{self.decimals}f}" for each in map(self._display.convert, self.repeats)]
+        if len(set(shown)) < 2:
+            return ""
+        return self._with_unit(f"{min(shown, key=float)} to {max(shown, key=float)}")
 
     @property
     def goal(self) -> str:
@@ -89,6 +100,7 @@ class Row:
             "note": self.note,
             "target": self.target,
             "target_met": self.target_met,
+            "repeats": [round(each, 2) for each in self.repeats],
         }
 
     @property
@@ -100,8 +112,36 @@ class Row:
         return f"{number}{unit}" if unit.startswith("/") else f"{number} {unit}".rstrip()
 
 
-_HEADINGS = ("name", "measured", "limit", "", "target", "", "note")
-_ALIGNMENTS = "<>><><<"
+def median_row(
+    name: str,
+    repeats: Sequence[float],
+    unit: str,
+    limit: float | None = None,
+    note: str = "",
+    target: float | None = None,
+) -> Row:
+    """Return the median of a cost that was measured several times."""
+    return Row(name, median(repeats), unit, limit, note, target=target, repeats=tuple(repeats))
+
+
+def ratio_row(
+    name: str, ours: Sequence[float], theirs: Sequence[float], target: float | None, note: str = ""
+) -> Row:
+    """Compare the median seconds of two programs that took turns. `note` follows those medians."""
+    return Row(
+        name,
+        median(ours) / median(theirs),
+        "times",
+        note="; ".join(filter(None, (f"{median(ours):.2f} s and {median(theirs):.2f} s", note))),
+        decimals=2,
+        target=target,
+        display=AS_LONG,
+        repeats=tuple(our / their for our, their in zip(ours, theirs, strict=True)),
+    )
+
+
+_HEADINGS = ("name", "measured", "range", "limit", "", "target", "", "note")
+_ALIGNMENTS = "<>>><><<"
 
 
 def table(rows: Sequence[Row]) -> str:
@@ -110,6 +150,7 @@ def table(rows: Sequence[Row]) -> str:
         (
             row.label,
             row.measured,
+            row.range,
             row.format_bound(row.limit),
             {True: "ok", False: "FAILED", None: ""}[row.met],
             row.format_bound(row.target),

@@ -44,10 +44,10 @@ def test_limits_and_targets_have_their_own_columns_and_verdicts() -> None:
 
 def test_a_cost_is_shown_as_a_rate_and_stays_a_cost_in_json() -> None:
     rate = Display("/s", 1000, inverse=True, name="checks")
-    row = Row("time per check", 0.5, "ms", decimals=0, target=0.25, display=rate)
+    row = Row("time per check", 0.5, "ms", decimals=0, target=0.25, display=rate, repeats=(0.4, 1))
     assert table([row]).splitlines() == [
-        "name    measured  target",
-        "checks    2000/s  4000/s  missed",
+        "name    measured           range  target",
+        "checks    2000/s  1000 to 2500/s  4000/s  missed",
     ]
     assert row.as_dict() == {
         "name": "time per check",
@@ -58,4 +58,5 @@ def test_a_cost_is_shown_as_a_rate_and_stays_a_cost_in_json() -> None:
         "note": "",
         "target": 0.25,
         "target_met": False,
+        "repeats": [0.4, 1],
     }

@@ -32,7 +32,7 @@ from tests.bench.etcd.load import (
 )
 from tests.faults.processes import LocalCluster, Member, Program, wait_healthy
 from tests.faults.stubs import Stub, channel
-from tests.harness.measurements import Display, Row
+from tests.harness.measurements import Display, Row, median_row
 
 _MILLION = 1_000_000
 _RESTART_LIMIT = 10.0
@@ -192,7 +192,9 @@ def throughput_row(
     note = f"{ours:.0f}/s against {baseline:.0f}/s, CPU {cpu[0]:.0f} µs against {cpu[1]:.0f} µs"
     size = f"{counted(members, 'node')}{', TLS' if settings.tls else ''}"
     cost, display = 100 * baseline / ours, replace(_AS_FAST, name=f"{size}: {case.label}")
-    return Row(f"{size}: {case.name}", cost, "%", limit, note, 2, target=target, display=display)
+    pairs = zip(*results, strict=True)
+    repeats = tuple(100 * their.per_second / our.per_second for our, their in pairs)
+    return Row(f"{size}: {case.name}", cost, "%", limit, note, 2, target, display, repeats)
 
 
 def healthy_leader(cluster: LocalCluster) -> Member:
@@ -250,7 +252,7 @@ def leader_loss(
 ) -> list[Row]:
     """Measure the time from SIGKILL of the leader to the next acknowledged write."""
     shutil.rmtree(work, ignore_errors=True)
-    results: list[float] = []
+    results: list[list[float]] = []
     for program in programs:
         progress(f"loss of the leader: {program.name}")
         with LocalCluster(program, work / program.name, 3) as cluster:
@@ -264,9 +266,9 @@ def leader_loss(
                 times.append(time.monotonic() - started)
                 leader.wait()
                 cluster.start(leader)
-            results.append(median(times))
-    note = f"{programs[1].name}: {results[1]:.2f} s"
-    return [Row("loss of the leader", results[0], "s", 2 * _ELECTION_SECONDS, note)]
+            results.append(times)
+    note = f"{programs[1].name}: {median(results[1]):.1f} s"
+    return [median_row("loss of the leader", results[0], "s", 2 * _ELECTION_SECONDS, note)]
 
 
 async def _first_write(endpoint: str) -> None:

@@ -11,7 +11,7 @@ from tests.harness.measurements import table
 
 def row(kind, streams, members, *, beside=False):
     (case,) = (each for each in CASES if (each.kind, each.streams) == (kind, streams))
-    rates = ([1290], [800, 1000, 1100])
+    rates = ([1290] * 3, [800, 1000, 1100])
     samples = [[SimpleNamespace(per_second=rate, cpu_us=1) for rate in each] for each in rates]
     return throughput_row(case, members, Settings((), limit_from_baseline=beside), samples)
 
@@ -28,7 +28,7 @@ def row(kind, streams, members, *, beside=False):
 )
 def test_throughput_beside_upstream_has_a_target(kind, streams, members, verdict):
     result = row(kind, streams, members)
-    assert f"1.29 times as fast  {verdict}" in table([result])
+    assert f"1.29 times as fast  1.17 to 1.61 times as fast  {verdict}" in table([result])
     assert [result.as_dict()[key] for key in ("value", "unit", "met")] == [77.52, "%", None]
 
 
@@ -40,5 +40,5 @@ def test_json_keeps_its_name_and_people_get_the_singular():
 
 def test_the_slowest_round_of_another_checkout_is_a_limit():
     result = row("put", 1, 1, beside=True)
-    assert "1.29 times as fast  0.8 times as fast  ok" in table([result])
+    assert "  0.8 times as fast  ok" in table([result])
     assert result.target is None

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import statistics
 from pathlib import Path
 
 from release.repository import Repository
@@ -13,7 +12,7 @@ from services.lib.proc import run
 from services.lib.release.version import Version
 from services.update.machine.boot import utc_now
 from tests.bench.updates import check_probe
-from tests.harness.measurements import Row
+from tests.harness.measurements import Row, median_row
 from tests.harness.releases.serving import serve_repository
 from tools.buildsystem.interpreter import same_python
 from tools.workspace import repo_root
@@ -31,7 +30,7 @@ def rows(keys: KeyDirectory, root: bytes, work: Path) -> list[Row]:
         url = f"http://127.0.0.1:{server.server_port}"
         first_size, _ = _check(url, work, VERSIONS[-2])
         sizes, times = zip(*(_check(url, work, VERSIONS[-1]) for _ in range(_ROUNDS)), strict=True)
-    note = f"median of {_ROUNDS}, including Python startup"
+    cpu_ms = [1e3 * seconds for seconds in times]
     return [
         Row(
             "check, update found: metadata",
@@ -41,7 +40,7 @@ def rows(keys: KeyDirectory, root: bytes, work: Path) -> list[Row]:
             f"{len(VERSIONS)} releases",
         ),
         Row("check, no update: metadata", max(sizes) / 1e3, "kB", NO_UPDATE_KB),
-        Row("check, no update: CPU time", 1e3 * statistics.median(times), "ms", NO_UPDATE_MS, note),
+        median_row("check, no update: CPU time", cpu_ms, "ms", NO_UPDATE_MS, "with Python's start"),
     ]
 
 

@@ -24,7 +24,7 @@ from services.update.delta.wire import PARTS, STREAMS, Reader
 from services.update.history.reverse_delta import View, encode
 from tests.bench.builds import BenchError
 from tests.bench.updates import apply_probe
-from tests.harness.measurements import Row
+from tests.harness.measurements import Row, median_row
 from tools.debian import lock, toolstree
 from tools.debian.launchers import launchers
 from tools.workspace import repo_root, store_dir
@@ -256,16 +256,16 @@ def _measure_apply(
     for _ in range(ROUNDS):
         applied.append(_probe(root, "delta", old.slot, root, old.uki, work / "delta", target))
         written.append(_probe(root, "full", new.slot, new.uki, target))
-    applying, writing = (statistics.median(ms for ms, _ in one) for one in (applied, written))
-    note = f"median of {ROUNDS}, synced, not throttled"
+    applies, writes = ([ms for ms, _ in one] for one in (applied, written))
+    applying, writing = map(statistics.median, (applies, writes))
     limit = round(time_ratio * writing) if time_ratio else None
     ratio_note = (
         f"{applying / writing:.2f} times the full write{'' if time_ratio else UNCHECKED_NOTE}"
     )
     peak = max(mib for _, mib in applied)
     return [
-        Row("time to write the full slot", writing, "ms", note=note),
-        Row("time to apply", applying, "ms", limit, ratio_note),
+        median_row("time to write the full slot", writes, "ms", note="synced, not throttled"),
+        median_row("time to apply", applies, "ms", limit, ratio_note),
         Row("peak memory to apply", peak, "MiB", MEMORY_LIMIT, target=MEMORY_TARGET),
     ]
 

@@ -15,7 +15,7 @@ from tests.bench.boot import IDLE_LIMIT_MIB, IDLE_TARGET_MIB, SLOT_LIMIT_MB, SLO
 from tests.bench.builds import BenchError
 from tests.bench.updates import apply_probe, etcd_probe
 from tests.bench.updates.deltas import MEMORY_LIMIT, MEMORY_TARGET, TIME_LIMIT, UNCHECKED_NOTE
-from tests.harness.measurements import Row
+from tests.harness.measurements import Row, median_row
 from tests.harness.releases.derived import BootableRelease, adjacent_versions
 from tests.harness.releases.repository import publish
 from tests.harness.releases.serving import serve_repository
@@ -108,15 +108,15 @@ def _measure_apply(machine: VirtualMachine, setting: str) -> list[Row]:
 
     modes = (f"full {_SLOT}A {_UKI}", f"delta {_SLOT}A /run/strake/root {_UKI} {_DELTA}")
     rounds = [list(map(seconds, modes)) for _ in range(_ROUNDS)]
-    writing, applying = map(statistics.median, zip(*rounds, strict=True))
-    note = f"median of {_ROUNDS}, synced"
+    writes, applies = zip(*rounds, strict=True)
+    writing, applying = map(statistics.median, (writes, applies))
     limit = round(time_ratio * writing, 1) if time_ratio else None
     ratio_note = (
         f"{applying / writing:.2f} times the full write{'' if time_ratio else UNCHECKED_NOTE}"
     )
     return [
-        Row(f"machine, {setting}: time to write the full slot", writing, "s", note=note),
-        Row(f"machine, {setting}: time to apply", applying, "s", limit, ratio_note),
+        median_row(f"machine, {setting}: time to write the full slot", writes, "s", note="synced"),
+        median_row(f"machine, {setting}: time to apply", applies, "s", limit, ratio_note),
     ]
 
 

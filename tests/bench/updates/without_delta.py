@@ -7,7 +7,6 @@ time includes the search for blocks in both slots, and ends before the new slot 
 from __future__ import annotations
 
 import io
-import statistics
 import time
 from dataclasses import dataclass
 from itertools import pairwise
@@ -23,7 +22,7 @@ from services.update.machine.boot import utc_now
 from services.update.machine.disk import BootDisk
 from services.update.testkit import SmallMachine, SmallRelease
 from tests.bench.updates.slow_link import BYTES_PER_S, ROUND_TRIP_S, slow_link
-from tests.harness.measurements import AS_LONG, Row
+from tests.harness.measurements import Row, ratio_row
 from tests.harness.releases.derived import BootableRelease
 from tests.harness.releases.repository import CHANNEL, publish
 from tests.harness.releases.serving import serve_repository
@@ -64,24 +63,12 @@ def rows(
         for _ in range(ROUNDS):
             updates.append(_update(machine, session, offer, work))
             plain.append(_plain_seconds(session, offer, updates[-1].size))
-    updating, downloading = (statistics.median(x) for x in ([u.seconds for u in updates], plain))
-    note = (
-        f"{updating:.1f} s and {downloading:.1f} s, medians of {ROUNDS};"
-        f" {8 * BYTES_PER_S / 1e6:.0f} Mbit/s, {1e3 * ROUND_TRIP_S:.0f} ms round trip"
-    )
-    name, ratio = f"{change} without a delta", updating / downloading
+    link = f"{8 * BYTES_PER_S / 1e6:.0f} Mbit/s, {1e3 * ROUND_TRIP_S:.0f} ms round trip"
+    name, seconds = f"{change} without a delta", [update.seconds for update in updates]
     pause = max(update.pause for update in updates)
     return [
         Row(f"{name}: download", updates[0].size / 1e6, "MB"),
-        Row(
-            f"{name}: time, beside one plain download",
-            ratio,
-            "times",
-            note=note,
-            decimals=2,
-            target=RATIO_TARGET,
-            display=AS_LONG,
-        ),
+        ratio_row(f"{name}: time, beside one plain download", seconds, plain, RATIO_TARGET, link),
         Row(f"{name}: longest pause in the progress", pause, "s", target=PAUSE_TARGET_S),
     ]
 
