@@ -117,7 +117,7 @@ def build(step: guest.Step, more_arguments: tuple[str, ...] = ()) -> None:
     if not is_x86:
         metadata["architecture"] = architecture.name
     if missing:
-        guest.progress("not signed: Secure Boot rejects this build; the next cut asks for the key")
+        guest.progress("not signed yet: Secure Boot accepts this build once a cut has signed it")
         metadata["unsigned"] = missing
     (step.out / "uki.json").write_text(json.dumps(metadata, indent=1, sort_keys=True) + "\n")
 

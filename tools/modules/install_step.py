@@ -93,7 +93,7 @@ def build(step: guest.Step) -> None:
             ]
         )
     if unsigned:
-        guest.progress("not signed: no kernel loads these modules; the next cut asks for the key")
+        guest.progress("not signed yet: the kernel loads these modules once a cut has signed them")
     drivers = {
         driver.name: {**facts[driver.name], "version": _version(driver.name, modules, facts)}
         for driver in files
