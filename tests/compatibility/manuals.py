@@ -356,7 +356,11 @@ STEPS = (
         "toolbox tcpdump",
     ),
     Step("rpm-ostree lists the deployments", "rpm-ostree status", "Deployments:"),
-    Step("lsmod prints a hint", "bash -ic 'lsmod | grep br_netfilter'", "built in"),
+    Step(
+        "lsmod lists a module, or says that the lean kernel has it built in",
+        "bash -ic 'lsmod | grep br_netfilter'",
+        r"br_netfilter +\d+|built in",
+    ),
     Step("show the update status", "update_engine_client -status", "CURRENT_OP=UPDATE_STATUS_IDLE"),
 )
 _WAIT_FOR_BOOT = "systemctl is-system-running --wait"
