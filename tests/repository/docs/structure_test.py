@@ -81,8 +81,10 @@ def test_a_reference_page_begins_with_an_example():
 
 
 def test_only_the_changelog_names_old_releases():
-    manual = (*WRITTEN.values(), README)
-    assert [(page.path, found) for page in manual for found in OLD_RELEASE.findall(page.text)] == []
+    # A recorded transcript shows the version of the tree that it was recorded from.
+    recorded = re.compile(r"(?ms)^```console recorded .*?^```$")
+    texts = {page.path: recorded.sub("", page.text) for page in (*WRITTEN.values(), README)}
+    assert [(path, found) for path in texts for found in OLD_RELEASE.findall(texts[path])] == []
 
 
 def test_the_base_has_the_date_of_the_newest_upgrade_notes():
