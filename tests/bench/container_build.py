@@ -92,6 +92,6 @@ def _timed(run: Callable[[], None]) -> tuple[float, float]:
 
 
 def _row(name: str, *samples: list[tuple[float, float]]) -> Row:
-    (ours, our_cpu), (theirs, their_cpu) = (zip(*each, strict=True) for each in samples)
+    (ours, our_cpu), (theirs, their_cpu) = (zip(*runs, strict=True) for runs in samples)
     note = f"the clients' CPU {median(our_cpu):.2f} s and {median(their_cpu):.2f} s"
     return ratio_row(name, ours, theirs, TARGET, note)

@@ -150,7 +150,7 @@ def _rows(size: ClusterSize, rounds: Sequence[Measurement]) -> list[Row]:
             decimals=0,
             target=1e6 / size.target_rate,
             display=Display("/s", 1e6, inverse=True, name=f"{name}: placements"),
-            repeats=tuple(each.cost / each.placed * 1e6 for each in rounds),
+            repeats=tuple(run.cost / run.placed * 1e6 for run in rounds),
         ),
         Row(
             f"{name}: last tenth vs. first",

@@ -68,7 +68,7 @@ class Row:
     @property
     def range(self) -> str:
         """The lowest and the highest repeat in the unit of `measured`, or "" if they are alike."""
-        shown = [f"{each:.{self.decimals}f}" for each in map(self._display.convert, self.repeats)]
+        shown = [f"{value:.{self.decimals}f}" for value in map(self._display.convert, self.repeats)]
         if len(set(shown)) < 2:
             return ""
         return self._with_unit(f"{min(shown, key=float)} to {max(shown, key=float)}")
@@ -100,7 +100,7 @@ class Row:
             "note": self.note,
             "target": self.target,
             "target_met": self.target_met,
-            "repeats": [round(each, 2) for each in self.repeats],
+            "repeats": [round(cost, 2) for cost in self.repeats],
         }
 
     @property

@@ -256,7 +256,7 @@ def _measure_apply(
     for _ in range(ROUNDS):
         applied.append(_probe(root, "delta", old.slot, root, old.uki, work / "delta", target))
         written.append(_probe(root, "full", new.slot, new.uki, target))
-    applies, writes = ([ms for ms, _ in one] for one in (applied, written))
+    applies, writes = [ms for ms, _ in applied], [ms for ms, _ in written]
     applying, writing = map(statistics.median, (applies, writes))
     limit = round(time_ratio * writing) if time_ratio else None
     ratio_note = (
