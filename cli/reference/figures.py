@@ -63,7 +63,7 @@ def measurements(runs: Sequence[Run]) -> str:
 
 
 def _origin(run: Run) -> str:
-    return f"The figures are of {run.source}, on a host with {run.host}."
+    return f"The results were measured at {run.source}, on a host with {run.host}."
 
 
 def _rounded(text: str) -> str:
