@@ -214,6 +214,7 @@ class _Agent:
         """Whether `_assigned` was read under this lease, and the registry still responds."""
         self._assigned: dict[str, AssignedUnit] = {}
         self._reported: dict[str, UnitState] = {}
+        self._last_sent: dict[str, UnitState] = {}
         self._busy: set[str] = set()
         """The units whose steps are still running."""
         self._lingering: set[str] = set()
@@ -344,12 +345,14 @@ class _Agent:
     # Registry writes
 
     def _report(self, state: UnitState) -> None:
-        lease = self._lease
+        lease, self._last_sent[state.name] = self._lease, state
 
         def write() -> Callable[[], None]:
-            self._machine.before_report(state)
-            applied = self._world.commit(report(state, lease))
-            return lambda: self._reported.update({state.name: state} if applied else {})
+            # The real agent sends one report at a time, so none arrives after a newer one.
+            latest = self._last_sent[state.name]
+            self._machine.before_report(latest)
+            applied = self._world.commit(report(latest, lease))
+            return lambda: self._reported.update({latest.name: latest} if applied else {})
 
         self._machine.send_request(write)
 

@@ -10,7 +10,8 @@ from services.fleet.sim.machine import HEARTBEAT_S
 from services.fleet.sim.world import TTL_S
 
 
-@pytest.mark.parametrize("seed", [*range(6), 136])  # 136: an agent is killed while it stops units
+# With 9, two reports of one unit are in flight. With 136, an agent is killed while it stops units.
+@pytest.mark.parametrize("seed", [*range(6), 9, 136])
 def test_random_faults(seed):
     scenario = Scenario(seed)
     scenario.play(60)
