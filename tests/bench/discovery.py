@@ -24,14 +24,17 @@ import socket, sys, time
 deadline = time.monotonic() + 60
 while time.monotonic() < deadline:
     try:
-        if socket.gethostbyname_ex("moved.cluster.internal")[2] == [sys.argv[1]]:
+        if sys.argv[1] in socket.gethostbyname_ex("moved.cluster.internal")[2]:
             print(time.time())
             break
     except OSError:
         pass
     time.sleep(0.02)
 """
-"""Prints the time at which the machine's resolver first returns only the expected address."""
+"""Prints the time at which the machine's resolver first returns the expected address.
+
+The old address stays too, until the new copy has been up for `MIN_HEALTHY_S`.
+"""
 
 
 def measure(systems: Sequence[System], log: Callable[[str], object]) -> Iterator[Row]:

@@ -23,7 +23,8 @@ def from_image(archive: Path, directory: Path) -> Program:
         ProgramError: it does not start.
     """
     with tarfile.open(archive) as tar:
-        tar.extractall(directory, [one for one in tar if one.name.startswith(_NEEDED)])
+        members = [one for one in tar if one.name.startswith(_NEEDED)]
+        tar.extractall(directory, members, filter="tar")  # The default refuses absolute links.
     python = toolstree.program(directory, "usr/bin/python3")
     argv = (*python, "-sPB", "-m", "services.etcd.entry_point")
     env = {"PYTHONHOME": str(directory / "usr"), "PYTHONPATH": str(directory / PAYLOAD)}
