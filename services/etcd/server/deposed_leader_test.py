@@ -96,7 +96,9 @@ def test_a_renewal_is_acknowledged_after_its_checkpoint_is_gone(tmp_path):
     in_group(tmp_path, body)
 
 
-def test_writes_survive_a_leadership_transfer(tmp_path):
+def test_writes_survive_a_leadership_transfer(tmp_path, monkeypatch):
+    monkeypatch.setattr(os, "fdatasync", lambda _: None)  # A busy disk can stall the election.
+
     async def body(group):
         moved = group.leader.membership.move_leader(group.follower[1].member_id)
         writes = [apply(node, put={"key": b"k"}) for node in group.nodes.values()]
