@@ -28,7 +28,7 @@ _HEADINGS = ("Measurement", "Value", "Range", "Note")
 _NOTE = "note of "
 _QUOTE = re.compile(r"\[[^]]*\](\([^) ]*(?:measured|benchmarks)\.md[^) ]* \"([^\"]+)\"\))")
 """A quoted figure. The groups are the link's part in parentheses, and the title within that."""
-_QUANTITY = re.compile(r"[\d.]+(?=(?: to -?[\d.]+)?(?:/s| [µm]?s\b| min| times| %| (kB|MB|MiB)))")
+_QUANTITY = re.compile(r"\d[\d.]*(?=(?: to -?[\d.]+)?(?:/s| [µm]?s\b| min| times| %| (kB|MB|MiB)))")
 """A measured number, or the first of a range. The group is its unit if it is a size."""
 
 

@@ -120,6 +120,11 @@ def test_a_page_quotes_a_range_where_the_rounded_repeats_differ(tmp_path, row, s
     assert f"| {shown} |" in figures.measurements(runs)
 
 
+def test_a_command_in_a_note_is_not_taken_for_a_rate():
+    rows = (results.Figure("a", "1 s", "`./strake build`"),)
+    assert "| `./strake build` |" in figures.measurements([results.Run("", "", "", "", rows)])
+
+
 def test_only_a_table_from_another_run_names_its_commit():
     rows = (results.Figure("a", "1 s"),)
     runs = [results.Run("", "", "2 CPUs", f"commit {name}", rows) for name in "aab"]
