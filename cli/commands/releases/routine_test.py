@@ -1,6 +1,7 @@
 """The release routine of a team with a web server and a timer, with fake builds."""
 
 import datetime
+import math
 import os
 import random
 import shutil
@@ -11,6 +12,7 @@ from itertools import pairwise
 
 import pytest
 
+from cli.progress import byte_bar
 from cli.testkit import call
 from release.repository import Repository
 from release.testkit import channel_of
@@ -35,6 +37,7 @@ def template(tmp_path_factory):
 
 @pytest.fixture
 def vendor(template, tmp_path, monkeypatch):
+    monkeypatch.setattr(byte_bar, "DISPLAY_DELAY_S", math.inf)  # A slow host would add lines.
     made = Vendor.in_directory(tmp_path, monkeypatch)
     for path in tmp_path.iterdir():
         shutil.rmtree(path)
