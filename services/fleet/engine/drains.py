@@ -7,7 +7,7 @@ Each unit that is still on the machine, or may have to return to it, is reported
 ways:
 
 - `MOVING`: its new copy is starting on another machine, or its old copy is stopping.
-- `WAITING`: a job, an update or another move has to end first.
+- `WAITING`: a job, an update, another move or a container's start has to end first.
 - `STAYING`: it has local data, no other machine fits it, or it has failed on the others. A drain
   with `force` moves or stops the unit instead.
 
@@ -25,7 +25,7 @@ from services.fleet.engine.records import Job, MachineRecord
 from services.fleet.engine.scheduler import Scheduler
 from services.fleet.engine.state import SHORT_ID_LENGTH, Reservations
 from services.fleet.goals import STILL_RUNNING, DrainReport, Progress, RemainingUnit
-from services.fleet.model import CANNOT_STOP, Drain
+from services.fleet.model import CANNOT_STOP, Data, Drain
 
 REASON = "its machine is being drained"
 
@@ -81,6 +81,8 @@ class _Draining:
         keeps_data = self._drain.keep_single_writers or not self._drain.force
         if keeps_data and (reason := moves.reason_to_stay(self._cluster, group)):
             return _all(group, Progress.STAYING, reason)
+        if keeps_data and (reason := self._unknown_volumes(group)):
+            return _all(group, Progress.WAITING, reason)
         move = moves.plan(self._cluster, job, self._host, force=True)
         if isinstance(move, str):
             return self._without_target(group, move)
@@ -96,6 +98,14 @@ class _Draining:
             for name in job.unit.requirements.machine_of:
                 if (peer := self._cluster.jobs.get(name)) and peer.holder is not self._host:
                     return f"it follows {name}"
+        return ""
+
+    def _unknown_volumes(self, group: list[Job]) -> str:
+        """Return which unit may turn out to have data, or "". Its start reveals its volumes."""
+        for job in group:
+            is_starting = job.starting and moves.failure_of(job, self._host) is None
+            if job.unit.requirements.data is Data.AS_IMAGE and is_starting:
+                return f"{job.unit.name} is starting, and its image may have volumes"
         return ""
 
     def _begin_or_wait(self, move: Move) -> list[RemainingUnit]:

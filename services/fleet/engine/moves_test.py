@@ -212,6 +212,27 @@ def test_the_volume_of_an_image_holds_a_unit_also_on_a_machine_that_has_rolled_b
         assert drain(harness, "a") == ([] if stays else ["db>b"])
 
 
+def test_a_drain_waits_to_learn_whether_a_starting_image_has_volumes():
+    for active, has_volumes, expected in (
+        ("active", True, []),
+        ("active", False, ["db>b"]),
+        ("failed", None, ["db<a", "db>b"]),
+    ):
+        harness, db = Harness(machine("a"), machine("b")), unit("db", data=Data.AS_IMAGE)
+        harness.submit(db)
+        assert drain(harness, "a") == []
+        assert list(left(harness, "a", Progress.WAITING)) == ["db"]
+        state = UnitState(db.name, "a", db.hash, "loaded", active, has_volumes=has_volumes)
+        assert moves(harness.send(StateSet(replace(state, since=1.0)))) == expected
+        assert not left(harness, "a", Progress.WAITING)
+
+
+def test_a_forced_drain_does_not_wait_for_a_starting_image():
+    harness = Harness(machine("a"), machine("b"))
+    harness.submit(unit("db", data=Data.AS_IMAGE))
+    assert drain(harness, "a", force=True) == ["db>b"]
+
+
 def test_the_volume_of_an_image_holds_a_unit_until_it_is_unloaded_while_its_machine_is_down():
     harness, db = Harness(machine("a"), machine("b")), unit("db", data=Data.AS_IMAGE)
     harness.submit(db)

@@ -33,6 +33,10 @@ def test_a_drain_does_not_wait_for_an_instance_that_was_stopped_while_it_started
     assert History(647852479).play(8) == []
 
 
+def test_a_drain_right_after_a_first_start_leaves_the_unit_with_its_data():
+    assert History(356698933).play(8) == []
+
+
 def test_a_drain_does_not_wait_for_the_whole_of_an_update():
     history = History(0)
     world, text = history.world, "[Service]\nExecStart=/bin/{}\n[X-Fleet]\nHealthCheck=true\n"
