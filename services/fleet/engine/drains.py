@@ -25,7 +25,7 @@ from services.fleet.engine.records import Job, MachineRecord
 from services.fleet.engine.scheduler import Scheduler
 from services.fleet.engine.state import SHORT_ID_LENGTH, Reservations
 from services.fleet.goals import STILL_RUNNING, DrainReport, Progress, RemainingUnit
-from services.fleet.model import CANNOT_STOP, Data, Drain
+from services.fleet.model import CANNOT_STOP, Drain
 
 REASON = "its machine is being drained"
 
@@ -81,7 +81,7 @@ class _Draining:
         keeps_data = self._drain.keep_single_writers or not self._drain.force
         if keeps_data and (reason := moves.reason_to_stay(self._cluster, group)):
             return _all(group, Progress.STAYING, reason)
-        if keeps_data and (reason := self._unknown_volumes(group)):
+        if keeps_data and (reason := moves.reason_to_await_volumes(group)):
             return _all(group, Progress.WAITING, reason)
         move = moves.plan(self._cluster, job, self._host, force=True)
         if isinstance(move, str):
@@ -98,14 +98,6 @@ class _Draining:
             for name in job.unit.requirements.machine_of:
                 if (peer := self._cluster.jobs.get(name)) and peer.holder is not self._host:
                     return f"it follows {name}"
-        return ""
-
-    def _unknown_volumes(self, group: list[Job]) -> str:
-        """Return which unit may turn out to have data, or "". Its start reveals its volumes."""
-        for job in group:
-            is_starting = job.starting and moves.failure_of(job, self._host) is None
-            if job.unit.requirements.data is Data.AS_IMAGE and is_starting:
-                return f"{job.unit.name} is starting, and its image may have volumes"
         return ""
 
     def _begin_or_wait(self, move: Move) -> list[RemainingUnit]:

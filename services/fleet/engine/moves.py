@@ -91,6 +91,17 @@ def reason_to_stay(cluster: ClusterState, group: list[Job]) -> str:
     return next((f"{name} {STAYS_WITH_DATA}" for name in names), "")
 
 
+def reason_to_await_volumes(group: list[Job]) -> str:
+    """Return which unit may turn out to have data, or "". Its start reveals its image's volumes."""
+    for job in group:
+        if job.unit.requirements.data is Data.AS_IMAGE and job.holder and job.starting:
+            found = job.assignments[job.holder.machine.id]
+            is_launched = (found.hash, found.desired) == (job.unit.hash, JobState.LAUNCHED)
+            if is_launched and failure_of(job, job.holder) is None:
+                return f"{job.unit.name} is starting, and its image may have volumes"
+    return ""
+
+
 def waits_for_machine(cluster: ClusterState, job: Job) -> bool:
     """Return whether a unit whose holder is down waits for it, and does not start elsewhere.
 

@@ -227,6 +227,45 @@ def test_a_drain_waits_to_learn_whether_a_starting_image_has_volumes():
         assert not left(harness, "a", Progress.WAITING)
 
 
+def test_a_change_of_metadata_waits_to_learn_whether_a_starting_image_has_volumes():
+    for active, has_volumes, expected in (
+        ("active", True, []),
+        ("active", False, ["db>b"]),
+        ("failed", None, ["db<a", "db>b"]),
+    ):
+        harness = Harness(machine("a", disk="ssd"), machine("b", disk="ssd"))
+        db = unit("db", data=Data.AS_IMAGE, metadata={"disk": "ssd"})
+        harness.submit(db)
+        assert harness.send(MachineSet(machine("a"))) == []
+        state = UnitState(db.name, "a", db.hash, "loaded", active, has_volumes=has_volumes)
+        assert moves(harness.send(StateSet(replace(state, since=1.0)))) == expected
+
+
+def test_a_change_of_metadata_waits_for_the_starting_image_of_a_follower():
+    harness = Harness(machine("a", disk="ssd"), machine("b", disk="ssd"))
+    running(harness, unit("web", metadata={"disk": "ssd"}))
+    side = unit("side", data=Data.AS_IMAGE, machine_of=("web.service",))
+    harness.submit(side)
+    assert harness.send(MachineSet(machine("a"))) == []
+    state = UnitState(side.name, "a", side.hash, "loaded", "active", since=1.0, has_volumes=False)
+    assert moves(harness.send(StateSet(state))) == ["web>b", "side>b"]
+
+
+def test_a_new_version_does_not_start_on_a_machine_that_its_metadata_excludes():
+    harness = Harness(machine("a"), machine("b", disk="ssd"))
+    harness.submit(unit("db", data=Data.AS_IMAGE))
+    new = unit("db", contents="new", data=Data.AS_IMAGE, metadata={"disk": "ssd"})
+    assert "db>a" not in moves(harness.send(UnitSet(new)))
+    assert harness.cluster.jobs[new.name].holder.machine.id == "b"
+
+
+def test_rebalance_leaves_a_starting_image_that_may_have_volumes():
+    harness = Harness(machine("a"))
+    harness.submit(unit("db", data=Data.AS_IMAGE), unit("web"))
+    harness.send(MachineSet(machine("b")))
+    assert planned(harness) == ["web>b"]
+
+
 def test_a_forced_drain_does_not_wait_for_a_starting_image():
     harness = Harness(machine("a"), machine("b"))
     harness.submit(unit("db", data=Data.AS_IMAGE))

@@ -138,7 +138,8 @@ class _Planner:
         has_followers = bool(self._cluster.followers.get(job.unit.name))
         is_tied = requirements.machine or requirements.machine_of or has_followers
         is_settled = job.is_placed and len(job.assignments) == 1 and not job.source
-        return is_settled and not is_tied and not self._cluster.has_local_data(job)
+        may_have_data = self._cluster.has_local_data(job) or moves.reason_to_await_volumes([job])
+        return is_settled and not is_tied and not may_have_data
 
     def _evens_out(self, job: Job, move: Move) -> bool:
         """Return whether a move evens out the numbers of units, and keeps instances apart.

@@ -260,6 +260,8 @@ class Scheduler:
             return
         if self.cluster.record_usage(host, job, state.used):
             self.mark_freed(host)
+        if moves.reason_to_await_volumes([job]):  # An eviction may be waiting for this report.
+            self.queue.extend(moves.group_of(self.cluster, job))
         job.states[state.machine] = state
         if job.rollout is not None:
             if state.machine in job.rollout.in_progress and self.check_healthy(job, state.machine):
@@ -372,14 +374,17 @@ class Scheduler:
     def evict(self, job: Job, host: MachineRecord, reason: str) -> bool:
         """Take a unit off a machine that it should not be on. Return False if it stays after all.
 
-        A unit stays against the machine's metadata if its data is there, or if it has failed on the
-        other machines. `MachineID=` names a machine, and so moves a unit even away from its data.
+        A unit stays against the machine's metadata if its data is or may be there, or if it has
+        failed on the other machines. `MachineID=` moves a unit even away from its data.
         """
         cluster, requirements = self.cluster, job.unit.requirements
         if job.holder is host and job.is_placed:
+            group = moves.group_of(cluster, job)
+            if reason == _WRONG_METADATA and moves.reason_to_await_volumes(group):
+                return False
             move = moves.plan(cluster, job, host, force=bool(requirements.machine))
             if isinstance(move, str):
-                has_data = moves.reason_to_stay(cluster, moves.group_of(cluster, job))
+                has_data = moves.reason_to_stay(cluster, group)
                 if (has_data or job.failed_moves) and reason == _WRONG_METADATA:
                     return False
             else:
