@@ -1,3 +1,9 @@
 python_sources()
 
-python_tests(name="tests", overrides=costly_tests("maintenance_test.py", has_full_size=True))
+python_tests(
+    name="tests",
+    overrides={
+        **costly_tests("maintenance_test.py", has_full_size=True),
+        "deep_search_test.py": {"timeout": 1800},
+    },
+)

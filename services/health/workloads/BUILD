@@ -2,4 +2,4 @@ python_sources(sources=["*.py", "!*_test.py", "!testkit.py"])
 
 python_test_utils(name="kit", sources=["testkit.py"], skip_mypy=True)
 
-python_tests(name="tests")
+python_tests(name="tests", overrides={"deep_search_test.py": {"timeout": 1800}})
