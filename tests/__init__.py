@@ -18,6 +18,7 @@ The parts, from top to bottom:
     storage        disks and file systems
     console        the web console in Chromium
     faults         the fault injection of `./strake torture`
+    simulators     deterministic simulations of Raft and of fleet's scheduler
     plugins        pytest plugins and fixtures
     runner         chooses and runs the tests of `./pants test` and `./strake presubmit`
     harness        what scenarios share, mocks and third-party programs. Tests of any layer may use

@@ -15,7 +15,7 @@ RAFT = (
     "services/etcd/raft/reads_test.py",
     "services/etcd/raft/quorum",
     "services/etcd/raft/tracker",
-    "services/etcd/raft/sim/sim_test.py::test_seeds",
+    "tests/simulators/raft/sim_test.py::test_seeds",
     "tests/compatibility/raft/traces_test.py",
 )
 HTTP_AND_METRICS = (

@@ -11,8 +11,7 @@ rebalancing that an operator has asked for.
 The parts, from top to bottom:
 
     daemon, ctl    fleetd, which runs the scheduler and the cluster's services; fleetctl
-    securing, sim  the steps of `fleetctl secure` on a machine; the real engine and reconciler in a
-                   deterministic simulation with fault injection
+    securing       the steps of `fleetctl secure` on a machine
     cluster        the cluster's services: the CA, setting up and securing a cluster, backups, the
                    container network, service discovery and group configs
     client         the API's client and fleet.conf: all that other services may import

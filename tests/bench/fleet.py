@@ -27,7 +27,7 @@ from services.fleet.events import MachineSet, Ready, UnitSet
 from services.fleet.model import FleetMachine, JobState, Requirements, Resources, Unit
 from services.fleet.registry import Registry
 from services.fleet.registry.gateway import GatewayStore
-from services.fleet.sim.faults import Scenario
+from tests.simulators.fleet.faults import Scenario
 from tests.bench.etcd.load import cpu_seconds
 from tests.faults.processes import LocalCluster, from_work_tree
 from tests.harness.measurements import AS_LONG, Display, Row

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from services.etcd.raft.sim.parallel_runs import run_all
+from tests.simulators.raft.parallel_runs import run_all
 from tests.harness.scenario import expect
 from tests.harness.scenario.context import Context
 

@@ -10,6 +10,7 @@ test_suites(
         "services/lib",
         "services/selinux",
         "services/update",
+        "tests/simulators/fleet",
     ],
 )
 

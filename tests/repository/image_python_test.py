@@ -18,3 +18,7 @@ def python(tmp_path_factory):
 @pytest.mark.parametrize("package", PACKAGES)
 def test_the_suite_passes(python, package):
     assert_passes(python, f"services/{package}")
+
+
+def test_the_simulations_of_fleet_pass(python):
+    assert_passes(python, "tests/simulators/fleet")

@@ -7,11 +7,10 @@ of randomness is `Config.random_below`.
 The behaviour follows etcd-io/raft, including its message type numbers and its recorded traces
 (tests/compatibility/raft). It covers elections with PreVote and CheckQuorum, log replication with
 flow control, snapshots, leadership transfer, learners, joint consensus, ReadIndex and lease-based
-reads, and asynchronous storage writes.
+reads, and asynchronous storage writes. `tests.simulators.raft` tests it with fault injection.
 
 The parts, from top to bottom:
 
-    sim                          a deterministic cluster simulator with fault injection
     node                         the public API: `Node`, the equivalent of etcd-io/raft's RawNode
     dispatch                     routes ticks and messages to their handlers
     leader, candidate, follower  message handlers for each role

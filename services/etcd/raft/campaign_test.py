@@ -9,7 +9,7 @@ from services.etcd.raft.config import Config
 from services.etcd.raft.model import Message, MessageType, Role
 from services.etcd.raft.node import Node
 from services.etcd.raft.node_test import Group
-from services.etcd.raft.sim import broken_rules
+from tests.simulators.raft import broken_rules
 
 
 class LateApplier(Group):

@@ -41,8 +41,8 @@ from services.fleet.goals import (
 from services.fleet.model import Drain, FleetMachine, JobState, Unit
 from services.fleet.registry import Change, changes, goal_keys
 from services.fleet.registry.feed import decode_units
-from services.fleet.sim.engine import Engine
-from services.fleet.sim.workloads import (
+from tests.simulators.fleet.engine import Engine
+from tests.simulators.fleet.workloads import (
     BATCH,
     CRASHES,
     NEVER_HEALTHY,

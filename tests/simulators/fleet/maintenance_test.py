@@ -13,8 +13,8 @@ from services.fleet.engine.state import ClusterState
 from services.fleet.goals import GoalChange, Update, Wishes
 from services.fleet.model import Drain, JobState
 from services.fleet.registry import goal_keys
-from services.fleet.sim.maintenance import EFFECTS, History
-from services.fleet.sim.workloads import WorkloadMachine
+from tests.simulators.fleet.maintenance import EFFECTS, History
+from tests.simulators.fleet.workloads import WorkloadMachine
 from services.fleet.unit import unit
 
 STEPS = 8

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from services.etcd.raft.errors import RaftError
-from services.etcd.raft.sim.broken_rules import MUTATIONS, Mutation
-from services.etcd.raft.sim.invariants import SafetyError
-from services.etcd.raft.sim.parallel_runs import TICKS
-from services.etcd.raft.sim.run import run_seed
+from tests.simulators.raft.broken_rules import MUTATIONS, Mutation
+from tests.simulators.raft.invariants import SafetyError
+from tests.simulators.raft.parallel_runs import TICKS
+from tests.simulators.raft.run import run_seed
 
 SEEDS = 10_000
 KNOWN_SEEDS = (68, 94, 125, 176, 196, 224, 267, 343, 581)

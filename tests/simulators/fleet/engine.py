@@ -22,7 +22,7 @@ from services.fleet.registry.feed import (
 )
 from services.fleet.registry.goal_keys import ORIGINS
 from services.fleet.registry.registry import transaction
-from services.fleet.sim.world import World
+from tests.simulators.fleet.world import World
 
 
 class Engine:

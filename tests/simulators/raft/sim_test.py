@@ -12,12 +12,12 @@ from services.etcd.raft.config import Config
 from services.etcd.raft.errors import RaftError
 from services.etcd.raft.model import ConfState, Entry, Message, MessageType, Snapshot
 from services.etcd.raft.node import Node
-from services.etcd.raft.sim import broken_rules
-from services.etcd.raft.sim.disk import Disk, Write
-from services.etcd.raft.sim.invariants import Oracle, SafetyError
-from services.etcd.raft.sim.network import Network
-from services.etcd.raft.sim.plan import Plan
-from services.etcd.raft.sim.run import run_seed
+from tests.simulators.raft import broken_rules
+from tests.simulators.raft.disk import Disk, Write
+from tests.simulators.raft.invariants import Oracle, SafetyError
+from tests.simulators.raft.network import Network
+from tests.simulators.raft.plan import Plan
+from tests.simulators.raft.run import run_seed
 from services.etcd.raft.storage import MemoryStorage
 
 QUICK_SEEDS = 200

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from services.fleet.model import CutOff
-from services.fleet.sim.faults import LOSSES, Scenario, other_version
-from services.fleet.sim.machine import HEARTBEAT_S
-from services.fleet.sim.world import TTL_S
+from tests.simulators.fleet.faults import LOSSES, Scenario, other_version
+from tests.simulators.fleet.machine import HEARTBEAT_S
+from tests.simulators.fleet.world import TTL_S
 
 
 # With 9, two reports of one unit are in flight. With 136, an agent is killed while it stops units.

@@ -6,11 +6,11 @@ from dataclasses import dataclass
 from random import Random
 
 from services.etcd.raft.errors import RaftError
-from services.etcd.raft.sim import clients
-from services.etcd.raft.sim.host import ignore_expected
-from services.etcd.raft.sim.invariants import SafetyError
-from services.etcd.raft.sim.plan import Plan
-from services.etcd.raft.sim.world import World
+from tests.simulators.raft import clients
+from tests.simulators.raft.host import ignore_expected
+from tests.simulators.raft.invariants import SafetyError
+from tests.simulators.raft.plan import Plan
+from tests.simulators.raft.world import World
 
 _RECOVERY_TICKS = 150
 _RECOVERY_ROUNDS = 6

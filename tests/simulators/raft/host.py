@@ -26,8 +26,8 @@ from services.etcd.raft.model import (
     Snapshot,
 )
 from services.etcd.raft.node import Node
-from services.etcd.raft.sim.disk import Disk, Write
-from services.etcd.raft.sim.invariants import Oracle, SafetyError
+from tests.simulators.raft.disk import Disk, Write
+from tests.simulators.raft.invariants import Oracle, SafetyError
 
 Send = Callable[[Message], None]
 

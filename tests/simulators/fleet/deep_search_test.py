@@ -9,7 +9,7 @@ from collections import Counter
 
 import pytest
 
-from services.fleet.sim.maintenance import EFFECTS, History
+from tests.simulators.fleet.maintenance import EFFECTS, History
 
 pytestmark = pytest.mark.time_limit(1800)
 

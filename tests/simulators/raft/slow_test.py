@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from services.etcd.raft.sim.parallel_runs import run_short
+from tests.simulators.raft.parallel_runs import run_short
 
 SEEDS = 3000
 """Every mutation in `broken_rules.MUTATIONS` is detected within the first 600 seeds."""

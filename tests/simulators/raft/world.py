@@ -15,10 +15,10 @@ from random import Random
 from services.etcd.raft.config import Config, ReadMode
 from services.etcd.raft.model import ConfState, Message, MessageType, Snapshot
 from services.etcd.raft.node import Node
-from services.etcd.raft.sim.host import Host
-from services.etcd.raft.sim.invariants import Oracle
-from services.etcd.raft.sim.network import Network
-from services.etcd.raft.sim.plan import TICK, Plan
+from tests.simulators.raft.host import Host
+from tests.simulators.raft.invariants import Oracle
+from tests.simulators.raft.network import Network
+from tests.simulators.raft.plan import TICK, Plan
 from services.etcd.raft.storage import MemoryStorage
 
 _VOTES = (MessageType.VOTE, MessageType.PRE_VOTE)

@@ -22,7 +22,7 @@ from services.fleet.model import FleetMachine, Unit, UnitState
 from services.fleet.registry import Change, Item
 from services.fleet.registry.changes import decode_assignment, join, release, report
 from services.fleet.registry.feed import decode_unit
-from services.fleet.sim.world import TTL_S, World
+from tests.simulators.fleet.world import TTL_S, World
 
 HEARTBEAT_S = TTL_S / 3
 TIMEOUT_S = 2.0

@@ -8,9 +8,9 @@ from functools import partial
 from random import Random
 
 from services.fleet.model import CutOff, FleetMachine, JobState, Resources, Unit
-from services.fleet.sim.engine import Engine
-from services.fleet.sim.machine import SimulatedMachine
-from services.fleet.sim.world import TTL_S, World
+from tests.simulators.fleet.engine import Engine
+from tests.simulators.fleet.machine import SimulatedMachine
+from tests.simulators.fleet.world import TTL_S, World
 from services.fleet.unit import unit
 
 ZONES = 3

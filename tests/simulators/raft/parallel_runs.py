@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
 
 from services.etcd.raft.errors import RaftError
-from services.etcd.raft.sim.invariants import SafetyError
-from services.etcd.raft.sim.run import Result, run_seed
+from tests.simulators.raft.invariants import SafetyError
+from tests.simulators.raft.run import Result, run_seed
 
 TICKS = 60
 """The duration of the fault injection phase. Short runs find more bugs per CPU second."""

@@ -7,7 +7,7 @@ from itertools import combinations
 from random import Random
 
 from services.etcd.raft.model import Message
-from services.etcd.raft.sim.plan import TICK, Plan
+from tests.simulators.raft.plan import TICK, Plan
 
 _STRAGGLE_TICKS = 40
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from services.etcd.raft.confchange import ChangeSingle, ChangeType, ConfChangeV2, Transition
 from services.etcd.raft.errors import RaftError
-from services.etcd.raft.sim.host import Host, ignore_expected
-from services.etcd.raft.sim.world import World
+from tests.simulators.raft.host import Host, ignore_expected
+from tests.simulators.raft.world import World
 
 
 def random_action(world: World) -> None:

@@ -17,8 +17,8 @@ from services.fleet.agent.reconcile import LocalUnit
 from services.fleet.model import FleetMachine, Health, Outcome, UnitState
 from services.fleet.registry import changes
 from services.fleet.registry.feed import decode_unit
-from services.fleet.sim.machine import SimulatedMachine
-from services.fleet.sim.world import World
+from tests.simulators.fleet.machine import SimulatedMachine
+from tests.simulators.fleet.world import World
 
 PERIOD_S = 60
 """Each timer is due at the multiples of this."""
