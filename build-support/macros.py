@@ -17,6 +17,11 @@ tools/formats/table_test.py checks that the two lists match.
 """
 
 IMAGE_SERVICES = (
+    "services/cluster/ctl",
+    "services/cluster/daemon",
+    "services/cluster/flannel",
+    "services/cluster/securing",
+    "services/cluster/setup",
     "services/config",
     "services/config/cloud",
     "services/config/group_config",
@@ -29,11 +34,6 @@ IMAGE_SERVICES = (
     "services/etcd/entry_point.py:package",
     "services/etcd/server",
     "services/etcmerge",
-    "services/fleet/ctl",
-    "services/fleet/daemon",
-    "services/fleet/securing",
-    "services/fleet/cluster/flannel",
-    "services/fleet/cluster/setup",
     "services/health",
     "services/health/workloads",
     "services/installer",
@@ -52,8 +52,8 @@ IMAGE_SERVICES = (
 
 PART_SERVICES = (
     ("etcd", "services/etcd/"),
+    ("fleet", "services/cluster/"),
     ("fleet", "services/config/group_config"),
-    ("fleet", "services/fleet/"),
     ("gear", "services/containers/cli"),
     ("rkt", "services/containers/rkt"),
 )

@@ -8,7 +8,9 @@ The parts, from top to bottom:
     console        the web console
     containers     `gear` and `rkt`, which run container images as systemd services
     update         the A/B update agent and its command-line clients
-    fleet          the cluster scheduler for systemd units, and the features that its daemon hosts
+    cluster        the cluster manager: the CA, the container network, DNS, group configs and
+                   backups. It assembles fleetd and fleetctl
+    fleet          the cluster scheduler for systemd units
     etcd           the etcd server, client and tools
     etcmerge       the merge of a release's /etc with the administrator's changes
     package_files  the files of a brand's packages in /opt and other writable places
@@ -17,6 +19,7 @@ The parts, from top to bottom:
     lib            the shared library
     programs       the list of executables that these packages provide
 
-A service uses another service only through the other service's `client`. Tests in
-`tests/repository` check this rule, and the order of the parts that each `__init__.py` lists.
+A service uses another service only through the other service's `client`, except that `cluster` may
+use all of `fleet`. Tests in `tests/repository` check this rule, and the order of the parts that
+each `__init__.py` lists.
 """

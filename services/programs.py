@@ -27,7 +27,7 @@ PROGRAMS: Final[Mapping[str, Program]] = MappingProxyType(
         "etcdutl": Program("services.etcd.utl.__main__", "Inspect and restore etcd data offline."),
         "etcdctl": Program("services.etcd.ctl.__main__", "The command-line client for etcd."),
         "discovery": Program("services.etcd.discovery.__main__", "Run an etcd discovery service."),
-        "fleetctl": Program("services.fleet.ctl.__main__", "The command-line client for fleet."),
+        "fleetctl": Program("services.cluster.ctl.__main__", "The command-line client for fleet."),
         "gear": Program("services.containers.cli.__main__", "Run images as systemd services."),
         "rkt": Program("services.containers.rkt.__main__", "Run rkt's commands on podman."),
         "locksmithctl": Program("services.update.locksmithctl.__main__", "Manage the reboot lock."),

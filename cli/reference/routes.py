@@ -20,7 +20,8 @@ from cli.reference.markdown import GenerateError, code, page, table
 from services.containers.api.routes import ROUTES as GEAR_ROUTES
 from services.update_server.api.app import MODULES as UPDATE_SERVER_MODULES
 
-_FLEET = Path("services/fleet")
+_FLEETD = ("services/fleet", "services/cluster")
+"""The packages that give fleetd its routes."""
 _INTRODUCTION = """\
 This page lists the routes of three HTTP APIs. For example, this request uses the route
 `POST /api/v1/apps/{app_id}/groups/{group_id}/pause` of an update server. It pauses the group
@@ -81,12 +82,12 @@ def _gear() -> Iterator[tuple[str, str]]:
 def _fleet(root: Path) -> list[tuple[str, str, str]]:
     """Read the routes from the source, because only a running fleetd constructs them."""
     found: dict[tuple[str, str], tuple[str, str, str]] = {}
-    for file in sorted((root / _FLEET).rglob("*.py")):
+    for file in (file for package in _FLEETD for file in sorted((root / package).rglob("*.py"))):
         text = file.read_text("utf-8")
         # Skip tests, and the modules without roles, in which `Route` may be a network route.
         if "Role." not in text or file.name.endswith(("_test.py", "testkit.py", "conftest.py")):
             continue
-        if file == root / _FLEET / "daemon/worker.py":
+        if file == root / "services/cluster/daemon/worker.py":
             continue  # It only replaces some of a member's routes.
         nodes = list(ast.walk(ast.parse(text)))
         module = ".".join(file.relative_to(root).with_suffix("").parts)
@@ -98,7 +99,7 @@ def _fleet(root: Path) -> list[tuple[str, str, str]]:
                 _purpose(name, _docstring(handler, nodes)),
             )
     if not found:
-        raise GenerateError(f"there is no route in {_FLEET}")
+        raise GenerateError(f"there is no route in {' or '.join(_FLEETD)}")
     return [row for _, row in sorted(found.items())]
 
 

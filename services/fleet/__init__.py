@@ -1,6 +1,7 @@
 """fleet: a distributed init system that schedules systemd units across a cluster.
 
 It is compatible with the commands, unit files and HTTP API of CoreOS fleet 1.0.
+`services.cluster` assembles the programs `fleetd` and `fleetctl` from these parts and its own.
 
 The *registry* is the cluster's state in etcd. The *engine* is the scheduler. It writes an
 *assignment* that tells a machine to load or run a unit, and that machine's *agent* *releases* the
@@ -10,11 +11,8 @@ rebalancing that an operator has asked for.
 
 The parts, from top to bottom:
 
-    daemon, ctl    fleetd, which runs the scheduler and the cluster's services; fleetctl
-    securing       the steps of `fleetctl secure` on a machine
-    cluster        the cluster's services: the CA, setting up and securing a cluster, backups, the
-                   container network, service discovery and group configs
-    client         the API's client and fleet.conf: all that other services may import
+    ctl            the scheduler's commands in fleetctl
+    client         the API's client and fleet.conf: all that services other than `cluster` import
     api            the HTTP API
     engine, agent  assign units to machines; run them through the local systemd
     registry       the cluster's state in etcd

@@ -3,6 +3,7 @@ python_sources()
 test_suites(
     name="on-machines",
     directories=[
+        "services/cluster",
         "services/config",
         "services/containers",
         "services/etcmerge",

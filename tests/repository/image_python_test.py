@@ -7,7 +7,7 @@ from tests.repository.image_python import assert_passes
 
 pytestmark = pytest.mark.time_limit(1800)
 
-PACKAGES = ("config", "containers", "etcmerge", "fleet", "lib", "selinux", "update")
+PACKAGES = ("cluster", "config", "containers", "etcmerge", "fleet", "lib", "selinux", "update")
 
 
 @pytest.fixture(scope="module")

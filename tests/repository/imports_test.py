@@ -19,6 +19,8 @@ from tests.repository import import_graph
 from tests.repository.import_graph import is_test_code, is_within, siblings
 
 LAYERS = {"services.lib": 0, "services": 1, "tools": 1, "release": 2, "tests": 3, "cli": 4}
+BUILT_ON = {"services.cluster": "services.fleet"}
+"""A service may import all of the one that it is built on. Of any other, only the `client`."""
 MAX_MODULES = 39
 """A folder with more source modules, not counting `__init__.py`, needs sub-packages."""
 OWNERS = {
@@ -65,6 +67,8 @@ def allowed(importer, imported):
     if component(importer) == "cli" and component(imported) == "tests":
         return any(is_within(importer, part) for part in TEST_COMMANDS)
     if component(importer) == component(imported) or layer(imported) < layer(importer):
+        return True
+    if BUILT_ON.get(component(importer)) == component(imported):
         return True
     between_services = importer.startswith("services.") and imported.startswith("services.")
     return between_services and layer(importer) > 0 and imported.split(".")[2:3] == ["client"]
@@ -148,6 +152,17 @@ def test_imports_follow_the_order_of_layers(graph):
         if name.partition(".")[0] in LAYERS and not allowed(importer, name)
     ]
     assert sorted(violations) == []
+
+
+def test_not_even_the_tests_of_fleet_import_the_cluster_manager():
+    violations = [
+        f"{module} imports {name}"
+        for module in import_graph.all_files()
+        if is_within(module, "services.fleet")
+        for name in import_graph.imports_of(module)
+        if is_within(name, "services.cluster")
+    ]
+    assert violations == []
 
 
 def test_sub_packages_form_no_loop(graph):
@@ -234,6 +249,10 @@ def test_each_way_to_use_an_owned_name_is_seen(line):
         ("services.fleet.agent", "services.etcd.client.kv", True),
         ("services.fleet.agent", "services.etcd.server", False),
         ("services.fleet.agent", "tools.brand", False),
+        ("services.cluster.daemon", "services.fleet.engine", True),
+        ("services.cluster.backup", "services.etcd.server", False),
+        ("services.fleet.ctl", "services.cluster.ca", False),
+        ("services.config.ctl", "services.fleet.engine", False),
         ("services.lib.files", "services.etcd.client", False),
         ("tools.vm", "services.lib.proc", True),
         ("tools.vm", "services.etcd.client", False),

@@ -10,9 +10,9 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from cli.commands.system.cluster import cluster
 from cli.commands.system.config import config
-from services.fleet.cluster.ca import token
-from services.fleet.cluster.ca.seed import MemberSeed
-from services.fleet.cluster.setup.testkit import foreign_ca
+from services.cluster.ca import token
+from services.cluster.ca.seed import MemberSeed
+from services.cluster.setup.testkit import foreign_ca
 from services.lib import files
 from services.lib.certificates import pki
 

@@ -11,7 +11,7 @@ import click
 
 from cli.commands.testing.try_setup import scenario
 from cli.paths import CallerPath
-from services.fleet.cluster.flannel.network_config import BACKENDS
+from services.cluster.flannel.network_config import BACKENDS
 from tests.clusters import cluster_update as rolling_update
 from tests.clusters import faults as fault_injection
 from tests.clusters import interactive

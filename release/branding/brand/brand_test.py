@@ -337,6 +337,7 @@ def test_unit_names_are_internal_names() -> None:
 
 SHIPPED = (
     "services/lib",
+    "services/cluster",
     "services/config",
     "services/containers",
     "services/etcd/server",

@@ -16,6 +16,7 @@ python_tests(
                 "cli",
                 "release:version",
                 "services:programs",
+                "services/cluster/ctl",
                 "services/containers/cli",
                 "services/containers/rkt",
                 "services/etcd/client",

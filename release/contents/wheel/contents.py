@@ -22,6 +22,7 @@ COMMAND = "cli.installed"
 
 PACKAGES = (
     COMMAND,
+    "services.cluster.ctl",
     "services.etcd.client",
     "services.etcd.ctl",
     "services.etcd.server",

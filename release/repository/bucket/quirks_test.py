@@ -8,7 +8,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 
 from release.repository.bucket.client import Bucket
-from services.fleet.cluster.backup.destinations import Remote
+from services.cluster.backup.destinations import Remote
 from services.lib.errors import StrakeError
 from tests.harness.servers import in_thread
 

@@ -178,6 +178,8 @@ def _imported(text: bytes, name: str, *, package: bool) -> Iterator[str]:
                 [first, *_],
             ):
                 yield from _string_literal(first) or _wildcard(first)
+            case ast.Call(ast.Name("in_package"), [ast.Constant(str(commands)), *_]):
+                yield commands + _ANY  # A table of `services.lib.cli.commands`.
             case ast.Constant(str(value)) if _DOTTED_NAME.fullmatch(value):
                 yield value  # A table of modules that are imported on demand.
             case ast.Constant(str(value)):

@@ -81,6 +81,7 @@ def later():
     importlib.import_module(f"services.engine.{name}.feature")
     run([sys.executable, "-m", "services.engine.child"])
     ssh("sudo /usr/lib/strake/run services.engine.remote")
+COMMANDS = in_package("services.engine.commands", Command("go", handler="moves:go"))
 TABLE = {"verb": "services.engine.listed", "help": "see services.engine.commented"}
 # import services.engine.commented
 """
@@ -94,6 +95,8 @@ TABLE = {"verb": "services.engine.listed", "help": "see services.engine.commente
         "services/engine/remote/__init__.py": "",
         "services/engine/remote/__main__.py": "",
         "services/engine/deep.py": "",
+        "services/engine/commands/__init__.py": "",
+        "services/engine/commands/moves.py": "",
         "services/engine/any/__init__.py": "",
         "services/engine/any/start.py": "",
         "services/engine/any/more/__init__.py": "",

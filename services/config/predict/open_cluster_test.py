@@ -1,7 +1,7 @@
 import pytest
 
 from services.config.predict.testkit import butane, cloud, messages
-from services.fleet.cluster.setup import configs
+from services.cluster.setup import configs
 
 PLAIN = {"listen-client-urls": "http://0.0.0.0:2379", "advertise-client-urls": "http://a:2379"}
 TLS = {**PLAIN, "listen-client-urls": "https://0.0.0.0:2379"}

@@ -11,7 +11,7 @@ from services.containers.api.messages import Response
 from services.containers.api.testkit import route, serving
 from services.containers.client import Client, Host, http_transport
 from services.containers.daemon.ca import open_ca
-from services.fleet.cluster.ca.issuer import new_ca
+from services.cluster.ca.issuer import new_ca
 from services.lib.certificates import pki
 
 

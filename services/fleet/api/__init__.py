@@ -5,7 +5,6 @@ The parts, from top to bottom:
     handler                        combines the routes for a backend
     unit_routes, machine_routes, monitoring_routes
                                    the routes
-    worker_routes                  changes shared keys for the workers
     gates                          decides who may use a route, by the roles in `access` or the
                                    users of a secure cluster
     router                         dispatches requests to handlers

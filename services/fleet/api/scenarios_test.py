@@ -11,7 +11,7 @@ import pytest
 from services.fleet.api.inprocess import serving
 from services.fleet.api.testkit import ClusterApi
 from services.fleet.client import waiting
-from services.fleet.ctl.__main__ import main as fleetctl
+from services.fleet.ctl.program import main as fleetctl
 from services.fleet.ctl.testkit import check_transcript, programs
 from services.fleet.model import FleetMachine
 

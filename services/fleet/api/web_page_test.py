@@ -10,7 +10,7 @@ import pytest
 from services.fleet.api import access
 from services.fleet.api.inprocess import serving
 from services.fleet.api.testkit import CRASH_MARKER, FAILURE_MARKER, ClusterApi
-from services.fleet.ctl.__main__ import main as fleetctl
+from services.fleet.ctl.program import main as fleetctl
 from services.fleet.model import FleetMachine, Resources
 from tests.harness.browser import Browser, chromium
 

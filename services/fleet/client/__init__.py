@@ -11,7 +11,6 @@ The parts, from top to bottom:
     units, verdicts                 interpret the API's objects
     endpoint                        connects the client as its options say
     api                             the calls of the HTTP API
-    members                         asynchronous calls to the members of a secure cluster
     cache, event_stream             the cache of units and their states; server-sent events
     connection, ssh                 a keep-alive HTTP connection; the system's ssh client
     wire                            encodes every request

@@ -3,7 +3,7 @@
 from services.fleet.api.handler import Api
 from services.fleet.api.inprocess import serving
 from services.fleet.api.memory_backend import MemoryBackend
-from services.fleet.ctl.__main__ import main
+from services.fleet.ctl.program import main
 from services.lib.transport.testkit_certs import write_pem
 from services.lib.transport.tls import TlsConfig
 

@@ -1,22 +1,16 @@
-"""`fleetctl`: the commands, flags, output and exit codes of fleet 1.0, plus extensions.
+"""The commands, flags, output and exit codes of fleet 1.0's `fleetctl`, plus extensions.
+
+`services.cluster.ctl` adds the cluster manager's commands to these.
 
 The parts, from top to bottom:
 
-    members, recovery, backups  the commands that change and repair a secure cluster
-    eviction, users, tokens, grants, rotation, join, secure
-                                the commands for access to a secure cluster
+    program               parses a command line, and runs its command
     lifecycle, containers, draining, metadata, maintenance, rolling_restart
-                                the commands that change units and machines
-    lists, inspection, health, discovery
-                                the commands that show units, machines, problems and DNS records
-    config, config_arguments, config_progress, config_files
-                                the commands for group configs
-    remote, help                the commands that run on a machine over SSH; `help` and `version`
-    credentials, expiry         renew fleetctl's certificate; warn of its end
-    unit_sources                finds unit files
-    arguments, local            what the commands for a secure cluster, and for the local machine,
-                                share
-    command_table, flags        declare the commands; parse the command line
+                          the commands that change units and machines
+    lists, inspection     the commands that show units and machines
+    remote, help          the commands that run on a machine over SSH; `help` and `version`
+    unit_sources          finds unit files
+    command_table, flags  declare the commands; parse their flags
 
 The commands reach the cluster through `services.fleet.client`.
 

@@ -1,13 +1,15 @@
-"""The table of `fleetctl` commands, with their flags and help texts."""
+"""The table of the scheduler's commands in `fleetctl`, with their flags and help texts.
+
+A handler gets the client of the API and the `Arguments`. A `standalone` one gets only the latter.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from importlib import import_module
-from typing import Any, NamedTuple
 
 from services.fleet.client.options import numeric
 from services.fleet.ctl.flags import UsageError
+from services.lib.cli.commands import Command, find_abbreviated, in_package, similar
 from services.lib.cli.flags import Flag
 from services.lib.cli.values import boolean
 
@@ -30,50 +32,19 @@ SIGN = Flag("sign", "", boolean)
 """Accepted and ignored, for compatibility with old scripts."""
 
 
-class Command(NamedTuple):
-    """A subcommand. `function` names its implementation as `MODULE:NAME` in this package.
-
-    A command with an empty `help` is left out of the list of commands.
-    """
-
-    name: str
-    usage: str
-    help: str
-    function: str
-    flags: tuple[Flag, ...] = ()
-    max_interspersed: int = 0
-    """Stop parsing flags after this many positional arguments. 0 means no limit.
-
-    It is 2 for `ssh`, so in `fleetctl ssh web ls -l`, the `-l` belongs to `ls`.
-    """
-    needs_api: bool = True
-    """Whether fleetctl connects to the API first, and passes the client to the function."""
-    is_group: bool = False
-    """Whether `function` names a tuple of further commands, as `config` has `config set`."""
-    exact: bool = False
-    """Whether the name must be typed in full.
-
-    For example, `health` is exact, so that `fleetctl he` still means `help`.
-    """
-
-    def load(self) -> Any:
-        """Import and return what `function` names."""
-        module, _, name = self.function.partition(":")
-        return getattr(import_module(f"services.fleet.ctl.{module}"), name)
+def group(name: str, summary: str, table: str) -> Command:
+    """Return a group of commands, as `config` is that of `config set`."""
+    return Command(name, "COMMAND", summary, subcommands=table, exact=True)
 
 
-def _group(name: str, description: str, table: str) -> Command:
-    return Command(name, "COMMAND", description, table, is_group=True, exact=True)
-
-
-def _fields(default: str) -> Flag:
+def fields(default: str) -> Flag:
+    """Return the flag that chooses the columns of a table."""
     return Flag("fields", "Comma-separated list of columns to print", default=default)
 
 
-COMMANDS = (
-    _group("backup", "Back up a secure cluster, and restore it", "backups:COMMANDS"),
+COMMANDS = in_package(
+    "services.fleet.ctl",
     Command("cat", "UNIT", "Print the contents of a submitted unit", "inspection:cat"),
-    _group("config", "Store configs for groups of machines, and roll them out", "config:COMMANDS"),
     Command("cordon", "MACHINE...", "Mark machines unschedulable", "maintenance:cordon"),
     Command(
         "destroy",
@@ -99,18 +70,6 @@ COMMANDS = (
         ),
     ),
     Command(
-        "evict",
-        "MACHINE",
-        "Remove a machine from a secure cluster, and keep it out",
-        "eviction:evict",
-        (
-            Flag("keep-token", "Do not revoke the token with which the machine joined", boolean),
-            ATTEMPTS,
-            NO_BLOCK,
-        ),
-        exact=True,
-    ),
-    Command(
         "explain",
         "UNIT...",
         "Explain why a unit was placed on its machine, or why it is not running",
@@ -122,28 +81,10 @@ COMMANDS = (
         "SOCKET",
         "Proxy stdin and stdout to a Unix socket (used by --tunnel)",
         "remote:fd_forward",
-        needs_api=False,
+        standalone=True,
     ),
     Command(
-        "health",
-        "",
-        "Check the quorum, members, space, certificates and backups; exit with 1 if one is bad",
-        "health:health",
-        (Flag("json", "Print the report as JSON", boolean),),
-        needs_api=False,
-        exact=True,
-    ),
-    Command(
-        "help", "[COMMAND]", "List the commands, or show help for one", "help:show", needs_api=False
-    ),
-    Command(
-        "join",
-        "TOKEN-FILE|-",
-        "Make this machine a worker of a secure cluster",
-        "join:join",
-        (Flag("force", "Accept another CA than the one that this worker trusts", boolean),),
-        needs_api=False,
-        exact=True,
+        "help", "[COMMAND]", "List the commands, or show help for one", "help:show", standalone=True
     ),
     Command(
         "journal",
@@ -160,48 +101,25 @@ COMMANDS = (
         ),
     ),
     Command(
-        "leave",
-        "",
-        "Move this machine's units away, and remove it from its secure cluster",
-        "members:leave",
-        (Flag("force", "Stop the units that cannot move", boolean),),
-        needs_api=False,
-        exact=True,
-    ),
-    Command(
-        "list-certificates",
-        "",
-        "List the machines of a secure cluster, with their roles and certificates",
-        "eviction:list_certificates",
-        (FULL, NO_LEGEND, JSON),
-    ),
-    Command(
-        "list-endpoints",
-        "[UNIT...]",
-        "List the DNS names, addresses and ports of the healthy units",
-        "discovery:list_endpoints",
-        (FULL, NO_LEGEND, JSON, _fields("name,address,ports,unit,machine")),
-    ),
-    Command(
         "list-machines",
         "",
         "List the machines in the cluster",
         "lists:list_machines",
-        (FULL, NO_LEGEND, JSON, _fields(MACHINE_COLUMNS)),
+        (FULL, NO_LEGEND, JSON, fields(MACHINE_COLUMNS)),
     ),
     Command(
         "list-unit-files",
         "",
         "List all submitted units, whether or not they are scheduled",
         "lists:list_unit_files",
-        (FULL, NO_LEGEND, JSON, _fields("unit,hash,dstate,state,target")),
+        (FULL, NO_LEGEND, JSON, fields("unit,hash,dstate,state,target")),
     ),
     Command(
         "list-units",
         "",
         "List the scheduled units and their systemd states",
         "lists:list_units",
-        (FULL, NO_LEGEND, JSON, _fields("unit,machine,active,sub")),
+        (FULL, NO_LEGEND, JSON, fields("unit,machine,active,sub")),
     ),
     Command(
         "load",
@@ -210,7 +128,7 @@ COMMANDS = (
         "lifecycle:load",
         (ATTEMPTS, NO_BLOCK, REPLACE, SIGN),
     ),
-    _group("metadata", "Set and remove the metadata of machines", "metadata:COMMANDS"),
+    group("metadata", "Set and remove the metadata of machines", "metadata:COMMANDS"),
     Command(
         "rebalance",
         "",
@@ -244,21 +162,6 @@ COMMANDS = (
         "Restart units one at a time; NAME@ selects all instances of a template",
         "rolling_restart:rolling_restart",
         (ATTEMPTS,),
-    ),
-    Command(
-        "rotate-ca",
-        "",
-        "Replace a secure cluster's CA and all certificates, without downtime",
-        "rotation:rotate",
-        (
-            Flag("ca-cert", "Certificate of your own CA, which signs the new one", default=""),
-            Flag("ca-key", "Key of your own CA; it is not sent to the cluster", default=""),
-            Flag("ca-dedicated", "Send that key to the members, and sign with it", boolean),
-            Flag("self-signed", "Stop using your own CA", boolean),
-            ATTEMPTS,
-            NO_BLOCK,
-        ),
-        exact=True,
     ),
     Command(
         "run",
@@ -306,7 +209,7 @@ COMMANDS = (
             ATTEMPTS,
             NO_BLOCK,
         ),
-        max_interspersed=1,
+        flags_end_after=1,
     ),
     Command(
         "ssh",
@@ -319,7 +222,7 @@ COMMANDS = (
             Flag("forward-agent", "Forward the local ssh-agent to the machine", boolean, short="A"),
             SSH_PORT,
         ),
-        max_interspersed=2,
+        flags_end_after=2,
     ),
     Command(
         "start",
@@ -356,27 +259,6 @@ COMMANDS = (
         "inspection:top",
         (Flag("once", "Print the table once instead of refreshing it", boolean),),
     ),
-    _group("token", "Manage the join tokens of a secure cluster", "tokens:COMMANDS"),
-    _group("user", "Manage the people who may use a secure cluster", "users:COMMANDS"),
-    _group("grant", "Manage the etcd keys that workers may use", "grants:COMMANDS"),
-    _group("member", "Add, change and recover the members of a secure cluster", "members:COMMANDS"),
-    Command(
-        "secure",
-        "DIRECTORY",
-        "Secure an open cluster while it runs, with the directory from `cluster init`",
-        "secure:secure",
-        (
-            Flag(
-                "workers", "Comma-separated SSH addresses of the machines without etcd", default=""
-            ),
-            Flag("dry-run", "Only check the cluster, and list the keys that need a grant", boolean),
-            Flag("keep-open", "Turn TLS on, but still admit clients without it", boolean),
-            Flag("allow-outage", "Go on with fewer than three members", boolean),
-            SSH_PORT,
-        ),
-        needs_api=False,
-        exact=True,
-    ),
     Command("uncordon", "MACHINE...", "Mark machines schedulable again", "maintenance:uncordon"),
     Command(
         "unload",
@@ -385,30 +267,19 @@ COMMANDS = (
         "lifecycle:unload",
         (ATTEMPTS, NO_BLOCK),
     ),
-    Command("verify", "UNIT", "", "help:verify", needs_api=False),
-    Command("version", "", "Print the version", "help:version", needs_api=False),
+    Command("verify", "UNIT", "", "help:verify", standalone=True),
+    Command("version", "", "Print the version", "help:version", standalone=True),
 )
 
 
-def command(name: str, table: Sequence[Command] = COMMANDS) -> Command | None:
-    """Look up a command by its name or, unless it is `exact`, by an unambiguous prefix."""
-    matches = [row for row in table if row.name.startswith(name) and name and not row.exact]
-    exact = [row for row in table if row.name == name]
-    if exact:
-        return exact[0]
-    return matches[0] if len(matches) == 1 else None
-
-
-def require_command(name: str, table: Sequence[Command], groups: Sequence[str]) -> Command:
+def require_command(name: str, table: Sequence[Command], groups: Sequence[str] = ()) -> Command:
     """Look up a command in `table`. Raises UsageError.
 
     `groups` has the words that came before it, such as `["config"]` for `fleetctl config set`.
     """
-    if found := command(name, table):
+    if found := find_abbreviated(name, table):
         return found
-    from difflib import get_close_matches
-
-    matches = get_close_matches(name, [row.name for row in table], 1)
+    matches = similar(name, (command.name for command in table))
     suggestion = f"\n\nDid you mean this?\n\t{matches[0]}\n" if matches else ""
     raise UsageError(
         f'unknown command "{name}" for "{" ".join(("fleetctl", *groups))}"{suggestion}'

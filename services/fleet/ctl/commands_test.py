@@ -13,7 +13,7 @@ from services.fleet.api.inprocess import serving
 from services.fleet.api.memory_backend import MemoryBackend
 from services.fleet.api.testkit import serve_only
 from services.fleet.client import waiting
-from services.fleet.ctl.__main__ import main
+from services.fleet.ctl.program import main
 from services.fleet.ctl.testkit import check_transcript, programs
 from services.fleet.model import FleetMachine, Resources
 from services.lib.systemd import machine_id
@@ -668,7 +668,7 @@ def program(tmp_path):
     file = tmp_path / "bin/fleetctl"
     file.write_text(
         f"#!{sys.executable}\nimport sys\nsys.path[:] = {sys.path!r}\n"
-        "from services.fleet.ctl.__main__ import main\nsys.exit(main())\n"
+        "from services.fleet.ctl.program import main\nsys.exit(main())\n"
     )
     file.chmod(0o755)
     return file

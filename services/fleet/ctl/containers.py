@@ -10,10 +10,11 @@ from contextlib import suppress
 from pathlib import Path
 
 from services.fleet.client.api import Client
-from services.fleet.client.errors import FleetError
+from services.fleet.client.errors import ApiError, FleetError
 from services.fleet.client.lifecycle import await_started
 from services.fleet.client.units import options_json
-from services.fleet.ctl.discovery import print_name
+from contextlib import suppress
+from urllib.parse import quote
 from services.fleet.ctl.flags import Arguments, wait_of
 from services.fleet.model import START_TIMEOUT_S, Option
 from services.fleet.unit import (
@@ -59,8 +60,15 @@ def run(client: Client, flags: Arguments) -> int:
         print(f"Triggered unit {name} start")
     else:
         await_started(client, wait_of(flags), name, getattr(flags, "global"))
-        print_name(client, name)
+        _print_dns_name(client, name)
     return 0
+
+
+def _print_dns_name(client: Client, unit: str) -> None:
+    """Print the DNS name of a unit, if it has one."""
+    with suppress(ApiError):  # A cluster without DNS has no names.
+        for row in client.call("GET", f"endpoints?unitName={quote(unit)}")["endpoints"][:1]:
+            print(f"Unit {unit} has the DNS name {row['name']}")
 
 
 def full_image(image: str) -> str:

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from services.fleet.ctl.__main__ import main as fleetctl
+from services.fleet.ctl.program import main as fleetctl
 
 RUN = ["run", "--dry-run", "--image", "nginx"]
 
@@ -43,7 +43,7 @@ def test_v_is_a_volume_and_never_hides_a_command(capsys):
 
 def test_values_leave_the_process_list():
     script = (
-        "import sys; from services.fleet.ctl.__main__ import main; main(sys.argv[1:]);"
+        "import sys; from services.fleet.ctl.program import main; main(sys.argv[1:]);"
         " print(open('/proc/self/cmdline').read())"
     )
     argv = [

@@ -19,6 +19,7 @@ from services.lib.cli.values import boolean
 
 if TYPE_CHECKING:
     from services.fleet.client.waiting import Wait
+    from services.lib.cli.commands import Command
 
 GLOBAL = (*options.FLAGS, HELP, Flag("version", "Print the version", boolean, short="v"))
 
@@ -36,6 +37,8 @@ class Arguments(SimpleNamespace):
     args: list[str]
     options: options.Options
     """The global flags that select the API."""
+    commands: Sequence[Command]
+    """The program's table of commands, for `help`."""
 
 
 def command_index(argv: Sequence[str]) -> int | None:
@@ -47,11 +50,11 @@ def command_index(argv: Sequence[str]) -> int | None:
 def parse(
     argv: Sequence[str],
     flags: Sequence[Flag],
-    max_interspersed: int = 0,
+    flags_end_after: int = 0,
     environment: Mapping[str, str] = os.environ,
 ) -> Arguments:
     """Parse a command's flags and the global ones. Raises UsageError."""
-    dialect = Dialect(combined=True, flags_end_after=max_interspersed)
+    dialect = Dialect(combined=True, flags_end_after=flags_end_after)
     try:
         # A later flag wins, so `-v` is `--volume` in a command that has it.
         parsed = go_flags.parse(argv, (*GLOBAL, *flags), dialect, environment)

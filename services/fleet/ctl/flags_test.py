@@ -3,7 +3,7 @@
 import pytest
 
 from services.fleet.ctl import flags
-from services.fleet.ctl.__main__ import main, parse_command_line
+from services.fleet.ctl.program import main, parse_command_line
 from services.fleet.ctl.command_table import FULL
 from services.fleet.ctl.flags import UsageError
 

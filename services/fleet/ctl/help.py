@@ -5,40 +5,42 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterable
 
-from services.fleet.ctl.command_table import COMMANDS, Command, require_command
+from services.fleet.ctl.command_table import require_command
 from services.fleet.ctl.flags import GLOBAL, Arguments
 from services.fleet.model import VERSION as FLEET_VERSION
+from services.lib.cli.commands import Command
 from services.lib.cli.help import columns, flag_lines, sections
 
 
 def show(flags: Arguments) -> int:
     """Print the help for one command, or the overview of all commands."""
     if not flags.args:
-        sys.stdout.write(overview())
+        sys.stdout.write(overview(flags.commands))
         return 0
-    found, words = require_command(flags.args[0], COMMANDS, ()), list[str]()
+    found = require_command(flags.args[0], flags.commands)
+    groups: list[str] = []
     for name in flags.args[1:]:
-        if found.is_group:
-            words.append(found.name)
-            found = require_command(name, found.load(), words)
-    sys.stdout.write(usage(found._replace(name=" ".join((*words, found.name)))))
+        if found.subcommands:
+            groups.append(found.name)
+            found = require_command(name, found.load_subcommands(), groups)
+    sys.stdout.write(usage(found._replace(name=" ".join((*groups, found.name)))))
     return 0
 
 
-def overview() -> str:
+def overview(commands: Iterable[Command]) -> str:
     """Return the list of commands and global flags."""
     return (
         f"fleetctl {FLEET_VERSION}: run and manage systemd units across a cluster\n\n"
         "USAGE: fleetctl [FLAGS] COMMAND [FLAGS] [ARGS]\n\n"
-        f"{sections({'COMMANDS': _commands(COMMANDS), 'GLOBAL FLAGS': flag_lines(GLOBAL)})}\n"
+        f"{sections({'COMMANDS': _commands(commands), 'GLOBAL FLAGS': flag_lines(GLOBAL)})}\n"
     )
 
 
 def usage(row: Command) -> str:
     """Return the help text of one command."""
-    commands = _commands(row.load()) if row.is_group else ()
+    commands = _commands(row.load_subcommands())
     details = sections({"COMMANDS": commands, "FLAGS": flag_lines(row.flags)})
-    head = f"fleetctl {row.name}: {row.help}\n\nUSAGE: fleetctl {row.name} {row.usage}\n"
+    head = f"fleetctl {row.name}: {row.summary}\n\nUSAGE: fleetctl {row.name} {row.usage}\n"
     return f"{head}\n{details}\n" if details else head
 
 
@@ -58,4 +60,4 @@ def verify(flags: Arguments) -> int:
 
 
 def _commands(table: Iterable[Command]) -> list[str]:
-    return columns(sorted((row.name, row.help) for row in table if row.help))
+    return columns(sorted((row.name, row.summary) for row in table if row.summary))

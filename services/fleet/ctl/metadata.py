@@ -10,7 +10,8 @@ from services.fleet.client.api import Client, Json
 from services.fleet.client.errors import FleetError
 from services.fleet.client.labels import machine_label
 from services.fleet.client.units import requirements_of
-from services.fleet.ctl.command_table import ATTEMPTS, NO_BLOCK, Command
+from services.fleet.ctl.command_table import ATTEMPTS, NO_BLOCK
+from services.lib.cli.commands import Command, in_package
 from services.fleet.ctl.flags import Arguments, UsageError, wait_of
 from services.fleet.ctl.maintenance import interruption_warning
 from services.fleet.ctl.remote import find_machine
@@ -20,7 +21,8 @@ from services.fleet.unit import metadata
 
 _NOTICE_ATTEMPTS = 5
 
-COMMANDS = (
+COMMANDS = in_package(
+    "services.fleet.ctl",
     Command(
         "remove",
         "MACHINE KEY...",

@@ -10,7 +10,7 @@ from services.fleet.api import monitoring_routes
 from services.fleet.api.inprocess import serving
 from services.fleet.api.testkit import ClusterApi, serve_only
 from services.fleet.client import cache, waiting
-from services.fleet.ctl.__main__ import main as fleetctl
+from services.fleet.ctl.program import main as fleetctl
 from services.fleet.model import FleetMachine
 
 MACHINES = [FleetMachine(f"{index:x}" * 32, f"10.0.0.{index}") for index in range(1, 6)]

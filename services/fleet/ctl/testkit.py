@@ -9,7 +9,7 @@ from difflib import ndiff
 from pathlib import Path
 from textwrap import dedent
 
-from services.fleet.ctl.__main__ import main as fleetctl
+from services.fleet.ctl.program import main
 
 Capture = Callable[[], tuple[str, str]]
 """Returns the stdout and stderr written since the last call."""
@@ -28,7 +28,9 @@ os.execv("/bin/sh", ["sh", "-c", " ".join(words) or "echo a shell"])
 """
 
 
-def check_transcript(script: str, capture: Capture) -> None:
+def check_transcript(
+    script: str, capture: Capture, fleetctl: Callable[[list[str]], int] = main
+) -> None:
     """Run each `$ ` line of a transcript, and assert that the output matches the transcript.
 
     For each command, stderr comes first, with the prefix `! `, then stdout, then a nonzero exit

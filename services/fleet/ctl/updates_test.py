@@ -12,7 +12,7 @@ import pytest
 from services.fleet.api import goal_backend, testkit
 from services.fleet.api.inprocess import serving
 from services.fleet.client import Cluster, FleetError, lifecycle, waiting
-from services.fleet.ctl.__main__ import main
+from services.fleet.ctl.program import main
 from services.fleet.engine import leader
 from services.fleet.model import FleetMachine
 

@@ -16,7 +16,7 @@
     engine                the leader's machine ID and lease ID, attached to that lease
     mover, keeps-data, goals/ID, drained/MACHINE, origin/NAME
                           see `goal_keys`
-    services, publisher   service discovery; see `services.fleet.cluster.dns.records`
+    services, publisher   service discovery; see `services.cluster.dns.records`
     taken                 a marker that the units of fleet 1.0 have been migrated
     asked/MACHINE/ID      {unit, lines, ...}: a request for a unit's journal or status
     answered/ID           the response to that request

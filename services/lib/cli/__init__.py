@@ -3,6 +3,7 @@
 The parts, from top to bottom:
 
     help               the layout of help texts
+    commands           the rows of a table of commands, and their lookup
     flags              flags in the syntax of Go's `flag` package or of pflag, and their variables
     values, durations  converters for the values of flags and settings
     table              aligned columns

@@ -4,7 +4,7 @@ import pytest
 
 from services.etcd.client.options import local
 from services.fleet.client import fleet_conf
-from services.fleet.cluster.setup import etcd_settings
+from services.cluster.setup import etcd_settings
 from services.lib.machine import identity
 from services.lib.machine.identity import Identity, Paths
 from services.lib.transport.testkit_certs import write_pem

@@ -16,8 +16,8 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
-from services.fleet.cluster.ca.issuer import new_ca
-from services.fleet.cluster.setup import creation
+from services.cluster.ca.issuer import new_ca
+from services.cluster.setup import creation
 from services.lib.errors import StrakeError
 from services.lib.machine.identity import PATHS
 from tests.clusters.cluster import POWER_OFF

@@ -15,8 +15,8 @@ import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from services.fleet.cluster.ca.issuer import new_ca
-from services.fleet.cluster.setup import creation
+from services.cluster.ca.issuer import new_ca
+from services.cluster.setup import creation
 from tests.clusters import cluster
 from tests.harness.scenario import expect, expect_in
 from tests.harness.scenario.context import Context

@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from services.fleet.cluster.ca.issuer import new_ca
-from services.fleet.cluster.setup import creation
+from services.cluster.ca.issuer import new_ca
+from services.cluster.setup import creation
 from services.lib.machine.identity import DEFAULT_LIFETIME_S
 from tests.clusters.cluster import POWER_OFF, names
 from tests.harness.scenario.shell import fail, retry, succeed

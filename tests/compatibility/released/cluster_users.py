@@ -13,9 +13,9 @@ from pathlib import Path
 
 import yaml
 
-from services.fleet.cluster.ca.issuer import ClusterCa
-from services.fleet.cluster.ca.records import USER_LIFETIME_S
-from services.fleet.cluster.ca.seed import MemberSeed
+from services.cluster.ca.issuer import ClusterCa
+from services.cluster.ca.records import USER_LIFETIME_S
+from services.cluster.ca.seed import MemberSeed
 from services.lib.certificates import pki
 
 _CERTIFICATES = ("sample/admin.crt", "olga/user.crt")

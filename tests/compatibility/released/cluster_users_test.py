@@ -3,8 +3,8 @@ import json
 import pytest
 import yaml
 
-from services.fleet.cluster.ca.issuer import new_ca
-from services.fleet.cluster.ca.seed import MemberSeed
+from services.cluster.ca.issuer import new_ca
+from services.cluster.ca.seed import MemberSeed
 from services.lib.certificates import pki
 from tests.compatibility.released.cluster_users import listed_at, renewed_certificates
 

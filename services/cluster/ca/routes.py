@@ -1,0 +1,154 @@
+"""The table of the routes that members serve, and the smaller handlers."""
+
+from __future__ import annotations
+
+import time
+from functools import partial
+
+from services.fleet.api.access import Role
+from services.fleet.api.routes import Json, Request, Route, no_content, reply
+from services.cluster.ca import (
+    admission,
+    etcd_members,
+    eviction,
+    grants,
+    member_health,
+    records,
+    roles,
+    rotation,
+    seed,
+    tokens,
+    users,
+    wire,
+)
+from services.cluster.ca.member import Member
+from services.cluster.ca.records import MEMBER, State, Status
+from services.fleet.model import FleetMachine
+from services.fleet.registry import Registry
+from services.lib.text.controls import drop_unprintable
+from services.lib.transport.http import HttpResponse
+
+_OVERDUE = 0.25
+"""The renewal of a running machine is overdue if less than this share of the lifetime is left."""
+_MAX_ERROR = 300
+
+
+def create(member: Member) -> list[Route]:
+    admissions = admission.Admissions(member)
+    table = (
+        ("GET", "machines", Role.VIEWER, _list_machines),
+        ("POST", "machines/*/evict", Role.ADMIN, eviction.evict),
+        ("POST", "machines/*/role", Role.ADMIN, roles.order),
+        ("GET", "machines/*/role", Role.ADMIN, roles.progress),
+        ("DELETE", "machines/*/role", Role.ADMIN, roles.withdraw),
+        ("GET", "ca", Role.VIEWER, rotation.progress),
+        ("POST", "ca/rotate", Role.ADMIN, rotation.start),
+        ("POST", "member-seed", Role.ADMIN, _member_seed),
+        ("GET", "tokens", Role.ADMIN, tokens.list_all),
+        ("POST", "tokens", Role.ADMIN, tokens.create),
+        ("DELETE", "tokens/*", Role.ADMIN, tokens.revoke),
+        ("GET", "users", Role.ADMIN, users.list_all),
+        ("PUT", "users/*", Role.ADMIN, users.add),
+        ("DELETE", "users/*", Role.ADMIN, users.revoke),
+        ("GET", "grants", Role.VIEWER, _list_grants),
+        ("PUT", "grants/*", Role.ADMIN, _add_grant),
+        ("DELETE", "grants/*", Role.ADMIN, _revoke_grant),
+    )
+    # `machines=True` admits every machine of the cluster too, besides the callers with the role.
+    accept_role, leave = partial(roles.accept, member), partial(roles.leave, member)
+    return [
+        Route("POST", "cluster/hello", Role.NONE, admissions.hello),
+        Route("POST", "cluster/join", Role.NONE, admissions.join),
+        Route("POST", "cluster/renew", Role.NONE, admissions.renew),
+        Route("POST", "cluster/machines/*/role/accept", Role.ADMIN, accept_role, machines=True),
+        Route("POST", "cluster/machines/*/leave", Role.ADMIN, leave, machines=True),
+        *(
+            Route(method, f"cluster/{path}", role, partial(call, member))
+            for method, path, role, call in table
+        ),
+    ]
+
+
+async def _list_machines(member: Member, _request: Request) -> HttpResponse:
+    """List every enrolled machine with the state of its certificate.
+
+    A member may be missing from etcd's member list without having been evicted. Its state is then
+    `replaced` if another member of etcd has its address, and otherwise `removed`.
+    """
+    state, etcd_addresses = (
+        await records.read(member.store),
+        await etcd_members.addresses(member.etcd),
+    )
+    live = {machine.id: machine for machine in await Registry(member.store).machines()}
+    rows = []
+    for machine_id, enrollment in sorted(state.machines.items()):
+        removed = enrollment.role == MEMBER and enrollment.etcd_id not in etcd_addresses
+        row = _describe(state, machine_id, live.get(machine_id), member)
+        if removed and not enrollment.revoked:
+            condition = "replaced" if enrollment.address in etcd_addresses.values() else "removed"
+            row |= {"state": condition, "problem": ""}
+        rows.append(row)
+    rows = await member_health.amend(rows, state, member.etcd)
+    return reply({"machines": rows, "servedBy": member.machine_id, "members": state.trust.members})
+
+
+def _describe(state: State, machine_id: str, live: FleetMachine | None, member: Member) -> Json:
+    """Return a machine's row. `live` is its registration in fleet, or None if it is down."""
+    enrollment = state.machines[machine_id]
+    # If the machine has not reported a status yet, use the last certificate that it was issued.
+    status = state.statuses.get(machine_id) or Status(enrollment.expires, enrollment.issuer)
+    left, problem = status.expires - time.time(), ""
+    if enrollment.revoked:
+        # `cleared` means that all of the machine's data in etcd has been removed.
+        condition = "evicted" if enrollment.cleared else "evicting"
+        status = Status()
+    else:
+        condition = "up" if live else "down"
+        if status.error:
+            problem = drop_unprintable(status.error[:_MAX_ERROR])
+        elif status.expires and left <= 0:
+            problem = "the certificate has expired"
+        elif status.issuer and status.issuer != state.trust.issuer:
+            problem = "the certificate is from an earlier CA"
+        elif live and status.expires and left < member.identity.certificate_lifetime * _OVERDUE:
+            problem = "the renewal is overdue"
+    return {
+        "id": machine_id,
+        "address": enrollment.address if enrollment.role == MEMBER or not live else live.address,
+        "hostname": (live.hostname if live else "") or enrollment.hostname,
+        "role": enrollment.role,
+        "state": condition,
+        "expires": wire.timestamp(status.expires),
+        "problem": problem,
+        "token": enrollment.token or None,
+    }
+
+
+async def _member_seed(member: Member, request: Request) -> HttpResponse:
+    """Return the file, with the CA's key, that makes a machine a member."""
+    request.require_json()
+    state = await records.read(member.store)
+    rotation.require_none(state)
+    found = seed.of_running(member.identity, state.trust)
+    return reply({"seed": found.encode(), "network": await admission.has_network(member)})
+
+
+async def _list_grants(member: Member, _request: Request) -> HttpResponse:
+    """List the key prefixes in etcd that are granted to workers."""
+    found = (await grants.listed(member.auth)).items()
+    return reply({"grants": [{"prefix": prefix, "readOnly": flag} for prefix, flag in found]})
+
+
+async def _add_grant(member: Member, request: Request) -> HttpResponse:
+    """Grant workers access to a key prefix in etcd, optionally read-only."""
+    read_only = request.json().get("readOnly") is True
+    grants.check(request.name, member.prefix, read_only)
+    grants.check_overlaps(request.name, read_only, await grants.listed(member.auth))
+    await grants.add(member.auth, request.name, read_only)
+    return no_content()
+
+
+async def _revoke_grant(member: Member, request: Request) -> HttpResponse:
+    """Revoke the workers' access to a key prefix in etcd."""
+    await grants.revoke(member.auth, request.name)
+    return no_content()

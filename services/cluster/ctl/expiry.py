@@ -1,0 +1,35 @@
+"""The warning that the certificate with which fleetctl connects is about to expire."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from services.cluster.ca import certificate
+from services.lib.machine.identity import MACHINE_PREFIX
+
+_MAX_NOTICE_S, _NOTICE_FRACTION = 30 * 86400, 0.2
+
+
+def warning(cert_file: str, now: float) -> str:
+    """Return the warning, or "" if none is due.
+
+    It is due in the last fifth of the certificate's lifetime, but for at most 30 days. A machine's
+    certificate gets none, because fleetd renews it. An expired or unreadable certificate gets none
+    either, because the connection fails with its own error.
+    """
+    try:
+        found = certificate.read(Path(cert_file).expanduser().read_text(errors="replace"))
+        if found.common_name.startswith(MACHINE_PREFIX):
+            return ""
+    except (OSError, ValueError, IndexError):
+        return ""
+    left = found.expires - now
+    if not 0 < left < min(_MAX_NOTICE_S, _NOTICE_FRACTION * (found.expires - found.starts)):
+        return ""
+    units = (86400, "days"), (3600, "hours"), (60, "minutes")
+    fitting = ((seconds, name) for seconds, name in units if left >= 2 * seconds)
+    size, unit = next(fitting, (1, "seconds"))
+    return (
+        f"WARNING: the certificate {cert_file} expires in {left // size:.0f} {unit}:"
+        " run `fleetctl user renew`, or ask an administrator if your access has a time limit"
+    )

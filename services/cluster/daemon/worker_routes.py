@@ -1,0 +1,48 @@
+"""The route by which a member changes shared keys for a worker.
+
+`services.fleet.registry.delegation` has the rules.
+"""
+
+from __future__ import annotations
+
+import logging
+from dataclasses import replace
+
+from services.fleet.api import journal_relay
+from services.fleet.api.access import Role
+from services.fleet.api.routes import Request, RequestError, Route, reply
+from services.fleet.registry import Change, Store, delegation
+from services.lib.transport.http import HttpResponse
+
+log = logging.getLogger("strake.fleet")
+
+
+class WorkerRoutes:
+    """The handler of `registry/changes`."""
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+        self.routes = (Route("POST", delegation.PATH, Role.ADMIN, self._commit, machines=True),)
+
+    async def _commit(self, request: Request) -> HttpResponse:
+        """Check a worker's changes to the registry, and write them on its behalf."""
+        machine, rows = request.caller.machine, request.json().get("changes")
+        if not machine:
+            raise RequestError(403, "only a machine can change the registry in this way")
+        if not isinstance(rows, list):
+            raise RequestError(400, "unable to decode body: changes is not a list")
+        try:
+            asked = list(map(delegation.decode, rows))
+            stored = await self._store.get([one.guards[0].key for one in asked if one.guards])
+            approved = [delegation.approve(change, machine, stored) for change in asked]
+        except delegation.RefusedError as error:
+            log.warning("refusing a request of machine %s: %s", machine, error)
+            raise RequestError(403, error.message) from error
+        results = iter(await self._store.commit([await self._leased(c) for c in approved if c]))
+        return reply({"applied": [change is not None and next(results) for change in approved]})
+
+    async def _leased(self, change: Change) -> Change:
+        """Make the response to a request for a journal expire."""
+        if change.puts and change.puts[0][0].startswith("answered/"):
+            return replace(change, lease=await self._store.grant(round(journal_relay.TIMEOUT_S)))
+        return change

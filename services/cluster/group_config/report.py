@@ -1,0 +1,188 @@
+"""The API's description of groups and their machines. It contains no config and no digest.
+
+A revision without a `digest` removes the group's config.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from typing import Any
+
+from services.cluster.group_config import groups
+from services.cluster.group_config.history import History, Outcome, Revision
+from services.cluster.group_config.model import Layer, State
+from services.cluster.group_config.snapshot import Node, Snapshot, awaits
+from services.fleet.model import FleetMachine
+from services.lib.text.times import rfc3339
+
+Json = dict[str, Any]
+
+_BUSY = ("queued", "applying", "reverting")
+"""The states of a machine that are about to change."""
+
+
+def revision_json(revision: Revision) -> Json:
+    fields = {
+        "revision": revision.number,
+        "time": rfc3339(revision.time),
+        "author": revision.author,
+        "outcome": revision.outcome,
+    }
+    optional = {
+        "removal": not revision.digest,
+        "restores": revision.restores,
+        "machineID": revision.machine,
+        "primaryIP": revision.address,
+        "reason": revision.reason,
+    }
+    return fields | {key: value for key, value in optional.items() if value}
+
+
+def status_json(
+    snapshot: Snapshot, registered: Iterable[FleetMachine], only: Collection[str] = ()
+) -> list[Json]:
+    """Describe the groups in `only`, or else all, in the order of their layers."""
+    nodes = snapshot.nodes()
+    wanted = {node.id: snapshot.wanted(node) for node in nodes.values()}
+    # These machines are registered, but have no `live` key, because their fleetd is from a release
+    # without group configs.
+    older = {
+        machine.id: machine
+        for machine in registered
+        if not (machine.id in nodes and nodes[machine.id].live)
+    }
+    held = {layer.group for node in nodes.values() for layer in node.status.layers}
+    found = []
+    for group in sorted(only or snapshot.histories.keys() | held, key=groups.precedence):
+        history = snapshot.history(group)
+        machines = [
+            _node_json(snapshot, history, node, wanted[node.id])
+            for node in nodes.values()
+            if node.id not in older
+            if node.layer(group) or groups.selects(group, node.metadata)
+        ]
+        machines += [
+            _machine_json(
+                machine.id,
+                machine.address,
+                machine.hostname,
+                None,
+                "unsupported",
+                "its fleetd is too old",
+            )
+            for machine in older.values()
+            if groups.selects(group, machine.metadata) and not snapshot.is_evicted(machine.id)
+        ]
+        found.append(_group_json(history, sorted(machines, key=lambda row: row["id"])))
+    return found
+
+
+def _group_json(history: History, machines: list[Json]) -> Json:
+    """Describe a group, given the descriptions of its machines. The group's state is one of:
+
+    absent       it has no revisions, and no machine runs a config of it
+    kept         etcd has lost its revisions, but machines still run one
+    waiting      a revision is pending, but no machine has it or is about to get it
+    rolling out  a revision is pending, and machines have it or are getting it
+    reverting    the newest revision has failed, and machines are still changing
+    failed       the newest revision has failed, and no machine is changing
+    removed      the newest revision removes the config, and no machine has it any more
+    catching up  the newest revision was applied, but machines are still changing
+    applied      the newest revision was applied, and no machine is changing
+    """
+    states = {machine["state"] for machine in machines}
+    busy = not states.isdisjoint(_BUSY)
+    is_on_a_machine = any(machine["revision"] for machine in machines)
+    if not history.revisions:
+        state = "kept" if is_on_a_machine else "absent"
+    elif history.pending:
+        started = "current" in states or not history.pending.digest
+        state = "rolling out" if busy or started else "waiting"
+    elif history.revisions[-1].outcome is Outcome.FAILED:
+        state = "reverting" if busy else "failed"
+    elif not history.revisions[-1].digest and not is_on_a_machine:
+        state = "removed"
+    else:
+        state = "catching up" if busy else "applied"
+    return {
+        "group": history.group,
+        "state": state,
+        "revision": history.current.number if history.current else 0,
+        "revisions": list(map(revision_json, history.revisions)),
+        "machines": machines,
+    }
+
+
+def _node_json(snapshot: Snapshot, history: History, node: Node, wanted: Iterable[Layer]) -> Json:
+    goal = _find(wanted, history.group)
+    # If the pending revision has yet to reach the machine, that revision is its goal.
+    if awaits(node, history):
+        goal = history.layer(history.pending)
+    status, state, detail = node.status, *_describe(snapshot, history, node, goal)
+    fields = _machine_json(
+        node.id, status.address, status.hostname, node.layer(history.group), state, detail
+    )
+    return fields | {"notes": list(status.notes), "templateErrors": list(status.templates)}
+
+
+def _describe(
+    snapshot: Snapshot, history: History, node: Node, goal: Layer | None
+) -> tuple[str, str]:
+    """Return a machine's state with regard to one group, and the reason for it.
+
+    `goal` is the layer that the machine should get, or None for no config of this group.
+    """
+    layer, status = node.layer(history.group), node.status
+    last = history.revisions[-1] if history.revisions else None
+    failure = (
+        f"revision {last.number} failed: {last.reason}" if last and last.machine == node.id else ""
+    )
+    if status.state is State.UNSUPPORTED:
+        return "unsupported", status.detail
+    if not (layer or node.belongs_to(history.group)):
+        # The machine's own metadata selects the group, but is not trusted, for one of two reasons:
+        # - `granted` is not None: this cluster never lets a worker's own metadata count.
+        # - The machine's join token had metadata, such as `role=web`. It may then only be in groups
+        #   that use a key in `assigned`, which the token or an administrator has set. So it can be
+        #   in `role=web,zone=a`, but not in `zone=a`.
+        if node.granted is not None:
+            command = f"fleetctl metadata set {node.id[:8]} {history.group}"
+            return "excluded", f"its join token does not name this group; to add it: {command}"
+        assigned = ", ".join(sorted(node.assigned))
+        return "excluded", f"its join token binds it to groups that name one of: {assigned}"
+    if not node.live:
+        return "down", failure
+    undoing = last is not None and last.outcome is Outcome.FAILED
+    # A machine may be busy with a target that changes only its other groups.
+    may_change_group = node.target is None or _find(node.target.layers, history.group) != layer
+    if node.busy and may_change_group:
+        return "reverting" if undoing and layer else "applying", failure
+    if layer == goal:
+        if layer and history.has_lost(layer):
+            return "kept", "the registry has lost this revision"
+        return "reverted" if failure else "current", failure
+    # The machine has failed with the layers that it should have, and no new revision is to come.
+    if snapshot.has_given_up(node) and not awaits(node, history):
+        return "failed", status.detail
+    if node.unresponsive:
+        return "postponed", "it did not respond"
+    return ("postponed", status.detail) if node.postponed else ("queued", "")
+
+
+def _find(layers: Iterable[Layer], group: str) -> Layer | None:
+    return next((layer for layer in layers if layer.group == group), None)
+
+
+def _machine_json(
+    machine: str, address: str, hostname: str, layer: Layer | None, state: str, detail: str
+) -> Json:
+    return {
+        "id": machine,
+        "primaryIP": address,
+        "hostname": hostname,
+        "revision": layer.revision if layer else 0,
+        "state": state,
+        "detail": detail,
+        "notes": [],
+        "templateErrors": [],
+    }

@@ -1,0 +1,1 @@
+"""The program with which `fleetctl secure` runs a step of `services.cluster.secure`."""
