@@ -142,8 +142,7 @@ class Backend(Protocol):
     ) -> DrainReport:
         """Cordon a machine, have its non-global units moved, and return the first report.
 
-        The options are those of `model.Drain`. If the report's `request` is empty, the scheduler is
-        of an older release, and no further reports follow.
+        The options are those of `model.Drain`.
         """
 
     async def drain_report(self, machine: str) -> DrainReport | None:

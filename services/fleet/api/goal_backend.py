@@ -4,8 +4,8 @@ For example, `drain` stores the request under `changed/MACHINE`, polls until the
 written its first report, and returns that report.
 
 A leader of base 2027-01-03 or earlier knows no goals. It stays the leader only if all newer members
-have `disable_engine`. Updates and rebalancing are then refused. But a machine has to be able to
-drain itself for an OS update, so this backend stops the units, and the leader starts them again.
+have `disable_engine`. Every goal is then refused. Its own machine drains through its own API, so it
+can still update.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from typing import TypeVar
 
 from services.fleet.api.backend import Unavailable
 from services.fleet.api.routes import RequestError
-from services.fleet.engine import ClusterState, drains, pursue
+from services.fleet.engine import ClusterState
 from services.fleet.engine.moves import describe
 from services.fleet.engine.preview import preview
 from services.fleet.goals import (
@@ -31,8 +31,8 @@ from services.fleet.goals import (
     RemainingUnit,
     Update,
 )
-from services.fleet.model import Drain, Removal
-from services.fleet.registry import Item, Registry, changes, goal_keys
+from services.fleet.model import Drain
+from services.fleet.registry import Registry, changes, goal_keys
 from services.fleet.registry.feed import DECODE_ERRORS
 from services.fleet.registry.goal_keys import GOALS, LEADER, MOVER, REPORTS
 
@@ -78,9 +78,8 @@ class GoalBackend:
 
     async def drain(self, machine: str, *, force: bool, keep_single_writers: bool) -> DrainReport:
         drain = Drain(goal_keys.new_id(), force, keep_single_writers)
+        await self._refuse_older_leader()
         await self._registry.change_machine(machine, drain=drain)
-        if await self._has_older_leader():
-            return await self._drain_by_stopping(machine)
         if await self.obstacle() == NO_LEADER:
             return await self._not_begun(machine, drain)
         return await self._answer(lambda: self._engines_report(machine, drain))
@@ -108,27 +107,6 @@ class GoalBackend:
         names = (item.key.rpartition("/")[2] for item in items)
         units = (RemainingUnit(name, Progress.WAITING, "it awaits the scheduler") for name in names)
         return DrainReport(machine, drain.id, tuple(units))
-
-    async def _drain_by_stopping(self, machine: str) -> DrainReport:
-        """Drain a machine under an older leader, by stopping the units that the engine would move.
-
-        The report has no request ID, which tells the client that no further reports follow.
-        """
-        view = await self._snapshot()
-        view.goals, view.ready = {}, True
-        reports = (decision for decision in pursue(view) if isinstance(decision, DrainReport))
-        report = next((found for found in reports if found.machine == machine), None)
-        held = {item.key.partition("/")[2] for item in await self._holders(machine)}
-        units = report.units if report else ()
-        moving = (unit.name for unit in units if unit.progress is not Progress.STAYING)
-        stopped = [name for name in moving if name in held]
-        await self._registry.write([Removal(name, machine, drains.REASON) for name in stopped])
-        return DrainReport(machine, "", units, dict.fromkeys(stopped, OLDER_LEADER))
-
-    async def _holders(self, machine: str) -> list[Item]:
-        """Return the keys `holder/NAME` of the non-global units that a machine owns."""
-        items, _ = await self._registry.store.read("holder/")
-        return [item for item in items if item.value == machine.encode()]
 
     # Rebalancing
 
@@ -177,18 +155,14 @@ class GoalBackend:
     # The leader
 
     async def _refuse_older_leader(self) -> None:
-        if await self._has_older_leader():
-            raise RequestError(501, OLDER_LEADER, "update the members that can run the scheduler")
-
-    async def _has_older_leader(self) -> bool:
-        """Return whether the leader is of an older release, and stays so for `TAKEOVER_S`."""
+        """Raise RequestError if an older release still leads after `TAKEOVER_S`."""
         loop = asyncio.get_running_loop()
         end = loop.time() + TAKEOVER_S
         while await self.obstacle() == OLDER_LEADER:
             if loop.time() >= end:
-                return True
+                hint = "update the members that can run the scheduler"
+                raise RequestError(501, OLDER_LEADER, hint)
             await asyncio.sleep(TAKEOVER_S / 5)
-        return False
 
     async def _answer(self, read: Callable[[], Awaitable[T | None]]) -> T:
         """Poll `read` until it returns the leader's response, for at most `ANSWER_S`."""

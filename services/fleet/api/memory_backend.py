@@ -29,6 +29,7 @@ from services.fleet.goals import (
     Update,
 )
 from services.fleet.model import Data, FleetMachine, JobState, Unit, UnitState
+from services.fleet.registry import goal_keys
 from services.fleet.registry.members import MemberHealth
 from services.fleet.unit import unit as parsed_unit
 
@@ -55,6 +56,8 @@ class MemoryBackend:
         """The states, by unit name and machine ID."""
         self._variables: dict[str, dict[str, Mapping[str, str]]] = {}
         """By unit name and ID."""
+        self._drains: dict[str, DrainReport] = {}
+        """The report on each machine that is drained. A drain is over when it returns."""
         self._readers: list[asyncio.Queue[Event | None]] = []
         """A queue for each subscriber to the events. None ends its stream."""
 
@@ -129,6 +132,8 @@ class MemoryBackend:
         self._reconcile_pending()
 
     async def cordon(self, machine: str, cordoned: bool) -> None:
+        if not cordoned:
+            self._drains.pop(machine, None)
         if member := self._machines.get(machine):
             self._set_machine(replace(member, cordoned=cordoned))
             self._reconcile_pending()
@@ -150,10 +155,11 @@ class MemoryBackend:
             else:
                 staying[name] = f"no other machine fits {name}"
         units = (RemainingUnit(name, Progress.STAYING, why) for name, why in staying.items())
-        return DrainReport(machine, "", tuple(units))
+        self._drains[machine] = DrainReport(machine, goal_keys.new_id(), tuple(units))
+        return self._drains[machine]
 
     async def drain_report(self, machine: str) -> DrainReport | None:
-        return None  # A drain has ended by the time that it returns.
+        return self._drains.get(machine)
 
     async def is_moving(self, name: str) -> bool:
         return False

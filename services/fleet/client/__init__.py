@@ -6,7 +6,7 @@ The parts, from top to bottom:
                                     memory
     drain                           follows a drain; drains the local machine before a reboot
     lifecycle, submission           change units
-    updates, older_servers          follow an update; follow a drain that the server does not report
+    updates                         follows an update
     waiting                         waits for the result of a change
     units, verdicts                 interpret the API's objects
     endpoint                        connects the client as its options say

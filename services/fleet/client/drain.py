@@ -1,8 +1,7 @@
 """Following a drain, and draining the local machine before it reboots.
 
 A drain cordons a machine, and has the scheduler move its units to other machines. The server
-reports which units are left. A server of an older release does not, so the client then works that
-out from the lists of units and states.
+reports which units are left.
 """
 
 from __future__ import annotations
@@ -13,10 +12,10 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from services.fleet.client import older_servers, waiting
+from services.fleet.client import waiting
 from services.fleet.client.api import Client, Json
 from services.fleet.client.endpoint import connect
-from services.fleet.client.errors import ApiError, FleetError
+from services.fleet.client.errors import ApiError, FleetError, too_old
 from services.fleet.client.options import Options
 from services.fleet.goals import STILL_RUNNING, Progress
 from services.fleet.model import START_TIMEOUT_S
@@ -45,16 +44,15 @@ class MachineDrain:
         self, client: Client, machine_id: str, *, force: bool, keep_single_writers: bool
     ) -> None:
         """Request the drain. This and `refresh` raise FleetError."""
-        self._client, self._machine_id = client, machine_id
-        self._first = client.drain(machine_id, force=force, keep_single_writers=keep_single_writers)
+        self._client = client
+        self._machine_id = machine_id
         self._leader = waiting.LeaderWatch()
-        self.interruptions: Json = self._first.get("interruptions", {})
+        report = client.drain(machine_id, force=force, keep_single_writers=keep_single_writers)
+        if "id" not in report:  # The server keeps no report on the drain.
+            raise too_old()
+        self.units: list[Json] = report.get("units", [])
+        self.interruptions: Json = report.get("interruptions", {})
         """Why a healthy unit is down during its move, by name."""
-        self.units: list[Json] = self._first.get("units", [])
-        self.has_reports = "id" in self._first
-        """Whether the server keeps a report on this drain. An older one gives the drain no ID."""
-        if not self.has_reports:
-            self.units = self._work_out()
 
     @property
     def under_way(self) -> list[Json]:
@@ -67,33 +65,16 @@ class MachineDrain:
         return [unit for unit in self.units if unit["progress"] == Progress.STAYING]
 
     def refresh(self) -> None:
-        """Update `units`, from the server's report if there is one."""
-        if not self.has_reports:
-            self.units = self._work_out()
-            return
+        """Update `units` and `interruptions` from the server's report."""
         try:
             report = self._client.call("GET", f"machines/{self._machine_id}/drain")
         except ApiError as error:
             if error.code != 404:
                 raise
-            # There is no report. Either someone has uncordoned the machine, which ends the drain,
-            # or this request has reached a member of an older release.
-            machines = (row for row in self._client.machines() if row["id"] == self._machine_id)
-            if not any(machine.get("cordoned") for machine in machines):
-                raise FleetError("The drain has ended early: the machine was uncordoned") from None
-            self.units = self._work_out()
-        else:
-            self._leader.check(report)  # It raises if no scheduler has been at work for long.
-            self.units = report.get("units", [])
-            self.interruptions = report.get("interruptions", {})
-
-    def _work_out(self) -> list[Json]:
-        """Return the units that are left, judging by the lists of all units and states."""
-        units, states = self._client.units(), self._client.states()
-        rows = self._first.get("units", ())
-        staying = [row for row in rows if row["progress"] == Progress.STAYING]
-        staying += self._first.get("staying", ())
-        return older_servers.remaining(self._machine_id, units, states, staying)
+            raise FleetError("The drain has ended early: the machine was uncordoned") from None
+        self._leader.check(report)  # It raises if no scheduler has been at work for long.
+        self.units = report.get("units", [])
+        self.interruptions = report.get("interruptions", {})
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,8 +101,8 @@ class LocalMachine:
             began = changed = time.monotonic()
             while left := drain.under_way:
                 awaits_job = any(unit["reason"].endswith(STILL_RUNNING) for unit in left)
-                has_deadlines = drain.has_reports and not awaits_job
-                if time.monotonic() >= (changed + _STALLED_S if has_deadlines else began + timeout):
+                deadline = began + timeout if awaits_job else changed + _STALLED_S
+                if time.monotonic() >= deadline:
                     break
                 time.sleep(_POLL_S)
                 drain.refresh()

@@ -2,52 +2,27 @@ from __future__ import annotations
 
 import pytest
 
-from services.fleet.client import older_servers
 from services.fleet.client.api import Client
 from services.fleet.client.drain import LocalMachine, StillMovingError
 from services.fleet.client.errors import FleetError
-
-GLOBAL = [{"section": "X-Fleet", "name": "Global", "value": "true"}]
-
-
-def unit(machine, **fields):
-    return {"name": "web.service", "machineID": machine, "desiredState": "launched", **fields}
-
-
-def state(machine, active="active"):
-    return {"name": "web.service", "machineID": machine, "systemdActiveState": active, "since": 1}
-
-
-@pytest.mark.parametrize(
-    ("scheduled", "states", "expected"),
-    [
-        pytest.param(unit("me"), [], ["moving"], id="not evicted yet"),
-        pytest.param(unit(""), [state("me", "deactivating")], ["moving"], id="stopping"),
-        pytest.param(unit("b"), [state("b")], [], id="moved"),
-        pytest.param(unit("b"), [state("me"), state("b")], ["moving"], id="old copy"),
-        pytest.param(unit("b"), [state("me"), state("b", "failed")], ["staying"], id="bad update"),
-        pytest.param(unit("", options=GLOBAL), [state("me")], [], id="global"),
-    ],
-)
-def test_every_copy_counts_with_an_older_server(scheduled, states, expected):
-    found = older_servers.remaining("me", [scheduled], states, ())
-    assert [row["progress"] for row in found] == expected
 
 
 def serve(monkeypatch, replies):
     monkeypatch.setattr(Client, "call", lambda _, method, path, *a, **k: replies.pop(path))
 
 
-def test_drain_reads_all_pages_and_does_not_wait_for_units_that_stay(monkeypatch, tmp_path):
-    replies = {
-        "units?alt=json&pageSize=10000": {"units": [], "nextPageToken": "a="},
-        "units?alt=json&pageSize=10000&nextPageToken=a%3D": {"units": [unit("me")]},
-        "state?alt=json&pageSize=10000": {},
-        "machines/me/drain": {"staying": [{"name": "web.service", "reason": "pinned"}]},
-    }
+def test_drain_does_not_wait_for_units_that_stay(monkeypatch, tmp_path):
+    pinned = {"name": "web.service", "progress": "staying", "reason": "pinned"}
+    replies = {"machines/me/drain": {"id": "1", "units": [pinned]}}
     serve(monkeypatch, replies)
     assert LocalMachine("me", tmp_path / "none").drain() == ["web.service"]
     assert not replies
+
+
+def test_a_server_that_keeps_no_report_is_named_as_too_old(monkeypatch, tmp_path):
+    serve(monkeypatch, {"machines/me/drain": {}})
+    with pytest.raises(FleetError, match="members is too old"):
+        LocalMachine("me", tmp_path / "none").drain()
 
 
 def test_a_running_job_postpones_the_reboot(monkeypatch, tmp_path):

@@ -337,7 +337,7 @@ def test_an_interruption_is_announced_once_and_before_the_goal_is_stated(
 
 
 @pytest.mark.parametrize("older", ["server", "leader"])
-def test_an_older_cluster_is_drained_but_refuses_an_update(fleetctl, tmp_path, monkeypatch, older):
+def test_an_older_cluster_refuses_what_it_cannot_do(fleetctl, tmp_path, monkeypatch, older):
     if older == "server":
         testkit.serve_only(monkeypatch, lambda path: "update" not in path and "preview" not in path)
     else:
@@ -346,8 +346,11 @@ def test_an_older_cluster_is_drained_but_refuses_an_update(fleetctl, tmp_path, m
         monkeypatch.setattr(goal_backend, "TAKEOVER_S", 0.0)
     (tmp_path / "a.service").write_text(OLD)
     fleetctl("start a")
-    output = fleetctl("drain 10.0.0.1")
-    assert "moved to" in output and ("older release" in output) == (older == "leader")
+    if older == "leader":
+        assert "hint: update the members" in fleetctl("drain 10.0.0.1", 1)
+        assert "cordoned" not in fleetctl("list-machines --json")
+    else:
+        assert "moved to" in fleetctl("drain 10.0.0.1")
     (tmp_path / "a.service").write_text(f"{NEW}ExecStartPre={testkit.FAILURE_MARKER}\n")
     assert "hint: update the members" in fleetctl("start --replace a", 1)
     assert "/bin/old" in fleetctl("cat a")
