@@ -19,7 +19,8 @@ The parts, from top to bottom:
     unit           unit files, including their `[X-Fleet]` section
     architecture   the metadata by which a unit asks for x86-64 or arm64
     events, goals  the engine's input; drains, updates and rebalancing, and their progress
-    model          the data types
+    unit_state     the state of a unit on a machine, as it is stored and sent
+    model          the other data types
     interfaces, addresses, reachability
                    this machine's IP addresses; those of members; whether a port responds
     scoped_tasks   work that runs only while a leadership or a lease lasts

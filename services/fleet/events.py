@@ -6,7 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from services.fleet.goals import Goal, Origin
-from services.fleet.model import Assignment, Drain, FleetMachine, Unit, UnitState
+from services.fleet.model import Assignment, Drain, FleetMachine, Unit
+from services.fleet.unit_state import UnitState
 
 
 @dataclass(frozen=True, slots=True)

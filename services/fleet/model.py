@@ -1,4 +1,4 @@
-"""The data model shared by all fleet components: units, machines, assignments and unit states.
+"""The data model shared by all fleet components: units, machines and assignments.
 
 All types are frozen dataclasses or enums, so instances can be shared safely.
 """
@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import cached_property
+from typing import Any
 
 VERSION = "1.0.0"
 """The fleet release whose commands and API this package implements."""
@@ -16,6 +17,9 @@ MIN_HEALTHY_S = 3.0
 """The time that a unit must stay up after it starts before it counts as healthy."""
 START_TIMEOUT_S = 900.0
 """The time that a unit has to get ready on a machine. It may have to pull a large image."""
+MAX_AMOUNT = 1 << 63
+"""The bound of every amount and count that a machine reports."""
+_MIN_CPU = 1e-6
 
 
 class JobState(StrEnum):
@@ -114,6 +118,33 @@ class Resources:
             max(self.disk, other.disk),
             self.ports | other.ports,
         )
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the object that the registry stores and the API sends. It omits zero amounts."""
+        amounts = {
+            "cpu": self.cpu,
+            "memory": self.memory,
+            "disk": self.disk,
+            "ports": sorted(self.ports),
+        }
+        return {name: amount for name, amount in amounts.items() if amount}
+
+    @classmethod
+    def from_json(cls, amounts: Mapping[str, Any]) -> Resources:
+        """Decode `to_json`. Raises ValueError, TypeError or AttributeError."""
+        cpu = amounts.get("cpu", 0.0)
+        memory = amounts.get("memory", 0)
+        disk = amounts.get("disk", 0)
+        ports = frozenset(amounts.get("ports", ()))
+        # The bitwise operators also check the type: they raise TypeError for anything but integers.
+        # `memory | disk` is in the range only if both are.
+        if not (
+            (cpu == 0 or _MIN_CPU <= cpu < MAX_AMOUNT)
+            and 0 <= memory | disk < MAX_AMOUNT
+            and (not ports or all(port & 0xFFFF == port for port in ports))
+        ):
+            raise ValueError("an amount is out of range")
+        return cls(cpu, memory, disk, ports)
 
 
 @dataclass(frozen=True, slots=True)
@@ -228,39 +259,6 @@ class FleetMachine:
     drain: Drain | None = None
     version: int = 0
     """The `AGENT_VERSION` of its fleetd. Releases up to base 2027-01-04 report none."""
-
-
-@dataclass(frozen=True, slots=True)
-class UnitState:
-    """The systemd state of a unit on one machine, as reported by the agent."""
-
-    name: str
-    machine: str
-    hash: str
-    load: str = ""
-    active: str = ""
-    sub: str = ""
-    since: float = 0.0
-    """The Unix time of the last start, or 0 if the unit was never started or is being stopped."""
-    used: Resources = Resources()
-    """The measured resource usage, rounded to coarse steps."""
-    outcome: Outcome = Outcome.NONE
-    cause: str = ""
-    """Why the unit is not running normally. Every interface shows this same text."""
-    restarts: int = 0
-    """The number of recent automatic restarts by systemd."""
-    health: Health = Health.OK
-    address: str = ""
-    """The IP address at which the unit serves clients. If it is empty, that is the machine's."""
-    ports: tuple[str, ...] = ()
-    """The ports at that address, such as `http:80/tcp` and `7000/udp`."""
-    last_run: float = 0.0
-    """For a calendar timer, the Unix time at which its last completed run began."""
-    has_volumes: bool | None = None
-    """Whether the machine keeps volumes that the unit's image declares. None if it has not looked.
-
-    It looks only for a unit with `Data.AS_IMAGE`, and a machine of base 2027-01-04 never does.
-    """
 
 
 @dataclass(frozen=True, slots=True)

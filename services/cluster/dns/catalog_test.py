@@ -4,7 +4,8 @@ import pytest
 
 from services.cluster.dns.catalog import Catalog
 from services.cluster.dns.testkit import ONE, TWO, record
-from services.fleet.model import Assignment, FleetMachine, Health, JobState, UnitState
+from services.fleet.model import Assignment, FleetMachine, Health, JobState
+from services.fleet.unit_state import UnitState
 from services.fleet.registry import Item, changes
 
 RUNNING = UnitState("web.service", ONE, "h", "loaded", "active", "running")

@@ -25,7 +25,8 @@ from services.fleet.agent.unit_files import now
 from services.cluster.dns import endpoints, health_check
 from services.cluster.dns.container_watch import ContainerWatch
 from services.cluster.dns.inspection import Container
-from services.fleet.model import Health, Unit, UnitState
+from services.fleet.model import Health, Unit
+from services.fleet.unit_state import UnitState
 from services.fleet.unit import discovery, service
 from services.fleet.unit.discovery import Discovery
 from services.lib import files

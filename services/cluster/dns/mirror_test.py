@@ -13,7 +13,8 @@ from services.cluster.dns.mirror import Mirror
 from services.cluster.dns.pages import PagedStore
 from services.cluster.dns.testkit import ONE, TWO, until
 from services.cluster.dns.zone import Zone
-from services.fleet.model import Assignment, FleetMachine, UnitState
+from services.fleet.model import Assignment, FleetMachine
+from services.fleet.unit_state import UnitState
 from services.fleet.registry import Change, changes, testkit
 from services.lib.runtime.tasks import cancel
 

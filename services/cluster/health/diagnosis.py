@@ -10,6 +10,7 @@ import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from services.etcd.client.gateway import Json
+from services.fleet.unit_state import UnitState
 from services.fleet.client.labels import machine_label
 from services.fleet.client.verdicts import ExpectedState, Verdict, judge
 from services.cluster.health.survey import EtcdMember, State
@@ -277,19 +278,19 @@ def of_units(units: Iterable[Json], machines: Sequence[Json]) -> Iterator[Proble
         yield Problem("waiting-units", message, f"run `fleetctl explain {waiting[0]}`")
 
 
-def of_states(units: Iterable[Json], states: Iterable[Json], now: float) -> Iterator[Problem]:
+def of_states(units: Iterable[Json], states: Iterable[UnitState], now: float) -> Iterator[Problem]:
     """Name the units that have failed on a machine, or that have never got ready there."""
     desired = {unit["name"]: unit.get("desiredState") for unit in units}
     failed = set()
     for state in states:
-        goal = ExpectedState(launched=desired.get(state["name"]) == "launched")
+        goal = ExpectedState(launched=desired.get(state.name) == "launched")
         verdict = judge(state, goal, waited_s=0.0)
-        is_starting = state.get("health") == Health.STARTING
-        is_late = is_starting and now > state.get("since", now) + START_TIMEOUT_S
-        is_crashing = state.get("outcome") == Outcome.CRASH_LOOP
+        is_starting = state.health == Health.STARTING
+        is_late = is_starting and state.knows_since and now > state.since + START_TIMEOUT_S
+        is_crashing = state.outcome == Outcome.CRASH_LOOP
         has_failed = verdict.is_failure and verdict is not Verdict.SKIPPED
-        if has_failed or is_late or is_crashing or state.get("systemdActiveState") == "failed":
-            failed.add(state["name"])
+        if has_failed or is_late or is_crashing or state.active == "failed":
+            failed.add(state.name)
     if names := sorted(failed & desired.keys()):
         message, hint = f"units have failed: {_some(names)}", f"run `fleetctl explain {names[0]}`"
         yield Problem("failed-units", message, hint, "critical")

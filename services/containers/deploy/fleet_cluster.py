@@ -65,9 +65,9 @@ def _is_starting(client: Client, name: str, text: str) -> bool:
     fleet reports `health` only for a unit that is not healthy. `hash` identifies the unit file.
     """
     return any(
-        state.get("systemdActiveState") == "active" and not state.get("restarts")
+        state.active == "active" and not state.restarts
         for state in client.states(name)
-        if state.get("hash") == _digest(text) and state.get("health")
+        if state.hash == _digest(text) and state.health
     )
 
 

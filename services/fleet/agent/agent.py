@@ -42,7 +42,8 @@ from services.fleet.agent.reconcile import (
     reconcile,
 )
 from services.fleet.agent.unit_files import now
-from services.fleet.model import CutOff, FleetMachine, JobState, Outcome, Unit, UnitState
+from services.fleet.model import CutOff, FleetMachine, JobState, Outcome, Unit
+from services.fleet.unit_state import UnitState
 from services.fleet.registry import Registry, StoreError, changes, delegation
 from services.fleet.registry.retry import Retry, is_denial
 from services.fleet.scoped_tasks import TaskScope

@@ -28,7 +28,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Set
 from dataclasses import dataclass, field, replace
 
-from services.fleet.model import Assignment, CutOff, JobState, Unit, UnitState
+from services.fleet.model import Assignment, CutOff, JobState, Unit
+from services.fleet.unit_state import UnitState
 from services.fleet.unit import Name
 
 STOP_FRACTION = 1 / 3

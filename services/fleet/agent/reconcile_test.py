@@ -17,7 +17,8 @@ from services.fleet.agent.reconcile import (
     Unload,
     reconcile,
 )
-from services.fleet.model import Assignment, CutOff, Health, JobState, Requirements, Unit, UnitState
+from services.fleet.model import Assignment, CutOff, Health, JobState, Requirements, Unit
+from services.fleet.unit_state import UnitState
 from services.fleet.registry import changes
 
 UNIT = Unit("u", "[Service]\n")

@@ -6,7 +6,8 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from services.fleet.agent.reconcile import LocalUnit
-from services.fleet.model import FleetMachine, Unit, UnitState
+from services.fleet.model import FleetMachine, Unit
+from services.fleet.unit_state import UnitState
 
 ME = FleetMachine("a" * 32, "10.0.0.1")
 

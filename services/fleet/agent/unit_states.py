@@ -19,7 +19,8 @@ from services.fleet.agent.reconcile import RUNNING, LocalUnit
 from services.fleet.agent.timer_runs import TimerRuns
 from services.fleet.agent.unit_files import UnitFiles, now
 from services.fleet.agent.usage import UsageMeter
-from services.fleet.model import NEVER_RAN, Data, Outcome, Resources, Unit, UnitState
+from services.fleet.model import NEVER_RAN, Data, Outcome, Resources, Unit
+from services.fleet.unit_state import UnitState
 from services.lib.systemd.manager import JobEnded, Signal, Systemd, UnitStatus
 
 _POLL_S = 5.0

@@ -10,7 +10,8 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from services.fleet.goals import DrainReport, Intent, PlannedMove, Update
-from services.fleet.model import FleetMachine, JobState, Unit, UnitState
+from services.fleet.model import FleetMachine, JobState, Unit
+from services.fleet.unit_state import UnitState
 from services.fleet.registry.members import MemberHealth
 from services.lib.errors import StrakeError
 

@@ -10,7 +10,8 @@ from collections.abc import Iterable, Iterator
 
 from services.fleet.engine.failures import cause
 from services.fleet.engine.state import SHORT_ID_LENGTH
-from services.fleet.model import FleetMachine, UnitState
+from services.fleet.model import FleetMachine
+from services.fleet.unit_state import UnitState
 
 
 def reasons(

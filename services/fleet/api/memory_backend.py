@@ -28,7 +28,8 @@ from services.fleet.goals import (
     RemainingUnit,
     Update,
 )
-from services.fleet.model import Data, FleetMachine, JobState, Unit, UnitState
+from services.fleet.model import Data, FleetMachine, JobState, Unit
+from services.fleet.unit_state import UnitState
 from services.fleet.registry import goal_keys
 from services.fleet.registry.members import MemberHealth
 from services.fleet.unit import unit as parsed_unit

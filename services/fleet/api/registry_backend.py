@@ -46,7 +46,8 @@ from services.fleet.engine import ClusterState, explain, moves, step
 from services.fleet.engine.explain import global_targets
 from services.fleet.events import Ready
 from services.fleet.goals import DrainReport, Intent, PlannedMove, Rebalance, Update
-from services.fleet.model import FleetMachine, JobState, Removal, Unit, UnitState
+from services.fleet.model import FleetMachine, JobState, Removal, Unit
+from services.fleet.unit_state import UnitState
 from services.fleet.registry import (
     Change,
     Guard,

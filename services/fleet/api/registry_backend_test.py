@@ -13,7 +13,8 @@ from services.fleet.api.testkit import FAILURE_MARKER, ClusterApi, running
 from services.fleet.client import waiting
 from services.fleet.ctl.testkit import check_transcript
 from services.fleet.engine import leader
-from services.fleet.model import FleetMachine, JobState, Placement, Removal, UnitState
+from services.fleet.model import FleetMachine, JobState, Placement, Removal
+from services.fleet.unit_state import UnitState
 from services.fleet.registry import MemoryStore, Registry, StoreError, changes
 from services.fleet.registry.testkit import gateway
 from services.fleet.unit import unit

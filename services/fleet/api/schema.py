@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from functools import lru_cache
 from typing import Any
 
 from services.fleet.api.backend import Event, ScheduledUnit
 from services.fleet.engine import failures
 from services.fleet.goals import MAX_PARALLEL, DrainReport, Failure, Update
-from services.fleet.model import FleetMachine, JobState, Option, Resources, UnitState
+from services.fleet.model import FleetMachine, JobState, Option
+from services.fleet.unit_state import UnitState
 from services.fleet.unit import parse
 from services.lib.errors import StrakeError
 
@@ -57,7 +59,7 @@ def machine_json(machine: FleetMachine) -> Json:
         primaryIP=machine.address,
         metadata=dict(machine.metadata),
         cordoned=machine.cordoned,
-        room=resources_json(machine.capacity),
+        room=machine.capacity.to_json(),
         hostname=machine.hostname,
         diskFull=machine.disk_full,
         kept=machine.kept,
@@ -65,35 +67,9 @@ def machine_json(machine: FleetMachine) -> Json:
     )
 
 
-def resources_json(resources: Resources) -> Json:
-    """Encode a unit's resource usage or a machine's capacity."""
-    return _without_empty(
-        cpu=resources.cpu,
-        memory=resources.memory,
-        disk=resources.disk,
-        ports=sorted(resources.ports),
-    )
-
-
 def state_json(state: UnitState) -> Json:
-    """Encode a unit state.
-
-    `since` and the fields from `used` on are extensions. `since` is present even if it is 0.
-    """
-    return {"since": state.since} | _without_empty(
-        name=state.name,
-        hash=state.hash,
-        machineID=state.machine,
-        systemdLoadState=state.load,
-        systemdActiveState=state.active,
-        systemdSubState=state.sub,
-        used=resources_json(state.used),
-        outcome=state.outcome,
-        cause=failures.cause(state),
-        restarts=state.restarts,
-        health=state.health,
-        hasVolumes=bool(state.has_volumes),
-    )
+    """Encode a unit state, with a general cause if its machine has sent none."""
+    return replace(state, cause=failures.cause(state)).to_api()
 
 
 def drain_json(report: DrainReport, obstacle: str = "") -> Json:

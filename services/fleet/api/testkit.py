@@ -17,7 +17,8 @@ from services.fleet.api.handler import Api
 from services.fleet.api.registry_backend import RegistryBackend
 from services.fleet.api.router import Router
 from services.fleet.engine.leader import Engine
-from services.fleet.model import FleetMachine, JobState, Outcome, UnitState
+from services.fleet.model import FleetMachine, JobState, Outcome
+from services.fleet.unit_state import UnitState
 from services.fleet.registry import Item, MemoryStore, Registry, Store, changes
 from services.fleet.registry.members import MemberHealth
 from services.lib.runtime.tasks import cancel

@@ -7,7 +7,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cached_property
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, urlencode
 
 from services.fleet.client import wire
@@ -16,6 +16,9 @@ from services.fleet.client.connection import Connection, Dial
 from services.fleet.client.errors import ApiError, FleetError
 from services.fleet.client.event_stream import Stream
 from services.lib.http.http1 import Response
+
+if TYPE_CHECKING:
+    from services.fleet.unit_state import UnitState
 
 Json = dict[str, Any]
 
@@ -151,8 +154,12 @@ class Client:
             return error
         return None
 
-    def states(self, unit: str = "") -> list[Json]:
+    def states(self, unit: str = "") -> list[UnitState]:
         """Return the reported states of all units, or only those of `unit`."""
+        return [wire.decode_state(sent) for sent in self.state_objects(unit)]
+
+    def state_objects(self, unit: str = "") -> list[Json]:
+        """Return the same states as the server has sent them, for printing."""
         return list(self._pages("state", "states", f"unitName={quote(unit)}&" if unit else ""))
 
     # --- machines

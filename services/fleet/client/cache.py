@@ -4,9 +4,13 @@ from __future__ import annotations
 
 import time
 from collections.abc import Collection, Mapping, Sequence
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from services.fleet.client.event_stream import Stream
+from services.fleet.client.wire import decode_state
+
+if TYPE_CHECKING:
+    from services.fleet.unit_state import UnitState
 
 Json = dict[str, Any]
 
@@ -27,7 +31,7 @@ class Source(Protocol):
     def unit(self, name: str) -> Json | None:
         """Return a unit, or None if it does not exist."""
 
-    def states(self, unit: str = "") -> list[Json]:
+    def states(self, unit: str = "") -> list[UnitState]:
         """Return the reported states of all units, or only those of `unit`."""
 
     def stream(self, path: str) -> Stream | None:
@@ -48,7 +52,7 @@ class Cache:
         """Whether the server may offer a stream. It is false once opening one has failed."""
         self._invalidated_at = 0.0
         self._units: dict[str, Json | None] = {}
-        self._states: dict[str, dict[str, Json]] = {}
+        self._states: dict[str, dict[str, UnitState]] = {}
         """The states, by unit name and then by machine ID."""
 
     def subscribe(self) -> None:
@@ -68,14 +72,14 @@ class Cache:
             self._units.update({name: self._client.unit(name) for name in missing})
         return {name: self._units[name] for name in names}
 
-    def states(self, names: Collection[str]) -> Mapping[str, Sequence[Json]]:
+    def states(self, names: Collection[str]) -> Mapping[str, Sequence[UnitState]]:
         """Return the reported states of each unit."""
-        missing: dict[str, dict[str, Json]] = {n: {} for n in names if n not in self._states}
+        missing: dict[str, dict[str, UnitState]] = {n: {} for n in names if n not in self._states}
         queries = ("",) if len(missing) > MAX_SINGLE_FETCHES else tuple(missing)  # "" is all units.
         for name in queries:
             for state in self._client.states(name):
-                if state["name"] in missing:
-                    missing[state["name"]][state.get("machineID", "")] = state
+                if state.name in missing:
+                    missing[state.name][state.machine] = state
         self._states.update(missing)
         return {name: tuple(self._states[name].values()) for name in names}
 
@@ -128,7 +132,8 @@ class Cache:
         if kind == "unit" and name in self._units:
             self._units[name] = event.get("unit")
         elif kind == "state" and name in self._states:
-            states, machine = self._states[name], event.get("machineID", "")
+            states = self._states[name]
+            machine = event.get("machineID", "")
             states.pop(machine, None)
             if state := event.get("state"):
-                states[machine] = state
+                states[machine] = decode_state(state)

@@ -55,7 +55,7 @@ class Cluster:
 
     def units(self) -> dict[str, Unit]:
         with _connected() as client:
-            up = {state["name"] for state in client.states() if verdicts.is_up(state)}
+            up = {state.name for state in client.states() if verdicts.is_up(state)}
             return {
                 unit["name"]: Unit(
                     units.unit_contents(unit),

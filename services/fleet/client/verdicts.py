@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
-from services.fleet.client.api import Json
+from services.fleet.unit_state import UnitState
 from services.fleet.model import Health, Outcome
 
 RUNNING = ("active", "activating", "reloading", "refreshing", "deactivating")
@@ -58,50 +58,48 @@ class ExpectedState:
     """Whether even a successful exit is a failure."""
 
 
-def judge(state: Json, goal: ExpectedState, waited_s: float) -> Verdict:
+def judge(state: UnitState, goal: ExpectedState, waited_s: float) -> Verdict:
     """Return what one machine's state means, `waited_s` seconds after the command's request."""
-    active, since = state.get("systemdActiveState"), state.get("since")
-    outcome, restarts = state.get("outcome", ""), state.get("restarts", 0)
-    if goal.digest and state.get("hash") != goal.digest:
+    if goal.digest and state.hash != goal.digest:
         return Verdict.PENDING
-    # fleet 1.0 does not report `since`.
-    is_stale = since is not None and since <= goal.before.get(state.get("machineID", ""), 0)
-    if goal.launched and is_stale and (goal.restarted or active not in _UP):
+    is_stale = state.knows_since and state.since <= goal.before.get(state.machine, 0)
+    if goal.launched and is_stale and (goal.restarted or state.active not in _UP):
         return Verdict.PENDING
-    if outcome == Outcome.REFUSED:
+    if state.outcome == Outcome.REFUSED:
         return Verdict.NOT_LOADED
-    if state.get("systemdLoadState") in _LOAD_FAILURES:
-        return Verdict.NOT_LOADED if outcome or waited_s > _SETTLE_S else Verdict.PENDING
+    if state.load in _LOAD_FAILURES:
+        return Verdict.NOT_LOADED if state.outcome or waited_s > _SETTLE_S else Verdict.PENDING
     if not goal.launched:
         return Verdict.DONE
-    if active == "failed" or outcome == Outcome.NOT_STARTED:
+    if state.active == "failed" or state.outcome == Outcome.NOT_STARTED:
         return Verdict.FAILED
-    restarting = "auto-restart" in state.get("systemdSubState", "")
-    if restarts > 1 or (goal.strict and (restarts or restarting)):
+    restarting = "auto-restart" in state.sub
+    if state.restarts > 1 or (goal.strict and (state.restarts or restarting)):
         return Verdict.LOOPING
     if restarting and waited_s > _RESTART_GRACE_S:
         return Verdict.LOOPING
-    if state.get("health") == Health.UNHEALTHY:
+    if state.health == Health.UNHEALTHY:
         return Verdict.UNHEALTHY
-    if active in _UP:
-        return Verdict.PENDING if state.get("health") == Health.STARTING else Verdict.UP
-    if active != "inactive" or (since is None and waited_s <= _SETTLE_S):
+    if state.active in _UP:
+        return Verdict.PENDING if state.health == Health.STARTING else Verdict.UP
+    if state.active != "inactive" or (not state.knows_since and waited_s <= _SETTLE_S):
         return Verdict.PENDING
-    if outcome == Outcome.SKIPPED:
+    if state.outcome == Outcome.SKIPPED:
         return Verdict.SKIPPED
-    return Verdict.ENDED if goal.must_stay_up or outcome == Outcome.STOPPED else Verdict.DONE
+    return Verdict.ENDED if goal.must_stay_up or state.outcome == Outcome.STOPPED else Verdict.DONE
 
 
-def is_dead(state: Json) -> bool:
+def is_dead(state: UnitState) -> bool:
     """Return whether a unit was started on a machine, and has since failed or ended."""
-    return state.get("systemdActiveState") in ("failed", "inactive") and state.get("since") != 0
+    was_started = state.since != 0 or not state.knows_since
+    return was_started and state.active in ("failed", "inactive")
 
 
-def is_up(state: Json) -> bool:
+def is_up(state: UnitState) -> bool:
     """Return whether a unit is running on a machine, without any known problem."""
-    return state.get("systemdActiveState") in _UP and not state.get("cause")
+    return state.active in _UP and not state.cause
 
 
-def is_running(state: Json) -> bool:
+def is_running(state: UnitState) -> bool:
     """Return whether a unit may have processes on a machine."""
-    return state.get("systemdActiveState") in RUNNING
+    return state.active in RUNNING

@@ -17,6 +17,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 from urllib.parse import quote
 
+from services.fleet.unit_state import UnitState
 from services.fleet.client.api import Client, Json
 from services.fleet.client.errors import ApiError, FleetError
 from services.fleet.client.units import is_global, machine_label_for, requirements_of
@@ -214,9 +215,9 @@ def runs_nowhere(client: Client, unit: Json) -> bool:
     return unit.get("machineID") not in client.machines_by_id
 
 
-def start_times(states: Sequence[Json]) -> dict[str, float]:
+def start_times(states: Sequence[UnitState]) -> dict[str, float]:
     """Return the last start time on each machine, by which stale states are recognized later."""
-    return {state.get("machineID", ""): state.get("since", 0) for state in states}
+    return {state.machine: state.since for state in states}
 
 
 def for_goals(client: Client, wait: Wait, goals: Mapping[str, ExpectedState]) -> None:
@@ -279,16 +280,16 @@ class _Watch:
         if goal.is_global:
             self._targets = reasons(client, name).get("machineIDs")
 
-    def check_readiness(self, states: Sequence[Json]) -> None:
+    def check_readiness(self, states: Sequence[UnitState]) -> None:
         """Raise FleetError if the unit's health check has not passed within `START_TIMEOUT_S`."""
         now = time.monotonic()
         for state in states:
-            if state.get("health") == Health.STARTING:
-                since = self._starting_since.setdefault(state.get("machineID", ""), now)
+            if state.health == Health.STARTING:
+                since = self._starting_since.setdefault(state.machine, now)
                 if now > since + START_TIMEOUT_S:
                     raise self._failure(state, Verdict.NOT_READY)
 
-    def is_done(self, states: Sequence[Json], attempts: float, is_new_attempt: bool) -> bool:
+    def is_done(self, states: Sequence[UnitState], attempts: float, is_new_attempt: bool) -> bool:
         """Return whether the unit has reached its goal on all its machines. Raises FleetError.
 
         Asking the server why a state is missing is costly, so that is only done if
@@ -299,7 +300,7 @@ class _Watch:
         # global unit may use a condition to run on only some machines. So a skip on 2 of 3 machines
         # is no failure, but a skip on all 3 is, once all 3 have reported.
         may_skip = self._goal.is_global and set(verdicts) != {Verdict.SKIPPED}
-        machines = {state.get("machineID") for state in states}
+        machines = {state.machine for state in states}
         all_have_reported = bool(states) and machines.issuperset(self._targets or ())
         for state, verdict in zip(states, verdicts, strict=True):
             is_excused = verdict is Verdict.SKIPPED and (may_skip or not all_have_reported)
@@ -311,7 +312,7 @@ class _Watch:
                 self._on_missing_states(states)
             return False
         starts = [
-            (state.get("machineID"), state.get("since"), state.get("restarts")) for state in states
+            (state.machine, state.since, state.restarts) for state in states
         ]
         if self.up_since is None or sorted(starts) != self._starts:
             self.up_since, self._starts = time.monotonic(), sorted(starts)
@@ -319,11 +320,11 @@ class _Watch:
             return time.monotonic() >= self.up_since + MIN_HEALTHY_S
         # The unit is only loaded, or has ended successfully. EXITED means that its file does not
         # say that it is meant to end, so the user may be expecting it to run.
-        if states[0].get("outcome") == Outcome.EXITED:
-            self._client.warn(f"Unit {self._name} is not running: {states[0]['cause']}")
+        if states[0].outcome == Outcome.EXITED:
+            self._client.warn(f"Unit {self._name} is not running: {states[0].cause}")
         return True
 
-    def _on_missing_states(self, states: Sequence[Json]) -> None:
+    def _on_missing_states(self, states: Sequence[UnitState]) -> None:
         """Explain once why a machine has not reported. Raises FleetError if none fits."""
         found = reasons(self._client, self._name)
         self._targets = found.get("machineIDs")
@@ -345,10 +346,10 @@ class _Watch:
             self._explained = True
             explain(self._client, self._name)
 
-    def _failure(self, state: Json, verdict: Verdict) -> FleetError:
-        where = machine_label_for(self._client, state.get("machineID", ""))
-        cause = f": {state['cause']}" if state.get("cause") not in (None, "it failed") else ""
-        ran = state.get("outcome") not in NEVER_RAN
+    def _failure(self, state: UnitState, verdict: Verdict) -> FleetError:
+        where = machine_label_for(self._client, state.machine)
+        cause = f": {state.cause}" if state.cause not in ("", "it failed") else ""
+        ran = state.outcome not in NEVER_RAN
         command = f"fleetctl {'journal' if ran else 'explain'} {self._name}"
         return FleetError(f"Unit {self._name} {verdict.value} on {where}{cause}", command=command)
 
@@ -393,7 +394,7 @@ def for_stopped(client: Client, wait: Wait, names: Sequence[str], gone: bool) ->
         for name, states in client.cache.states(waiting).items():
             # An unloaded unit has no state at all. A stopped one has a state whose `since`, the
             # time at which fleet started it, is 0 again.
-            left = [state for state in states if gone or is_running(state) or state.get("since")]
+            left = [state for state in states if gone or is_running(state) or state.since]
             for state in left:
                 _check_stopping(client, state, gone, deadline)
             if not left:
@@ -405,7 +406,7 @@ def for_stopped(client: Client, wait: Wait, names: Sequence[str], gone: bool) ->
             raise FleetError(f"Error waiting for units: {message}")
 
 
-def _check_stopping(client: Client, state: Json, gone: bool, deadline: Deadline) -> None:
+def _check_stopping(client: Client, state: UnitState, gone: bool, deadline: Deadline) -> None:
     """Raise FleetError if it is clear that a unit which still runs is not going to stop.
 
     That is clear at once if the agent reports that its stop has failed. A unit that is stopping
@@ -413,19 +414,20 @@ def _check_stopping(client: Client, state: Json, gone: bool, deadline: Deadline)
     error in two cases: no scheduler runs that could pass the request on, or fleet regards the unit
     as stopped although it runs.
     """
-    name, stopping = state["name"], state.get("systemdActiveState") == "deactivating"
+    name = state.name
+    stopping = state.active == "deactivating"
     # Only a cause that begins with CANNOT_STOP is about the stop. Others, such as a restart loop,
     # are about the run that is ending.
-    if stopping and state.get("cause", "").startswith(CANNOT_STOP):
-        cause = state["cause"]
+    if stopping and state.cause.startswith(CANNOT_STOP):
+        cause = state.cause
     elif stopping or deadline.attempts < _STOP_ATTEMPTS:
         return
     elif "no machine is running the scheduler" in reasons(client, name).get("reasons", ()):
         cause = "no machine is running the scheduler"
-    elif gone or state.get("since"):
+    elif gone or state.since:
         return  # The agent has yet to act on the request.
     else:
         cause = "something has started it again"
-    where = machine_label_for(client, state.get("machineID", ""))
+    where = machine_label_for(client, state.machine)
     message = f"Unit {name} is still running on {where}: {cause}"
     raise FleetError(message, command=f"fleetctl status {name}")

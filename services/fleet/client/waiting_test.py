@@ -7,11 +7,13 @@ import pytest
 from services.fleet.api.schema import state_json
 from services.fleet.client.errors import FleetError
 from services.fleet.client.waiting import Wait, for_stopped
-from services.fleet.model import Outcome, UnitState
+from services.fleet.model import Outcome
+from services.fleet.unit_state import UnitState
 
 
 def stopping(sub, **details):
-    return state_json(UnitState("web.service", "m1", "h", "loaded", "deactivating", sub, **details))
+    stored = UnitState("web.service", "m1", "h", "loaded", "deactivating", sub, **details)
+    return UnitState.from_api(state_json(stored))
 
 
 def client_that_sees(*readings):

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from services.fleet.client.errors import ApiError
 from services.lib.http.http1 import Response, encode_request
+
+if TYPE_CHECKING:
+    from services.fleet.unit_state import UnitState
 
 Json = dict[str, Any]
 Body = Json | list[Json] | None
@@ -22,6 +25,14 @@ def request(
         fields["Content-Type"] = "application/json"
     data = None if body is None else json.dumps(body).encode()
     return encode_request(method, f"/fleet/v1/{path}", fields, data)
+
+
+def decode_state(sent: Json) -> UnitState:
+    """Return the state of a unit in one of the API's objects."""
+    # Dataclasses take long to import, and the commands that only print lists need none.
+    from services.fleet.unit_state import UnitState
+
+    return UnitState.from_api(sent)
 
 
 def decode(data: bytes) -> Json:

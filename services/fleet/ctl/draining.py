@@ -47,7 +47,7 @@ class _Display:
             name
             for name, unit in self._leaving.items()
             if requirements_of(unit).data is Data.LOCAL
-            or any(state.get("hasVolumes") for state in states[name])
+            or any(state.has_volumes for state in states[name])
         }
         self._restarted: list[str] = []
         """The units that were up and have moved. At the end, the drain waits for them to be up."""

@@ -8,13 +8,14 @@ import time
 from collections.abc import Callable, Iterable
 from urllib.parse import quote
 
+from services.fleet.unit_state import UnitState
 from services.fleet.client.api import Client, Json
 from services.fleet.client.errors import ApiError, FleetError
 from services.fleet.client.labels import machine_label
 from services.fleet.client.units import find, is_pattern, requirements_of, unit_contents
 from services.fleet.client.waiting import with_name
 from services.fleet.ctl.flags import Arguments
-from services.fleet.model import Resources
+from services.fleet.model import Outcome, Resources
 from services.fleet.unit import from_argument
 from services.lib.cli.table import format_table
 from services.lib.text.sizes import three_digit_size
@@ -72,21 +73,21 @@ def top(client: Client, flags: Arguments) -> int:
 
 
 def _table(
-    machines: Iterable[Json], units: Iterable[Json], states: Iterable[Json]
+    machines: Iterable[Json], units: Iterable[Json], states: Iterable[UnitState]
 ) -> list[list[str]]:
     requests = {unit["name"]: requirements_of(unit).resources for unit in units}
-    by_machine: dict[str, list[Json]] = {}
+    by_machine: dict[str, list[UnitState]] = {}
     for state in states:
-        by_machine.setdefault(state.get("machineID", ""), []).append(state)
+        by_machine.setdefault(state.machine, []).append(state)
     table = [["MACHINE", "UNITS", "FAILED", "CPU", "MEMORY", "DISK", "SCHEDULABLE"]]
     for machine in machines:
         running = by_machine.get(machine["id"], [])
         usage = [
-            requests.get(state["name"], Resources()).max_with(_used(state)) for state in running
+            requests.get(state.name, Resources()).max_with(_used(state)) for state in running
         ]
         capacity = machine.get("room") or {}  # The API calls the capacity "room".
         failed = sum(
-            state.get("systemdActiveState") == "failed" or state.get("outcome") == "crash-loop"
+            state.active == "failed" or state.outcome is Outcome.CRASH_LOOP
             for state in running
         )
         full = machine.get("diskFull")
@@ -116,9 +117,8 @@ def _table(
     return table
 
 
-def _used(state: Json) -> Resources:
-    used = state.get("used") or {}
-    return Resources(used.get("cpu", 0.0), used.get("memory", 0))
+def _used(state: UnitState) -> Resources:
+    return Resources(state.used.cpu, state.used.memory)
 
 
 def _format_usage(usage: float, capacity: float | None, formatter: Callable[[float], str]) -> str:

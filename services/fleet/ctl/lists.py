@@ -50,7 +50,7 @@ def list_machines(client: Client, flags: Arguments) -> int:
 def list_units(client: Client, flags: Arguments) -> int:
     """List the scheduled units and their systemd states."""
     fields = _fields(flags, STATE_FIELDS)
-    states = _fetch(client.states)
+    states = _fetch(client.state_objects)
     _warn_about_problems(client)
     _warn_about_kept_units(client)
     return _print_table(client, flags, states, fields)

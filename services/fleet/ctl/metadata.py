@@ -114,8 +114,8 @@ def _await_first_steps(client: Client, machine_id: str, names: Sequence[str]) ->
 
 def _warn_of_moves(client: Client, machine_id: str, new: Mapping[str, str]) -> list[str]:
     """Warn of the units that the `new` metadata drives off a machine, and return their names."""
-    leaving, states = list[str](), client.states()
-    with_volumes = {state["name"] for state in states if state.get("hasVolumes")}
+    leaving: list[str] = []
+    with_volumes = {state.name for state in client.states() if state.has_volumes}
     for unit in client.units():
         name, needed = unit["name"], requirements_of(unit)
         fits = all(new.get(key) in values for key, values in needed.metadata.items())

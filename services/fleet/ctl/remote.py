@@ -85,9 +85,9 @@ def _print_cause(client: Client, name: str, machine_id: str) -> None:
             the wrong unit.
     """
     for state in client.cache.states([name])[name]:
-        if state.get("machineID") == machine_id and state.get("outcome") in NEVER_RAN:
-            message = f"Unit {name} on {machine_label_for(client, machine_id)}: {state['cause']}"
-            if state["outcome"] == Outcome.REFUSED and state["systemdLoadState"] == "error":
+        if state.machine == machine_id and state.outcome in NEVER_RAN:
+            message = f"Unit {name} on {machine_label_for(client, machine_id)}: {state.cause}"
+            if state.outcome == Outcome.REFUSED and state.load == "error":
                 raise FleetError(message)
             print(message, file=sys.stderr)
 
@@ -214,7 +214,7 @@ def _require_unit(client: Client, argument: str) -> Json:
 
 def _machines(client: Client, unit: Json) -> list[str]:
     if is_global(unit):
-        return [state["machineID"] for state in client.states(unit["name"])]
+        return [state.machine for state in client.states(unit["name"])]
     return [unit["machineID"]] if unit.get("machineID") else []
 
 

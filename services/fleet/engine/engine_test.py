@@ -18,15 +18,8 @@ from services.fleet.events import (
     UnitReleased,
     UnitSet,
 )
-from services.fleet.model import (
-    Affinity,
-    Assignment,
-    CutOff,
-    JobState,
-    Outcome,
-    Resources,
-    UnitState,
-)
+from services.fleet.model import Affinity, Assignment, CutOff, JobState, Outcome, Resources
+from services.fleet.unit_state import UnitState
 from services.fleet.unit import unit as parsed_unit
 
 GB = 1 << 30

@@ -8,7 +8,8 @@ keeps crashing, or was not started.
 from __future__ import annotations
 
 from services.fleet.goals import Failure
-from services.fleet.model import NEVER_RAN, Health, Outcome, UnitState
+from services.fleet.model import NEVER_RAN, Health, Outcome
+from services.fleet.unit_state import UnitState
 
 UP = frozenset({"active", "reloading"})
 """The systemd active states in which a unit counts as running."""

@@ -6,7 +6,8 @@ from services.fleet.engine import pursue, step
 from services.fleet.engine.testkit import Harness, machine, moves, unit
 from services.fleet.events import GoalSet, MachineGone, MachineSet, StateSet, UnitSet
 from services.fleet.goals import Progress, Rebalance
-from services.fleet.model import Affinity, CutOff, Data, Drain, JobState, Resources, UnitState
+from services.fleet.model import Affinity, CutOff, Data, Drain, JobState, Resources
+from services.fleet.unit_state import UnitState
 
 
 def running(harness, *units):

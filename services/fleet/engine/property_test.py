@@ -18,7 +18,8 @@ from services.fleet.events import (
     UnitGone,
     UnitSet,
 )
-from services.fleet.model import CutOff, JobState, Resources, UnitState
+from services.fleet.model import CutOff, JobState, Resources
+from services.fleet.unit_state import UnitState
 
 NAMES = [f"{template}@{index}" for template in "abc" for index in range(8)]
 

@@ -54,16 +54,8 @@ from services.fleet.events import (
     UnitSet,
 )
 from services.fleet.goals import Origin
-from services.fleet.model import (
-    Assignment,
-    Data,
-    JobState,
-    Outcome,
-    Placement,
-    Removal,
-    Unit,
-    UnitState,
-)
+from services.fleet.model import Assignment, Data, JobState, Outcome, Placement, Removal, Unit
+from services.fleet.unit_state import UnitState
 
 Decision = Placement | Removal
 _WRONG_METADATA = "the machine does not match its MachineMetadata="

@@ -8,7 +8,7 @@
     holder/NAME           the ID of the single machine that holds (owns) the unit
     machines/MACHINE      {address, metadata, room, ...}: a live machine, attached to its lease
     changed/MACHINE       {metadata, cordoned, drain}: overrides set through the API; no lease
-    states/MACHINE/NAME   {hash, load, active, sub, ...}: a unit state, on the machine's lease
+    states/MACHINE/NAME   a unit's state, on the machine's lease; see `services.fleet.unit_state`
     seen/MACHINE          a marker by which the machine recognizes a new or restored registry
     kept/NAME/MACHINE     {text, desired, discard}: a unit that the machine keeps running although
                           a new or restored registry disagrees. The key is on the machine's lease,
@@ -23,9 +23,7 @@
 
 Different versions of fleetd share these keys, so they must not change. The JSON keys "text",
 "alone" and "room" store the fields `contents`, `exclusive` and `capacity`. Decoders ignore
-unknown JSON keys. The exception is version 1 of fleetd, which rejects a unit state that has an
-unknown key at its top level. So newer fields, such as `health`, are stored in the nested object
-`used.details`.
+unknown JSON keys.
 
 A worker writes its own keys under `machines/` and `states/`, so the decoders of those keys validate
 what they read.
@@ -50,30 +48,15 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import Any
 
-from services.fleet.model import (
-    Assignment,
-    Drain,
-    FleetMachine,
-    Health,
-    JobState,
-    Outcome,
-    Placement,
-    Removal,
-    Resources,
-    Unit,
-    UnitState,
-)
+from services.fleet.model import Assignment, Drain, FleetMachine, JobState, Placement, Removal, Resources, Unit
+from services.fleet.unit_state import UnitState
 from services.fleet.registry.store import Change, Guard, Item
 from services.lib.text.controls import blank_controls
 
 LAYOUT_VERSION = 1
 _JSON = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False)
-_OUTCOMES = {outcome.value: outcome for outcome in Outcome}
-_NOTHING = Resources()
-_MIN_CPU, _MAX_AMOUNT, _MAX_TIME = 1e-6, 1 << 63, 1e11
 _ADDRESS = re.compile(r"[\w:\[][\w.:%\[\]/-]*", re.ASCII)
 """A valid address of a machine. `fleetctl` passes it to ssh, so it must not look like an option."""
-_HEALTHS = {health.value: health for health in Health}
 _ENDS_A_MOVE = re.compile(r"it runs on \S+|\S+ is no longer on this machine")
 """The `reason` texts with which a leader removes the old copy of a unit that has moved.
 
@@ -197,28 +180,10 @@ def report(state: UnitState, lease: int, kept: bool = False) -> Change:
     It applies only while the unit is assigned to the machine. With `kept`, it applies only while
     the machine's key under `kept/` exists instead.
     """
-    fields: dict[str, Any] = {
-        "hash": state.hash,
-        "load": state.load,
-        "active": state.active,
-        "sub": state.sub,
-    }
-    if state.since:
-        fields["since"] = state.since
-    used = encode_resources(state.used)
-    details = _present(outcome=state.outcome, cause=state.cause, restarts=state.restarts)
-    details |= _present(health=state.health, address=state.address, ports=state.ports)
-    details |= _present(last_run=state.last_run)
-    if state.has_volumes is not None:
-        details["has_volumes"] = state.has_volumes
-    if details:
-        used["details"] = details
-    if used:
-        fields["used"] = used
     key = kept_key(state.name, state.machine) if kept else f"placed/{state.machine}/{state.name}"
     return Change(
         (Guard(key, exists=True),),
-        ((f"states/{state.machine}/{state.name}", dump(fields)),),
+        ((f"states/{state.machine}/{state.name}", dump(state.to_registry())),),
         (),
         lease,
     )
@@ -229,7 +194,7 @@ def join(machine: FleetMachine, lease: int) -> Change:
     fields = {
         "address": machine.address,
         "metadata": dict(machine.metadata),
-        "room": encode_resources(machine.capacity),
+        "room": machine.capacity.to_json(),
         **_present(hostname=machine.hostname, disk_full=machine.disk_full, kept=machine.kept),
         **_present(version=machine.version),
     }
@@ -278,33 +243,8 @@ def decode_assignment(value: bytes) -> Assignment:
     return Assignment(desired, fields["hash"], fields["restarted"], exclusive, graceful)
 
 
-def encode_resources(resources: Resources) -> dict[str, Any]:
-    """Convert resources to JSON fields, omitting zero amounts."""
-    return _present(
-        cpu=resources.cpu,
-        memory=resources.memory,
-        disk=resources.disk,
-        ports=sorted(resources.ports),
-    )
-
-
 def _present(**fields: object) -> dict[str, Any]:
     return {key: value for key, value in fields.items() if value}
-
-
-def decode_resources(fields: dict[str, Any]) -> Resources:
-    """Decode resources. Raises one of `feed.DECODE_ERRORS` for a wrong type or range."""
-    cpu, memory, disk = fields.get("cpu", 0.0), fields.get("memory", 0), fields.get("disk", 0)
-    ports = frozenset(fields.get("ports", ()))
-    # The bitwise operators also check the type: they raise TypeError for anything but integers.
-    # `memory | disk` is in the range only if both are, and `port & 0xFFFF == port` for 0 to 65535.
-    if not (
-        (cpu == 0 or _MIN_CPU <= cpu < _MAX_AMOUNT)
-        and 0 <= memory | disk < _MAX_AMOUNT
-        and (not ports or all(port & 0xFFFF == port for port in ports))
-    ):
-        raise ValueError("an amount is out of range")
-    return Resources(cpu, memory, disk, ports)
 
 
 def decode_machine(machine_id: str, value: bytes, changed: bytes | None) -> FleetMachine:
@@ -345,13 +285,6 @@ def _decode_drain(overrides: dict[str, Any]) -> Drain | None:
     return Drain(fields["id"], fields["force"], fields["keep_single_writers"])
 
 
-def checked_time(value: float) -> float:
-    """Return a Unix time that a machine has sent. Raises ValueError or TypeError."""
-    if not 0 <= value < _MAX_TIME:
-        raise ValueError("a time is out of range")
-    return value
-
-
 def default_metadata(
     machine_id: str, items: Mapping[str, Item], key: str, value: str
 ) -> Change | None:
@@ -385,7 +318,7 @@ def _decode_registration(machine_id: str, fields: dict[str, Any]) -> FleetMachin
             for key, value in fields["metadata"].items()
             if value
         },
-        decode_resources(fields.get("room", {})),
+        Resources.from_json(fields.get("room", {})),
         hostname=blank_controls(fields.get("hostname", "")),
         disk_full=bool(fields.get("disk_full")),
         kept=tuple(map(blank_controls, fields.get("kept", ()))),
@@ -395,27 +328,4 @@ def _decode_registration(machine_id: str, fields: dict[str, Any]) -> FleetMachin
 
 def decode_state(machine: str, name: str, value: bytes) -> UnitState:
     """Decode a unit state. Raises one of `feed.DECODE_ERRORS`."""
-    fields = load(value)
-    digest, loaded, since = fields["hash"], fields.get("load", ""), fields.get("since", 0.0)
-    active, sub = fields.get("active", ""), fields.get("sub", "")
-    if "/" in name or not (name and (name + digest + loaded + active + sub).isprintable()):
-        raise ValueError("a name has invalid characters")
-    if not 0 <= since < _MAX_TIME:
-        raise ValueError("the start time is out of range")
-    used = fields.get("used")
-    resources = decode_resources(used) if used else _NOTHING
-    if not (details := used and used.get("details")):
-        return UnitState(name, machine, digest, loaded, active, sub, since, resources)
-    if not 0 <= (restarts := details.get("restarts", 0)) < _MAX_AMOUNT:
-        raise ValueError("the number of restarts is out of range")
-    return UnitState(
-        *(name, machine, digest, loaded, active, sub, since, resources),
-        outcome=_OUTCOMES.get(details.get("outcome"), Outcome.NONE),
-        cause=blank_controls(details.get("cause", "")),
-        restarts=restarts,
-        health=_HEALTHS.get(details.get("health"), Health.OK),
-        address=blank_controls(details.get("address", "")),
-        ports=tuple(map(blank_controls, details.get("ports", ()))),
-        last_run=checked_time(details.get("last_run", 0.0)),
-        has_volumes=bool(details["has_volumes"]) if "has_volumes" in details else None,
-    )
+    return UnitState.from_registry(name, machine, load(value))

@@ -2,7 +2,8 @@
 
 import asyncio
 
-from services.fleet.model import JobState, Outcome, UnitState
+from services.fleet.model import JobState, Outcome
+from services.fleet.unit_state import UnitState
 from services.fleet.registry import MemoryStore, Registry, changes
 from services.fleet.unit import unit
 from services.lib.runtime import tasks

@@ -26,6 +26,7 @@ from typing import Any
 from services.fleet.model import JobState, Unit
 from services.fleet.registry import changes
 from services.fleet.registry.feed import DECODE_ERRORS, decode_unit
+from services.fleet.unit_state import checked_time
 from services.fleet.registry.store import Change, Guard, Item
 from services.fleet.unit import check_name, timers
 from services.lib.errors import StrakeError
@@ -108,7 +109,7 @@ def _finish(change: Change, name: str, machine: str, stored: Mapping[str, Item])
     if unit.desired is not JobState.LAUNCHED:
         raise ValueError("the unit is not running")
     if timers.is_timer(name):
-        last_run = changes.checked_time(changes.load(change.puts[0][1])["last_run"])
+        last_run = checked_time(changes.load(change.puts[0][1])["last_run"])
         unit = replace(unit, last_run=last_run)
     elif unit.requirements.run_once:
         unit = replace(unit, finished=True)

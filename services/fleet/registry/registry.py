@@ -17,7 +17,8 @@ from dataclasses import asdict, replace
 
 from services.fleet.events import AssignmentsObserved, MachineSet
 from services.fleet.goals import GoalDecision
-from services.fleet.model import Drain, FleetMachine, JobState, Placement, Removal, Unit, UnitState
+from services.fleet.model import Drain, FleetMachine, JobState, Placement, Removal, Unit
+from services.fleet.unit_state import UnitState
 from services.fleet.registry import changes, goal_keys, variables
 from services.fleet.registry.coalescer import Coalescer
 from services.fleet.registry.feed import (

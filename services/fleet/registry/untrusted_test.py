@@ -101,7 +101,7 @@ def test_address_is_fit_for_ssh(address, is_valid):
 
 
 def test_ordinary_amounts_are_decoded():
-    assert changes.decode_resources(AMOUNTS) == Resources(1.0, 1 << 30, 1 << 30, frozenset({80}))
+    assert Resources.from_json(AMOUNTS) == Resources(1.0, 1 << 30, 1 << 30, frozenset({80}))
 
 
 def test_workers_unit_file_is_submitted_only_on_request_and_while_it_is_kept():

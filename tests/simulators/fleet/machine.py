@@ -18,7 +18,8 @@ from services.fleet.agent.reconcile import (
     Unload,
     reconcile,
 )
-from services.fleet.model import FleetMachine, Unit, UnitState
+from services.fleet.model import FleetMachine, Unit
+from services.fleet.unit_state import UnitState
 from services.fleet.registry import Change, Item
 from services.fleet.registry.changes import decode_assignment, join, release, report
 from services.fleet.registry.feed import decode_unit

@@ -14,7 +14,8 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from services.fleet.agent.reconcile import LocalUnit
-from services.fleet.model import FleetMachine, Health, Outcome, UnitState
+from services.fleet.model import FleetMachine, Health, Outcome
+from services.fleet.unit_state import UnitState
 from services.fleet.registry import changes
 from services.fleet.registry.feed import decode_unit
 from tests.simulators.fleet.machine import SimulatedMachine
