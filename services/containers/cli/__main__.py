@@ -5,9 +5,9 @@ from __future__ import annotations
 import signal
 import sys
 from collections.abc import Sequence
-from importlib import import_module
 
-from services.containers.cli.command_table import COMMANDS, Command
+from services.lib.cli.commands import Command, find, similar
+from services.containers.cli.command_table import COMMANDS, JSON
 from services.containers.cli.parser import Parser, UsageError
 from services.containers.client import Client
 from services.lib.cli.exits import report_errors
@@ -60,15 +60,10 @@ def _split(argv: Sequence[str]) -> tuple[str, list[str]]:
 
 
 def _find(name: str) -> Command:
-    for command in COMMANDS:
-        if command.name == name:
-            return command
-    from difflib import get_close_matches
-
+    if command := find(name, COMMANDS):
+        return command
     names = [command.name for command in COMMANDS if command.summary]
-    close = [full for full in names if full.startswith(f"{name}-")] or get_close_matches(
-        name, names
-    )
+    close = [full for full in names if full.startswith(f"{name}-")] or similar(name, names)
     advice = f"did you mean {close[0]}? List the commands" if close else "list the commands"
     raise UsageError(f"unknown command {name!r}", advice, command="gear --help")
 
@@ -84,13 +79,12 @@ def run(argv: Sequence[str]) -> int:
         print(_overview())
         return 0
     command = _find(name)
-    module = import_module(command.module)
-    function = getattr(module, command.function)
+    function = command.load_handler()
     parser = Parser(f"gear {name}", function.__doc__)
-    if declare := getattr(module, f"{command.function}_arguments", None):
+    if declare := getattr(sys.modules[function.__module__], f"{function.__name__}_arguments", None):
         declare(parser)
-    if command.json:
-        parser.add_argument("--json", action="store_true", help="print the result as JSON")
+    if JSON in command.flags:
+        parser.add_argument("--json", action="store_true", help=JSON.help)
     remote = parser.add_argument_group("other hosts")
     remote.add_argument(
         "--transport",

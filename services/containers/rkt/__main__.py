@@ -5,9 +5,10 @@ from __future__ import annotations
 import os
 import signal
 import sys
-from collections.abc import Callable, Sequence
-from typing import NamedTuple, NoReturn
+from collections.abc import Sequence
+from typing import NoReturn
 
+from services.lib.cli.commands import Command, Handler
 from services.containers.rkt import fetch, flag_help, image_commands, options, pod_commands, run
 from services.containers.rkt.flags import (
     GLOBAL,
@@ -15,19 +16,12 @@ from services.containers.rkt.flags import (
     Settings,
     Table,
     Unsupported,
+    declared,
     first_argument,
     split,
 )
 from services.lib.cli.exits import report_errors
 from services.lib.errors import StrakeError
-
-
-class Command(NamedTuple):
-    function: Callable[[Flags, Settings], int | None]
-    arguments: str
-    summary: str
-    flags: Table
-    needs_root: bool = True
 
 
 def _trust(flags: Flags, settings: Settings) -> None:
@@ -49,30 +43,31 @@ _TRUST: Table = {
     "prefix": None,
     **dict.fromkeys(("root", "skip-fingerprint-review", "insecure-allow-http"), "true"),
 }
+_IMAGE_LIST: Table = {**_LIST, "fields": None}
+_MANIFEST: Table = {"pretty-print": "true"}
+_FETCH: Table = {**fetch.FLAGS, "full": "true"}
+_TABLE: tuple[tuple[str, str, str, Handler, Table], ...] = (
+    ("fetch", "IMAGE...", "Fetch images", image_commands.fetch_images, _FETCH),
+    ("run", "IMAGE [-- ARGUMENT... ---]...", "Run a pod", run.run, options.FLAGS),
+    ("list", "", "List pods", pod_commands.list_pods, _LIST),
+    ("status", "UUID", "Show the state of a pod", pod_commands.status, _STATUS),
+    ("enter", "UUID [COMMAND...]", "Enter an app", pod_commands.enter, {"app": None}),
+    ("stop", "UUID...", "Stop pods", pod_commands.stop, {"force": "true", **_UUID}),
+    ("rm", "UUID...", "Remove exited pods", pod_commands.remove, _UUID),
+    ("gc", "", "Remove pods after a grace period", pod_commands.collect_garbage, _GC),
+    ("trust", "KEY...", "Trust GPG keys for ACI files", _trust, _TRUST),
+    ("image list", "", "List images", image_commands.list_images, _IMAGE_LIST),
+    ("image cat-manifest", "IMAGE", "Print a manifest", image_commands.cat_manifest, _MANIFEST),
+    ("image rm", "IMAGE...", "Remove images", image_commands.remove_images, {}),
+    ("image gc", "", "Remove unused images", image_commands.collect_images, {"grace-period": None}),
+    ("version", "", "Show the version of rkt that this imitates", _version, {}),
+)
 COMMANDS = {
-    "fetch": Command(
-        image_commands.fetch_images, "IMAGE...", "Fetch images", {**fetch.FLAGS, "full": "true"}
-    ),
-    "run": Command(run.run, "IMAGE [-- ARGUMENT... ---]...", "Run a pod", options.FLAGS),
-    "list": Command(pod_commands.list_pods, "", "List pods", _LIST, False),
-    "status": Command(pod_commands.status, "UUID", "Show the state of a pod", _STATUS, False),
-    "enter": Command(pod_commands.enter, "UUID [COMMAND...]", "Enter an app", {"app": None}),
-    "stop": Command(pod_commands.stop, "UUID...", "Stop pods", {"force": "true", **_UUID}),
-    "rm": Command(pod_commands.remove, "UUID...", "Remove exited pods", _UUID),
-    "gc": Command(pod_commands.collect_garbage, "", "Remove pods after a grace period", _GC),
-    "trust": Command(_trust, "KEY...", "Trust GPG keys for ACI files", _TRUST),
-    "image list": Command(
-        image_commands.list_images, "", "List images", {**_LIST, "fields": None}, False
-    ),
-    "image cat-manifest": Command(
-        image_commands.cat_manifest, "IMAGE", "Print a manifest", {"pretty-print": "true"}, False
-    ),
-    "image rm": Command(image_commands.remove_images, "IMAGE...", "Remove images", {}),
-    "image gc": Command(
-        image_commands.collect_images, "", "Remove unused images", {"grace-period": None}
-    ),
-    "version": Command(_version, "", "Show the version of rkt that this imitates", {}, False),
+    name: Command(name, usage, summary, handler, declared(flags))
+    for name, usage, summary, handler, flags in _TABLE
 }
+_UNPRIVILEGED = ("list", "status", "image list", "image cat-manifest", "version")
+"""The commands that do not need root."""
 _REFUSED = {
     "prepare": "use rkt run",
     "run-prepared": "use rkt run",
@@ -94,12 +89,13 @@ _REFUSED = {
 def _help(name: str) -> str:
     global_flags = flag_help.section("Global flags", "", GLOBAL)
     if command := COMMANDS.get(name):
-        usage = f"usage: rkt {name} [FLAG...] {command.arguments}".rstrip()
-        refused = command.flags.keys() & options.REFUSED_FLAGS.keys()
+        usage = f"usage: rkt {name} [FLAG...] {command.usage}".rstrip()
+        names = {flag.name for flag in command.flags}
+        refused = names & options.REFUSED_FLAGS.keys()
         parts = (
             usage,
             f"{command.summary}.",
-            flag_help.section("Flags", name, command.flags.keys() - refused),
+            flag_help.section("Flags", name, names - refused),
             flag_help.section("Unsupported flags", name, refused),
             global_flags,
         )
@@ -117,7 +113,7 @@ def _help(name: str) -> str:
 
 
 def _take_word(words: list[str]) -> str:
-    index = first_argument(words, GLOBAL)
+    index = first_argument(words, declared(GLOBAL))
     return words.pop(index) if index < len(words) else ""
 
 
@@ -132,15 +128,15 @@ def parse(argv: Sequence[str]) -> tuple[str, Flags]:
         raise Unsupported(f"`rkt {name}`", _REFUSED[name])
     if name and name not in COMMANDS:
         raise StrakeError(f"unknown command {name!r}", "list the commands", command="rkt help")
-    table = {**GLOBAL, **(COMMANDS[name].flags if name else {})}
+    known = (*declared(GLOBAL), *(COMMANDS[name].flags if name else ()))
     if name == "enter":
         # Everything after the UUID belongs to the command that runs in the app.
-        end = first_argument(words, table) + 1
+        end = first_argument(words, known) + 1
         rest = words[end + 1 :] if words[end : end + 1] == ["--"] else words[end:]
-        return name, Flags([*split(words[:end], table), *(("", word) for word in rest)])
-    flags = Flags(list(split(words, table)))
+        return name, Flags([*split(words[:end], known), *(("", word) for word in rest)])
+    flags = Flags(list(split(words, known)))
     extra = [] if name == "run" else flags.all("--")
-    if name and not COMMANDS[name].arguments:
+    if name and not COMMANDS[name].usage:
         extra += flags.arguments
     if extra:
         raise StrakeError(f"unexpected argument {extra[0]!r}", command=f"rkt help {name}")
@@ -153,9 +149,9 @@ def _run(argv: Sequence[str]) -> int:
         print(_help(name))
         return 0
     settings = Settings.from_flags(flags)
-    if COMMANDS[name].needs_root and os.geteuid() != 0:
+    if name not in _UNPRIVILEGED and os.geteuid() != 0:
         raise StrakeError(f"rkt {name} cannot run as an unprivileged user", "use sudo")
-    return COMMANDS[name].function(flags, settings) or 0
+    return COMMANDS[name].load_handler()(flags, settings) or 0
 
 
 class _Terminated(BaseException):

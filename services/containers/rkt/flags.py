@@ -45,30 +45,31 @@ class Unsupported(StrakeError):
         super().__init__(f"{what} is not supported by rkt on podman", hint)
 
 
-def split(words: Sequence[str], table: Table) -> Iterator[tuple[str, str]]:
+def split(words: Sequence[str], flags: Sequence[syntax.Flag]) -> Iterator[tuple[str, str]]:
     """Yield (flag, value) pairs in order.
 
     An argument has the flag "". Each word between `--` and `---` has the flag "--".
     """
     try:
-        for flag, text, spelling in syntax.scan(words, _declared(table), _DIALECT):
+        for flag, text, spelling in syntax.scan(words, flags, _DIALECT):
             if flag or spelling or text:
                 yield flag.name if flag else spelling, text
     except syntax.UnknownFlagError as error:
         raise StrakeError(error.message, "see `rkt help COMMAND`") from None
 
 
-def first_argument(words: Sequence[str], table: Table) -> int:
+def first_argument(words: Sequence[str], flags: Sequence[syntax.Flag]) -> int:
     """Return the index of the first argument, or else of `--` or the end."""
-    index = syntax.first_argument(words, _declared(table), _DIALECT)
+    index = syntax.first_argument(words, flags, _DIALECT)
     return [*words, "--"].index("--") if index is None else index
 
 
-def _declared(table: Table) -> list[syntax.Flag]:
-    return [
+def declared(table: Table) -> tuple[syntax.Flag, ...]:
+    """Return the flags of a table."""
+    return tuple(
         syntax.HELP if name == "help" else syntax.Flag(name, alone=alone or "")
         for name, alone in table.items()
-    ]
+    )
 
 
 class Flags:

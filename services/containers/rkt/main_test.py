@@ -146,4 +146,4 @@ def test_durations_and_ages():
 def test_the_help_describes_every_flag(name, capsys):
     assert main([*name.split(), "--help"]) == 0
     described = re.findall(r"(?m)^  --([a-z0-9-]+)\S*  +\S", capsys.readouterr().out)
-    assert sorted(described) == sorted({**COMMANDS[name].flags, **GLOBAL})
+    assert sorted(described) == sorted({*(flag.name for flag in COMMANDS[name].flags), *GLOBAL})

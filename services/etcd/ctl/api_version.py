@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from itertools import takewhile
 
-from services.etcd.ctl.v2.command_table import HELP, ROOT
+from services.etcd.ctl.v2.command_table import HELP, ROOT, flag_of
 from services.etcd.ctl.v2.invocation import flag_name
 from services.etcd.ctl.variables import API_VARIABLE
 
 SHARED_COMMANDS = frozenset({"auth", "get", "member", "role", "user", "watch"})
 """The v2 commands that v3 has too."""
-V2_ONLY_COMMANDS = tuple(each for each in ROOT.subcommands if each.name not in SHARED_COMMANDS)
+V2_ONLY_COMMANDS = tuple(each for each in ROOT.load_subcommands() if each.name not in SHARED_COMMANDS)
 SHARED_FLAGS = frozenset({"debug", "discovery-srv", "endpoints", "help", "insecure-discovery"})
 """The global flags of v2 that v3 has too."""
 
@@ -28,7 +28,7 @@ def is_v2(argv: Sequence[str], env: Mapping[str, str]) -> bool:
     if env.get(API_VARIABLE):
         return env[API_VARIABLE] == "2"
     words, has_v2_flag = list(argv), False
-    while words and (flag := ROOT.flag(flag_name(words[0]))):
+    while words and (flag := flag_of(ROOT, flag_name(words[0]))):
         has_v2_flag |= flag.name not in SHARED_FLAGS
         del words[: 2 if flag.takes_value and "=" not in words[0] else 1]
     if words[:1] == ["help"]:
@@ -53,5 +53,5 @@ def _has_v2_syntax(words: list[str]) -> bool:
     names = [name for name in map(flag_name, takewhile("--".__ne__, words)) if name]
     if words[:2] in _WITH_PEER_URLS and not names:
         return len(words) == 4 and "://" in words[3]
-    flags = {command.flag(name) for name in names} - {HELP}
+    flags = {flag_of(command, name) for name in names} - {HELP}
     return bool(flags) and None not in flags

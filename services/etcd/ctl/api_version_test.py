@@ -84,7 +84,7 @@ def test_no_flag_of_a_shared_command_is_in_both_tables():
 
     for word in SHARED_COMMANDS:
         v2 = ROOT.subcommand(word)
-        v3 = [f for each in command_table.COMMANDS if each.path[0] == word for f in each.flags]
+        v3 = [f for each in command_table.COMMANDS if each.words[0] == word for f in each.flags]
         v2_flags = [flag for each in (v2, *v2.subcommands) for flag in each.flags]
         assert not names(v2_flags) & names((*v3, *command_table.GLOBAL))
 

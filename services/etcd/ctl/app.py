@@ -6,7 +6,6 @@ import os
 import signal
 import sys
 from collections.abc import Coroutine, Mapping, Sequence
-from importlib import import_module
 from typing import Any
 
 from services.etcd.ctl import help as help_text
@@ -47,9 +46,8 @@ def _main(argv: Sequence[str], env: Mapping[str, str]) -> int:
 
 
 def _run(invocation: Invocation) -> int:
-    module, _, name = invocation.command.handler.partition(":")
-    handler = getattr(import_module(f"services.etcd.ctl.commands.{module}"), name)
-    if module == "shell":
+    handler = invocation.command.load_handler()
+    if invocation.command.standalone:
         handler(invocation)
         return ExitCode.OK
     # Importing gRPC and the protobuf modules takes 0.3 s, so only commands that need them do so.

@@ -1,9 +1,8 @@
 """The table of all etcdctl commands and flags.
 
 The parser, the help text, the environment variables and shell completion are derived from this
-table. Names, defaults and shorthands match etcd 3.5, with what 3.6 added. A handler is named as
-`module:function`, relative to `services.etcd.ctl.commands`, and is imported only when its command
-runs.
+table. Names, defaults and shorthands match etcd 3.5, with what 3.6 added. A `standalone` command does
+not connect to etcd.
 """
 
 from __future__ import annotations
@@ -11,6 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from functools import partial
 
+from services.lib.cli.commands import Command, in_package
 from services.lib.cli.durations import parse_duration
 from services.lib.cli.flags import Flag
 from services.lib.text.gotext import parse_bool, parse_int
@@ -20,23 +20,6 @@ API_VERSION = "3.5"
 """The etcd version whose command line and API are implemented."""
 
 FORMATS = ("fields", "json", "protobuf", "simple", "table")
-
-
-@dataclass(frozen=True, slots=True)
-class Command:
-    """A command. `path` holds the words of its name, and `usage` the synopsis of its arguments."""
-
-    path: tuple[str, ...]
-    usage: str
-    summary: str
-    handler: str
-    flags: tuple[Flag, ...] = ()
-    details: str = ""
-
-    @property
-    def name(self) -> str:
-        """The full command name, such as `lease grant`."""
-        return " ".join(self.path)
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,48 +107,50 @@ _ASK_PASSWORD = _bool(
     "interactive", "prompt for the password; if false, read it from stdin", default="true"
 )
 
-COMMANDS = (
-    Command(("alarm", "disarm"), "", "Clear all alarms.", "maintenance:alarm_disarm"),
-    Command(("alarm", "list"), "", "List alarms.", "maintenance:alarm_list"),
-    Command(("auth", "disable"), "", "Disable authentication.", "auth:disable"),
-    Command(("auth", "enable"), "", "Enable authentication.", "auth:enable",
+COMMANDS = in_package(
+    "services.etcd.ctl.commands",
+    Command("alarm disarm", "", "Clear all alarms.", "maintenance:alarm_disarm"),
+    Command("alarm list", "", "List alarms.", "maintenance:alarm_list"),
+    Command("auth disable", "", "Disable authentication.", "auth:disable"),
+    Command("auth enable", "", "Enable authentication.", "auth:enable",
             details="The user root must exist. If it lacks the role root, that role is created "
             "and granted."),
-    Command(("auth", "status"), "", "Show whether authentication is enabled.", "auth:status"),
-    Command(("check", "datascale"), "", "Write many keys and measure the server's memory usage.",
+    Command("auth status", "", "Show whether authentication is enabled.", "auth:status"),
+    Command("check datascale", "", "Write many keys and measure the server's memory usage.",
             "check:datascale",
             (*_LOAD, _string("prefix", "prefix of the test keys", "/etcdctl-check-datascale/"))),
-    Command(("check", "perf"), "", "Check throughput and latency under a 60-second write load.",
+    Command("check perf", "", "Check throughput and latency under a 60-second write load.",
             "check:perf",
             (*_LOAD, _string("prefix", "prefix of the test keys", "/etcdctl-check-perf/"))),
-    Command(("compaction",), "REVISION", "Discard the key history before a revision.",
+    Command("compaction", "REVISION", "Discard the key history before a revision.",
             "maintenance:compaction",
             (_bool("physical", "wait until the old revisions are physically removed"),)),
-    *(Command(("completion", shell), "", f"Print the completion script for {shell}.",
-              "shell:completion") for shell in ("bash", "fish", "powershell", "zsh")),
-    Command(("defrag",), "", "Defragment the storage of members to release disk space.",
+    *(Command(f"completion {shell}", "", f"Print the completion script for {shell}.",
+              "shell:completion", standalone=True)
+      for shell in ("bash", "fish", "powershell", "zsh")),
+    Command("defrag", "", "Defragment the storage of members to release disk space.",
             "maintenance:defrag",
             (_CLUSTER, _string("data-dir", "defragment the data directory of a stopped member"))),
-    Command(("del",), "KEY [RANGE_END]", "Delete a key, or the key range [KEY, RANGE_END).",
+    Command("del", "KEY [RANGE_END]", "Delete a key, or the key range [KEY, RANGE_END).",
             "kv:delete", (
         _bool("prefix", _PREFIX),
         _bool("prev-kv", "print the deleted key-value pairs"),
         _bool("from-key", _FROM_KEY),
         _bool("range", "do not print the warning that deleting up to RANGE_END otherwise prints"),
     )),
-    Command(("downgrade", "cancel"), "", "Cancel a downgrade.", "maintenance:downgrade"),
-    Command(("downgrade", "enable"), "VERSION", "Start a downgrade.", "maintenance:downgrade"),
-    Command(("downgrade", "validate"), "VERSION", "Check whether a downgrade could start.",
+    Command("downgrade cancel", "", "Cancel a downgrade.", "maintenance:downgrade"),
+    Command("downgrade enable", "VERSION", "Start a downgrade.", "maintenance:downgrade"),
+    Command("downgrade validate", "VERSION", "Check whether a downgrade could start.",
             "maintenance:downgrade"),
-    Command(("elect",), "NAME [PROPOSAL]", "Campaign in a leader election, or observe it.",
+    Command("elect", "NAME [PROPOSAL]", "Campaign in a leader election, or observe it.",
             "lock:elect", (_bool("listen", "observe the election without campaigning", "l"),)),
-    Command(("endpoint", "hashkv"), "", "Print a hash of each endpoint's key-value history.",
+    Command("endpoint hashkv", "", "Print a hash of each endpoint's key-value history.",
             "endpoint:hashkv", (_int("rev", "hash up to this revision (default: the latest)"),)),
-    Command(("endpoint", "health"), "", "Check the health of each endpoint.", "endpoint:health"),
-    Command(("endpoint", "status"), "", "Show the status of each endpoint.", "endpoint:status",
+    Command("endpoint health", "", "Check the health of each endpoint.", "endpoint:health"),
+    Command("endpoint status", "", "Show the status of each endpoint.", "endpoint:status",
             details="Columns of the simple format: endpoint, ID, version, database size, "
             "is leader, is learner, raft term, raft index, raft applied index, errors."),
-    Command(("get",), "KEY [RANGE_END]", "Read a key, or the key range [KEY, RANGE_END).",
+    Command("get", "KEY [RANGE_END]", "Read a key, or the key range [KEY, RANGE_END).",
             "kv:get", (
         _CONSISTENCY,
         _string("order", "sort order: ASCEND or DESCEND"),
@@ -182,17 +167,17 @@ COMMANDS = (
         _bool("count-only", "return only the number of keys (requires --write-out=fields)"),
         _bool("print-value-only", "print only the values (requires --write-out=simple)"),
     )),
-    Command(("lease", "grant"), "TTL", "Create a lease with a TTL in seconds.", "lease:grant"),
-    Command(("lease", "keep-alive"), "LEASE", "Renew a lease until interrupted.",
+    Command("lease grant", "TTL", "Create a lease with a TTL in seconds.", "lease:grant"),
+    Command("lease keep-alive", "LEASE", "Renew a lease until interrupted.",
             "lease:keep_alive", (_bool("once", "renew the lease once and exit"),)),
-    Command(("lease", "list"), "", "List all leases.", "lease:leases"),
-    Command(("lease", "revoke"), "LEASE", "Revoke a lease and delete its keys.", "lease:revoke"),
-    Command(("lease", "timetolive"), "LEASE", "Show the remaining TTL of a lease.",
+    Command("lease list", "", "List all leases.", "lease:leases"),
+    Command("lease revoke", "LEASE", "Revoke a lease and delete its keys.", "lease:revoke"),
+    Command("lease timetolive", "LEASE", "Show the remaining TTL of a lease.",
             "lease:time_to_live", (_bool("keys", "also list the keys attached to the lease"),)),
-    Command(("lock",), "NAME [COMMAND [ARG…]]",
+    Command("lock", "NAME [COMMAND [ARG…]]",
             "Hold a lock until interrupted, or while a command runs.", "lock:lock",
             (_int("ttl", "seconds until the lock is released if its holder dies", "10"),)),
-    Command(("make-mirror",), "DESTINATION", "Continuously mirror keys to another cluster.",
+    Command("make-mirror", "DESTINATION", "Continuously mirror keys to another cluster.",
             "mirror:make_mirror", (
         _string("prefix", "mirror only the keys with this prefix"),
         _int("rev", "mirror only the changes from this revision on, without the existing keys"),
@@ -207,39 +192,39 @@ COMMANDS = (
         _string("dest-user", "USER[:PASSWORD] for the destination"),
         _string("dest-password", "password for --dest-user"),
     )),
-    Command(("member", "add"), "NAME", "Add a member to the cluster, before starting it.",
+    Command("member add", "NAME", "Add a member to the cluster, before starting it.",
             "member:add", (
         _string("peer-urls", "comma-separated peer URLs of the new member"),
         _bool("learner", "add the member as a non-voting learner"),
     )),
-    Command(("member", "list"), "", "List all members.", "member:members", (_CONSISTENCY,),
+    Command("member list", "", "List all members.", "member:members", (_CONSISTENCY,),
             details="Columns of the simple format: ID, status, name, peer URLs, client URLs, "
             "is learner."),
-    Command(("member", "promote"), "MEMBER", "Promote a learner to a voting member.",
+    Command("member promote", "MEMBER", "Promote a learner to a voting member.",
             "member:promote"),
-    Command(("member", "remove"), "MEMBER", "Remove a member from the cluster.", "member:remove"),
-    Command(("member", "update"), "MEMBER", "Change the peer URLs of a member.",
+    Command("member remove", "MEMBER", "Remove a member from the cluster.", "member:remove"),
+    Command("member update", "MEMBER", "Change the peer URLs of a member.",
             "member:update", (_string("peer-urls", "new peer URLs, comma-separated"),)),
-    Command(("move-leader",), "MEMBER", "Transfer leadership to another member.",
+    Command("move-leader", "MEMBER", "Transfer leadership to another member.",
             "maintenance:move_leader"),
-    Command(("put",), "KEY [VALUE]", "Set the value of a key.", "kv:put", (
+    Command("put", "KEY [VALUE]", "Set the value of a key.", "kv:put", (
         _string("lease", "attach the key to the lease with this hexadecimal ID", "0"),
         _bool("prev-kv", "print the previous key-value pair"),
         _bool("ignore-value", "keep the key's current value"),
         _bool("ignore-lease", "keep the key's current lease"),
     ), details="If VALUE is omitted, it is read from stdin. Put -- before a VALUE that starts "
                "with a dash."),
-    Command(("role", "add"), "ROLE", "Create a role.", "role:add"),
-    Command(("role", "delete"), "ROLE", "Delete a role.", "role:delete"),
-    Command(("role", "get"), "ROLE", "Show the permissions of a role.", "role:get"),
-    Command(("role", "grant-permission"), "ROLE read|write|readwrite KEY [RANGE_END]",
+    Command("role add", "ROLE", "Create a role.", "role:add"),
+    Command("role delete", "ROLE", "Delete a role.", "role:delete"),
+    Command("role get", "ROLE", "Show the permissions of a role.", "role:get"),
+    Command("role grant-permission", "ROLE read|write|readwrite KEY [RANGE_END]",
             "Grant a role access to a key or key range.", "role:grant_permission",
             (_bool("prefix", _PREFIX), _bool("from-key", _FROM_KEY))),
-    Command(("role", "list"), "", "List all roles.", "role:roles"),
-    Command(("role", "revoke-permission"), "ROLE KEY [RANGE_END]",
+    Command("role list", "", "List all roles.", "role:roles"),
+    Command("role revoke-permission", "ROLE KEY [RANGE_END]",
             "Revoke a role's access to a key or key range.", "role:revoke_permission",
             (_bool("prefix", _PREFIX), _bool("from-key", _FROM_KEY))),
-    Command(("snapshot", "restore"), "FILE", "Restore a snapshot into a new data directory.",
+    Command("snapshot restore", "FILE", "Restore a snapshot into a new data directory.",
             "snapshot:restore", (
         _string("data-dir", "data directory to create (default: NAME.etcd)"),
         _string("wal-dir", "separate WAL directory (default: inside the data directory)"),
@@ -253,26 +238,26 @@ COMMANDS = (
         _int("bump-revision", "increase the latest revision by this amount", signed=False),
         _bool("mark-compacted", "mark all revisions before the bumped revision as compacted"),
     )),
-    Command(("snapshot", "save"), "FILE", "Save a snapshot of one endpoint.", "snapshot:save"),
-    Command(("snapshot", "status"), "FILE",
+    Command("snapshot save", "FILE", "Save a snapshot of one endpoint.", "snapshot:save"),
+    Command("snapshot status", "FILE",
             "Show the hash, revision, key count and size of a snapshot.", "snapshot:status"),
-    Command(("txn",), "", "Read a transaction from stdin and commit it.", "txn:txn",
+    Command("txn", "", "Read a transaction from stdin and commit it.", "txn:txn",
             (_bool("interactive", "prompt for the comparisons and the requests", "i"),)),
-    Command(("user", "add"), "USER[:PASSWORD]", "Create a user.", "user:add", (
+    Command("user add", "USER[:PASSWORD]", "Create a user.", "user:add", (
         _ASK_PASSWORD,
         _string("new-user-password", "password of the new user"),
         _bool("no-password", "create a user that can authenticate only by client certificate"),
     )),
-    Command(("user", "delete"), "USER", "Delete a user.", "user:delete"),
-    Command(("user", "get"), "USER", "Show the roles of a user.", "user:get",
+    Command("user delete", "USER", "Delete a user.", "user:delete"),
+    Command("user get", "USER", "Show the roles of a user.", "user:get",
             (_bool("detail", "also show the permissions of each role"),)),
-    Command(("user", "grant-role"), "USER ROLE", "Grant a role to a user.", "user:grant_role"),
-    Command(("user", "list"), "", "List all users.", "user:users"),
-    Command(("user", "passwd"), "USER", "Change the password of a user.", "user:passwd",
+    Command("user grant-role", "USER ROLE", "Grant a role to a user.", "user:grant_role"),
+    Command("user list", "", "List all users.", "user:users"),
+    Command("user passwd", "USER", "Change the password of a user.", "user:passwd",
             (_ASK_PASSWORD,)),
-    Command(("user", "revoke-role"), "USER ROLE", "Revoke a role from a user.", "user:revoke_role"),
-    Command(("version",), "", "Print the etcdctl and API versions.", "shell:version"),
-    Command(("watch",), "[KEY [RANGE_END]] [-- COMMAND [ARG…]]",
+    Command("user revoke-role", "USER ROLE", "Revoke a role from a user.", "user:revoke_role"),
+    Command("version", "", "Print the etcdctl and API versions.", "shell:version", standalone=True),
+    Command("watch", "[KEY [RANGE_END]] [-- COMMAND [ARG…]]",
             "Watch a key or key range and print its events.", "watch:watch", (
         _bool("interactive", "read watch and progress commands from stdin", "i"),
         _bool("prefix", _PREFIX),

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from types import MappingProxyType
 
+from services.lib.cli.commands import Command
 from services.etcd.ctl.api_version import V2_ONLY_COMMANDS
 from services.etcd.ctl.command_table import COMMANDS, FORMATS, GLOBAL, GROUPS
 from services.etcd.ctl.invocation import children, flags_of
@@ -43,12 +44,12 @@ def flag_words(flags: Iterable[Flag]) -> Words:
     return sorted((f"--{flag.name}{_equals(flag)}", flag.help) for flag in flags)
 
 
-def _v2_tree(path: str, command: v2.Command) -> Iterator[tuple[str, Words]]:
-    words = [(each.name, each.summary) for each in command.subcommands]
+def _v2_tree(path: str, command: Command) -> Iterator[tuple[str, Words]]:
+    words = [(each.name, each.summary) for each in command.load_subcommands()]
     for flag in (*command.flags, v2.HELP):
         words.append((spellings(flag)[0] + _equals(flag), flag.help))
     yield path, words
-    for each in command.subcommands:
+    for each in command.load_subcommands():
         yield from _v2_tree(f"{path} {each.name}", each)
 
 

@@ -13,7 +13,7 @@ from services.lib.proc import run
 def test_scripts_contain_every_command_and_flag(shell: str) -> None:
     script = completions.SCRIPTS[shell]("etcdctl", completions.etcdctl_tree())
     for command in COMMANDS:
-        assert all(word in script for word in command.path)
+        assert all(word in script for word in command.words)
         assert all(flag.name in script for flag in command.flags)
 
 

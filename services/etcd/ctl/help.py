@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from services.lib.cli.commands import Command
 from services.etcd.ctl.api_version import V2_ONLY_COMMANDS
-from services.etcd.ctl.command_table import API_VERSION, COMMANDS, GLOBAL, VERSION, Command, Group
+from services.etcd.ctl.command_table import API_VERSION, COMMANDS, GLOBAL, VERSION, Group
 from services.etcd.ctl.invocation import Node, flags_of
 from services.lib.cli.flags import Flag
 from services.lib.cli.help import columns, sections
@@ -46,8 +47,8 @@ def _commands(node: Group | None) -> Iterable[tuple[str, str]]:
     for command in COMMANDS:
         if node is None:
             yield command.name, command.summary
-        elif command.path[0] == node.name and len(command.path) > 1:
-            yield command.path[1], command.summary
+        elif command.words[0] == node.name and len(command.words) > 1:
+            yield command.words[1], command.summary
 
 
 def _v2_commands() -> Iterable[tuple[str, str]]:

@@ -7,7 +7,8 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import TypeVar
 
-from services.etcd.ctl.command_table import COMMANDS, GLOBAL, GROUPS, HELP, Command, Group
+from services.lib.cli.commands import Command, similar
+from services.etcd.ctl.command_table import COMMANDS, GLOBAL, GROUPS, HELP, Group
 from services.etcd.ctl.errors import CtlError, ExitCode, UsageError, bad_args
 from services.etcd.ctl.variables import API_VARIABLE, ENV_PREFIX
 from services.lib.cli.flags import PFLAG, Flag, FlagError, Parsed, first_argument, parse
@@ -71,7 +72,7 @@ def path_of(node: Node) -> tuple[str, ...]:
     """Return the command path of a node, such as `("lease", "grant")`."""
     if node is None:
         return ()
-    return node.path if isinstance(node, Command) else (node.name,)
+    return node.words if isinstance(node, Command) else (node.name,)
 
 
 def flags_of(node: Node) -> tuple[Flag, ...]:
@@ -80,7 +81,7 @@ def flags_of(node: Node) -> tuple[Flag, ...]:
         return (HELP,)
     if isinstance(node, Group):
         return (*node.flags, HELP)
-    inherited = [group.flags for group in GROUPS if node.path[:-1] == (group.name,)]
+    inherited = [group.flags for group in GROUPS if node.words[:-1] == (group.name,)]
     return (*node.flags, *(flag for flags in inherited for flag in flags), HELP)
 
 
@@ -88,9 +89,9 @@ def children(node: Node) -> Mapping[str, Command | Group]:
     """Return the subcommands of a node, by name."""
     if node is None:
         words: dict[str, Command | Group] = {group.name: group for group in GROUPS}
-        return {**words, **{each.path[0]: each for each in COMMANDS if len(each.path) == 1}}
+        return {**words, **{each.words[0]: each for each in COMMANDS if len(each.words) == 1}}
     if isinstance(node, Group):
-        return {each.path[1]: each for each in COMMANDS if each.path[0] == node.name != each.name}
+        return {each.words[1]: each for each in COMMANDS if each.words[0] == node.name != each.name}
     return {}
 
 
@@ -126,9 +127,7 @@ def _match_command(words: Mapping[str, Node], word: str) -> Node:
 
 
 def _unknown_command(word: str, words: Mapping[str, Node]) -> UsageError:
-    import difflib
-
-    suggestions = difflib.get_close_matches(word, list(words), n=3)
+    suggestions = similar(word, words, limit=3)
     hint = f"did you mean {' or '.join(suggestions)}?" if suggestions else "see etcdctl --help"
     return UsageError(f'unknown command "{word}" for "etcdctl"', hint=hint)
 
@@ -179,7 +178,7 @@ def _with_environment(
     inherited = {flag.name for flag in GLOBAL}
     inherited |= {flag.name for group in GROUPS for flag in group.flags}
     values, given = dict(parsed.values), set(parsed.origins)
-    known = {API_VARIABLE} | (WATCH_VARIABLES if command.path == ("watch",) else set())
+    known = {API_VARIABLE} | (WATCH_VARIABLES if command.name == "watch" else set())
     for flag in flags:
         variable = ENV_PREFIX + flag.field.upper()
         if flag.name not in inherited:

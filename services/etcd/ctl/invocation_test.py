@@ -6,8 +6,9 @@ from collections.abc import Mapping
 
 import pytest
 
+from services.lib.cli.commands import Command
 from services.etcd.ctl import help as help_text
-from services.etcd.ctl.command_table import COMMANDS, GROUPS, Command
+from services.etcd.ctl.command_table import COMMANDS, GROUPS
 from services.etcd.ctl.errors import CtlError, UsageError
 from services.etcd.ctl.invocation import HelpRequest, Invocation, parse_invocation
 
@@ -140,5 +141,5 @@ def test_every_command_has_help(command: Command) -> None:
 
 def test_command_table_is_consistent() -> None:
     groups = {group.name for group in GROUPS}
-    assert {command.path[0] for command in COMMANDS if len(command.path) > 1} == groups
-    assert len({command.path for command in COMMANDS}) == len(COMMANDS)
+    assert {command.words[0] for command in COMMANDS if len(command.words) > 1} == groups
+    assert len({command.words for command in COMMANDS}) == len(COMMANDS)

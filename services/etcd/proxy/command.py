@@ -64,8 +64,8 @@ def fields(**values: object) -> dict[str, object]:
 
 
 @dataclass(frozen=True, slots=True)
-class Command:
-    """A proxy command, such as `etcd gateway`."""
+class ProxyProgram:
+    """A program that runs a proxy, such as `etcd gateway`."""
 
     name: str
     summary: str

@@ -7,6 +7,7 @@ import sys
 from collections.abc import Sequence
 from types import SimpleNamespace
 
+from services.lib.cli.commands import Command, find
 from services.etcd.utl.commands import COMMANDS, GLOBAL_FLAGS
 from services.lib.cli.exits import report_errors
 from services.lib.cli.flags import PFLAG, FlagError, first_argument, parse
@@ -15,29 +16,32 @@ from services.lib.cli.help import columns, flag_lines, sections
 _DESCRIPTION = "Inspect, back up and restore etcd data directories and snapshots."
 
 
-def _commands_below(group: str) -> list[str]:
-    return [name for name in COMMANDS if not group or name.startswith(f"{group} ")]
+def _commands_below(group: str) -> list[Command]:
+    return [command for command in COMMANDS if not group or command.name.startswith(f"{group} ")]
 
 
 def _split(argv: Sequence[str]) -> tuple[str, list[str]]:
     """Return the name of the command or group that `argv` names, and the other words."""
-    name, rest = "", list(argv)
-    while name not in COMMANDS and (index := first_argument(rest, GLOBAL_FLAGS, PFLAG)) is not None:
+    name = ""
+    rest = list(argv)
+    while (index := first_argument(rest, GLOBAL_FLAGS, PFLAG)) is not None:
         name = f"{name} {rest.pop(index)}".strip()
-        if name not in COMMANDS and not _commands_below(name):
+        if find(name, COMMANDS):
+            break
+        if not _commands_below(name):
             raise FlagError(f'unknown command "{name}"', command="etcdutl --help")
     return name, rest
 
 
 def _help(name: str) -> str:
-    command = COMMANDS.get(name)
-    usage = ("etcdutl", name, command.argument if command else "COMMAND", "[flags]")
+    command = find(name, COMMANDS)
+    usage = ("etcdutl", name, command.usage if command else "COMMAND", "[flags]")
     listed = _commands_below(name)
     return sections(
         {
             "Usage": " ".join(filter(None, usage)),
-            "Description": (inspect.getdoc(command.run) or "") if command else _DESCRIPTION,
-            "Commands": columns((below, COMMANDS[below].summary) for below in listed),
+            "Description": (inspect.getdoc(command.handler) or "") if command else _DESCRIPTION,
+            "Commands": columns((below.name, below.summary) for below in listed),
             "Options": flag_lines(command.flags if command else ()),
             "Global options": flag_lines(GLOBAL_FLAGS),
         }
@@ -48,7 +52,7 @@ def _help(name: str) -> str:
 def main(argv: Sequence[str] | None = None) -> int:
     """Run etcdutl and return the exit status: 0 on success, 1 on failure, 2 for a usage error."""
     name, rest = _split(sys.argv[1:] if argv is None else argv)
-    command = COMMANDS.get(name)
+    command = find(name, COMMANDS)
     parsed = parse(rest, (*GLOBAL_FLAGS, *(command.flags if command else ())), PFLAG)
     if parsed.values["help"] or command is None:
         print(_help(name))
@@ -56,10 +60,10 @@ def main(argv: Sequence[str] | None = None) -> int:
     show_help = f"etcdutl {name} --help"
     if parsed.missing:
         raise FlagError(f"{name} needs {' and '.join(parsed.missing)}", command=show_help)
-    if len(parsed.args) != len(command.argument.split()):
-        expected = f"one {command.argument}" if command.argument else "no argument"
+    if len(parsed.args) != len(command.usage.split()):
+        expected = f"one {command.usage}" if command.usage else "no argument"
         raise FlagError(f"{name} takes {expected}", command=show_help)
-    command.run(SimpleNamespace(**parsed.fields, argument="".join(parsed.args)))
+    command.load_handler()(SimpleNamespace(**parsed.fields, argument="".join(parsed.args)))
     return 0
 
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import json
 import sys
-from collections.abc import Callable, Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from pathlib import Path
 from types import SimpleNamespace
 
+from services.lib.cli.commands import Command, Handler
 from services.etcd.ctl import completions
 from services.etcd.ctl.command_table import API_VERSION, FORMATS, VERSION
 from services.lib.cli.flags import HELP, Flag, FlagError
@@ -24,17 +24,12 @@ _WAL_DIR = Flag("wal-dir", "WAL directory, if it is outside the data directory",
 _LOCAL_PEER = "http://localhost:2380"
 
 
-@dataclass(frozen=True, slots=True)
-class Command:
-    """A command. `run` gets the values of the flags, and the one `argument`, if it takes any."""
+def _command(name: str, handler: Handler, flags: tuple[Flag, ...] = (), usage: str = "") -> Command:
+    """Return a command whose help is its handler's docstring.
 
-    run: Callable[[SimpleNamespace], None]
-    flags: tuple[Flag, ...] = ()
-    argument: str = ""
-
-    @property
-    def summary(self) -> str:
-        return (self.run.__doc__ or "").partition("\n")[0]
+    The handler gets the values of the flags, and the one `argument` that `usage` names, if any.
+    """
+    return Command(name, usage, (handler.__doc__ or "").partition("\n")[0], handler, flags)
 
 
 def _version(_: SimpleNamespace) -> None:
@@ -47,9 +42,9 @@ def _completion(given: SimpleNamespace) -> None:
     if given.argument not in completions.SCRIPTS:
         raise FlagError(f"unknown shell {given.argument!r}", "see etcdutl completion --help")
     tree: dict[str, completions.Words] = {}
-    for name, command in COMMANDS.items():
-        tree[name] = completions.flag_words((*command.flags, *GLOBAL_FLAGS))
-        group, _, word = name.rpartition(" ")
+    for command in COMMANDS:
+        tree[command.name] = completions.flag_words((*command.flags, *GLOBAL_FLAGS))
+        group, _, word = command.name.rpartition(" ")
         tree.setdefault(group, []).append((word, command.summary))
     tree[""].append(("snapshot", "Save, inspect or restore a snapshot file."))
     print(completions.SCRIPTS[given.argument]("etcdutl", tree), end="")
@@ -179,26 +174,26 @@ def _dump(given: SimpleNamespace) -> None:
 
 
 # fmt: off
-COMMANDS: Mapping[str, Command] = {
-    "backup": Command(_backup, (
+COMMANDS = (
+    _command("backup", _backup, (
         _DATA_DIR,
         _WAL_DIR,
         Flag("backup-dir", "Directory to create", Path, required=True),
         Flag("backup-wal-dir", "Separate WAL directory of the backup", Path),
         Flag("with-v3", "Ignored, since a backup always has the keys of both APIs", boolean, True),
     )),
-    "completion": Command(_completion, argument="SHELL"),
-    "defrag": Command(_defrag, (_DATA_DIR,)),
-    "dump": Command(_dump, (
+    _command("completion", _completion, usage="SHELL"),
+    _command("defrag", _defrag, (_DATA_DIR,)),
+    _command("dump", _dump, (
         _DATA_DIR, _WAL_DIR, Flag("start", "Index of the first entry to print", integer, 0),
     )),
-    "hashkv": Command(_hashkv, argument="FILE", flags=(
+    _command("hashkv", _hashkv, usage="FILE", flags=(
         Flag("rev", "Hash up to this revision (default: the latest)", integer, 0),
     )),
-    "migrate": Command(_migrate, (
+    _command("migrate", _migrate, (
         Flag("data-dir"), Flag("target-version"), Flag("force", parse=boolean),
     )),
-    "snapshot restore": Command(_restore, argument="FILE", flags=(
+    _command("snapshot restore", _restore, usage="FILE", flags=(
         Flag("data-dir", "Data directory to create (default: NAME.etcd)"),
         Flag("wal-dir", "Separate WAL directory (default: inside the data directory)"),
         Flag("name", "Name of this member", default="default"),
@@ -214,9 +209,9 @@ COMMANDS: Mapping[str, Command] = {
              boolean),
         Flag("initial-memory-map-size", "Ignored; upstream etcdutl has it", integer),
     )),
-    "snapshot save": Command(_save, (_DATA_DIR, _WAL_DIR), "FILE"),
-    "snapshot status": Command(_status, argument="FILE"),
-    "verify": Command(_verify, (_DATA_DIR, _WAL_DIR, Flag("json", "Print JSON", boolean))),
-    "version": Command(_version),
-}
+    _command("snapshot save", _save, (_DATA_DIR, _WAL_DIR), "FILE"),
+    _command("snapshot status", _status, usage="FILE"),
+    _command("verify", _verify, (_DATA_DIR, _WAL_DIR, Flag("json", "Print JSON", boolean))),
+    _command("version", _version),
+)
 # fmt: on

@@ -63,6 +63,10 @@ class Command(NamedTuple):
         table = self.subcommands
         return _imported(table) if isinstance(table, str) else table
 
+    def subcommand(self, name: str) -> Command | None:
+        """Return the group's command that has this name, if there is one."""
+        return find(name, self.load_subcommands())
+
 
 def in_package(package: str, *commands: Command) -> tuple[Command, ...]:
     """Return a table of `commands`, in whose `MODULE:NAME` the module is one of `package`."""

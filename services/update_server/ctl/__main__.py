@@ -6,6 +6,7 @@ import os
 import sys
 from collections.abc import Sequence
 
+from services.lib.cli.commands import Command
 from services.lib.cli.exits import report_errors
 from services.lib.cli.flags import Flag
 from services.lib.errors import StrakeError
@@ -20,7 +21,7 @@ from services.update_server.ctl import (
     vulnerabilities,
 )
 from services.update_server.ctl.call import APP, GROUP, Call, text
-from services.update_server.ctl.flags import PROGRAM, Command, UsageError, duration
+from services.update_server.ctl.flags import PROGRAM, UsageError, duration
 
 
 def _watch(call: Call) -> None:
@@ -38,7 +39,7 @@ def _unsupported(name: str, reason: str, hint: str) -> Command:
     def refuse(call: Call) -> None:
         raise UsageError(f"{name} is not supported, because {reason}", hint)
 
-    return Command(name, f"Not supported: {hint}.", refuse, own_parser=True)
+    return Command(name, "", f"Not supported: {hint}.", refuse, standalone=True)
 
 
 _WATCH_FLAGS = (
@@ -62,11 +63,9 @@ _ALL = (
     *instances.COMMANDS,
     *vulnerabilities.COMMANDS,
     *admin.COMMANDS,
-    Command("watch", "Run a program for each new version.", _watch, _WATCH_FLAGS, ("PROGRAM...",)),
-    Command("database", "Check the server's database."),
-    Command(
-        "database init", "Check the database, which the server sets up itself.", _init_database
-    ),
+    Command("watch", "PROGRAM...", "Run a program for each new version.", _watch, _WATCH_FLAGS),
+    Command("database", "", "Check the server's database."),
+    Command("database init", "", "Check the database, which the server sets up itself.", _init_database),
     _unsupported(
         "database backup",
         "a backup holds secrets that the API never gives out",
@@ -87,13 +86,13 @@ def _run(argv: list[str]) -> int:
     command, values, arguments = flags.parse(argv, COMMANDS, os.environ)
     if command is flags.ROOT and values["version"]:
         print(f"{PROGRAM} version {flags.VERSION}")
-    elif values["help"] and not command.own_parser:
+    elif values["help"] and not command.standalone:
         print(flags.usage(command, COMMANDS))
-    elif command.run is None:
+    elif not command.handler:
         print(flags.usage(command, COMMANDS), file=sys.stderr)
         return UsageError.status
     else:
-        command.run(Call(values, arguments))
+        command.load_handler()(Call(values, arguments))
     sys.stdout.flush()
     return 0
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from pathlib import Path
 
+from services.lib.cli.commands import Command
 from services.lib.cli.flags import Flag
 from services.lib.cli.values import integer, words
 from services.lib.errors import StrakeError
@@ -21,7 +22,7 @@ from services.update_server.ctl.call import (
     when,
 )
 from services.update_server.ctl.client import path
-from services.update_server.ctl.flags import Command, UsageError, duration, or_none
+from services.update_server.ctl.flags import UsageError, duration, or_none
 
 _TOKEN_COLUMNS: Columns = {
     "Id": "id",
@@ -212,63 +213,31 @@ def _export_audit(call: Call) -> None:
 
 
 COMMANDS = (
-    Command("lock", "Show and release the slots of FleetLock's reboot locks."),
-    Command("lock list", "List the lock groups and their holders.", _list_locks),
-    Command(
-        "lock release",
-        "Take a slot from its holder, which is named by its ID or alias.",
-        _release_lock,
-        (Flag("lock", "The lock group (default: the holder's)"),),
-        ("HOLDER",),
-    ),
-    Command(
-        "lock set-slots", "Set the number of slots.", _set_slots, (_LOCK, _EXPIRY), ("NUMBER",)
-    ),
-    Command("lock delete", "Delete a lock group that has no holders.", _delete_lock, (_LOCK,)),
-    Command("audit", "Read the audit log."),
-    Command(
-        "audit list",
-        "List entries, newest first.",
-        _list_audit,
-        (*_AUDIT_FILTER, Flag("limit", "The most entries to show, or 0 for all", integer, 100)),
-    ),
-    Command("audit export", "Export as CSV or JSON.", _export_audit, (*_AUDIT_FILTER, *EXPORT)),
-    Command("admin-user", "Manage users."),
-    Command(
-        "admin-user create",
-        "Print a new token with the role admin for a user.",
-        _create_token,
-        _TOKEN_FIELDS,
-        ("USER",),
-    ),
-    Command("admin-user list", "List the users that have a token.", _list_users),
-    Command(
-        "admin-user delete", "Revoke a user's tokens and sessions.", _delete_user, (), ("USER",)
-    ),
-    Command("token", "Manage API tokens and machine credentials."),
-    Command(
-        "token create",
-        "Print a new token for a user.",
-        _create_token,
-        (Flag("role", _ROLE_HELP, words, required=True, repeated=True), *_TOKEN_FIELDS),
-        ("USER",),
-    ),
-    Command("token list", "List the tokens, without their secrets.", _list_tokens),
-    Command("token revoke", "Revoke a token.", _revoke_token, (), ("ID",)),
-    Command("whoami", "Show the token's user and roles.", _whoami),
-    Command("webhook", "Manage webhooks, which receive audit entries."),
-    Command(
-        "webhook create",
-        "Create a webhook.",
-        _create_webhook,
-        (
+    Command("lock", "", "Show and release the slots of FleetLock's reboot locks."),
+    Command("lock list", "", "List the lock groups and their holders.", _list_locks),
+    Command("lock release", "HOLDER", "Take a slot from its holder, which is named by its ID or alias.", _release_lock, (Flag("lock", "The lock group (default: the holder's)"),)),
+    Command("lock set-slots", "NUMBER", "Set the number of slots.", _set_slots, (_LOCK, _EXPIRY)),
+    Command("lock delete", "", "Delete a lock group that has no holders.", _delete_lock, (_LOCK,)),
+    Command("audit", "", "Read the audit log."),
+    Command("audit list", "", "List entries, newest first.", _list_audit, (*_AUDIT_FILTER, Flag("limit", "The most entries to show, or 0 for all", integer, 100))),
+    Command("audit export", "", "Export as CSV or JSON.", _export_audit, (*_AUDIT_FILTER, *EXPORT)),
+    Command("admin-user", "", "Manage users."),
+    Command("admin-user create", "USER", "Print a new token with the role admin for a user.", _create_token, _TOKEN_FIELDS),
+    Command("admin-user list", "", "List the users that have a token.", _list_users),
+    Command("admin-user delete", "USER", "Revoke a user's tokens and sessions.", _delete_user),
+    Command("token", "", "Manage API tokens and machine credentials."),
+    Command("token create", "USER", "Print a new token for a user.", _create_token, (Flag("role", _ROLE_HELP, words, required=True, repeated=True), *_TOKEN_FIELDS)),
+    Command("token list", "", "List the tokens, without their secrets.", _list_tokens),
+    Command("token revoke", "ID", "Revoke a token.", _revoke_token),
+    Command("whoami", "", "Show the token's user and roles.", _whoami),
+    Command("webhook", "", "Manage webhooks, which receive audit entries."),
+    Command("webhook create", "", "Create a webhook.", _create_webhook, (
             Flag("url", "The URL to post to", required=True),
             Flag("actions", "Comma-separated actions or patterns (default: all)", words),
             *SCOPE,
             Flag("secret-file", "A file with the signatures' key (default: print a random one)"),
-        ),
-    ),
-    Command("webhook list", "List the webhooks and their last results.", _list_webhooks),
-    Command("webhook test", "Send a test delivery.", _test_webhook, (), ("ID",)),
-    Command("webhook delete", "Delete a webhook.", _delete_webhook, (), ("ID",)),
+        )),
+    Command("webhook list", "", "List the webhooks and their last results.", _list_webhooks),
+    Command("webhook test", "ID", "Send a test delivery.", _test_webhook),
+    Command("webhook delete", "ID", "Delete a webhook.", _delete_webhook),
 )

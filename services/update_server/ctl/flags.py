@@ -1,13 +1,18 @@
-"""The command line and its help. Unlike in the original, global flags may follow the command."""
+"""The command line and its help. Unlike in the original, global flags may follow the command.
+
+A command's handler takes a `Call`, and a heading that only has subcommands has none. A last word
+with `...` in its `usage` takes all that follows, flags included. A `standalone` command gets all
+but the global flags as arguments, and prints its own help.
+"""
 
 from __future__ import annotations
 
 import math
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
+from services.lib.cli.commands import Command
 from services.lib.cli import durations, flags
 from services.lib.cli.flags import HELP, Dialect, Flag, FlagError
 from services.lib.cli.help import columns, flag_lines, sections
@@ -49,25 +54,6 @@ def or_none(parse: Callable[[str], Any]) -> Callable[[str], Any]:
     return lambda text: CLEAR if text.strip() in ("none", "") else parse(text)
 
 
-@dataclass(frozen=True, slots=True)
-class Command:
-    """A command, named by its words.
-
-    Attributes:
-        run: takes a `Call`. It is None for a heading that only has subcommands.
-        arguments: the names of the positional arguments. A last one with `...` takes all that
-            follows it, flags included.
-        own_parser: whether it gets all but the global flags as arguments, and prints its own help.
-    """
-
-    name: str
-    summary: str
-    run: Callable[[Any], None] | None = None
-    flags: tuple[Flag, ...] = ()
-    arguments: tuple[str, ...] = ()
-    own_parser: bool = False
-
-
 _SETTINGS = (
     Flag("server", "URL of the update server", default="http://localhost:8000"),
     Flag("key", "API token", default=""),
@@ -83,7 +69,7 @@ GLOBAL = (
 )
 _VERSION = Flag("version", "Print the version and exit", boolean, False)
 _WIDTH = 98
-ROOT = Command("", "Control an update server.", flags=(_VERSION,))
+ROOT = Command("", "", "Control an update server.", flags=(_VERSION,))
 
 
 def parse(
@@ -95,16 +81,16 @@ def parse(
     try:
         while (found := _subcommand(command, rest, commands)) is not None:
             command = found
-        takes_all = command.arguments and command.arguments[-1].endswith("...")
+        takes_all = command.usage.endswith("...")
         dialect = Dialect(
-            flags_end_after=1 if takes_all else 0, unknown_after=0 if command.own_parser else None
+            flags_end_after=1 if takes_all else 0, unknown_after=0 if command.standalone else None
         )
         parsed = flags.parse(rest, (*GLOBAL, *command.flags), dialect, variables)
     except FlagError as error:
         raise UsageError(error.message, command=_help(command)) from None
     # A flag that is not given leaves the server's setting alone, also if it is a switch.
     unset = [f.name for f in command.flags if f.default is None and f.name not in parsed.origins]
-    if command.run and not (parsed.values["help"] or command.own_parser):
+    if command.handler and not (parsed.values["help"] or command.standalone):
         _check(command, parsed)
     return command, parsed.values | dict.fromkeys(unset), list(parsed.args)
 
@@ -124,7 +110,7 @@ def _subcommand(
     name = f"{parent.name} {rest[index]}".strip()
     if name in commands:
         del rest[index]
-    elif not parent.arguments:
+    elif not parent.usage:
         raise UnknownCommandError(f'unknown subcommand: "{name}"', command=_help(parent))
     return commands.get(name)
 
@@ -139,8 +125,9 @@ def _help(command: Command) -> str:
 
 
 def _check(command: Command, parsed: flags.Parsed) -> None:
-    names, arguments = command.arguments, parsed.args
-    if len(arguments) > len(names) and not (names and names[-1].endswith("...")):
+    names = command.usage.split()
+    arguments = parsed.args
+    if len(arguments) > len(names) and not command.usage.endswith("..."):
         extra = arguments[len(names)]
         if extra in ("true", "false"):
             raise UsageError(f"unexpected argument {extra!r}", f"write --FLAG={extra}")
@@ -154,7 +141,7 @@ def usage(command: Command, commands: Mapping[str, Command]) -> str:
     """Return the help of a command, or of the program for `ROOT`."""
     below = children(command, commands)
     name = f"{PROGRAM} {command.name}".strip()
-    lines = [" ".join((name, "[OPTION]...", *command.arguments))] if command.run else []
+    lines = [" ".join((name, "[OPTION]...", *command.usage.split()))] if command.handler else []
     lines += [f"{name} COMMAND [OPTION]..."] if below else []
     parts = {
         "NAME": [f"{name} - {command.summary}"],

@@ -7,6 +7,7 @@ import contextlib
 import re
 from typing import NoReturn
 
+from services.lib.cli.commands import Command
 from services.lib.cli.flags import Flag
 from services.lib.cli.values import integer, words
 from services.lib.errors import StrakeError
@@ -26,7 +27,7 @@ from services.update_server.ctl.call import (
     when,
 )
 from services.update_server.ctl.client import ApiError
-from services.update_server.ctl.flags import PROGRAM, Command, UsageError, duration, or_none
+from services.update_server.ctl.flags import PROGRAM, UsageError, duration, or_none
 
 _UPDATE_COLUMNS: Columns = {
     "AppID": "app_id",
@@ -102,7 +103,7 @@ _SETTINGS = (
     Flag("zone", "The machine's zone, or none for the one that it reports", or_none(str)),
     Flag("interval", "Time between its checks, or none for the group's", or_none(duration)),
 )
-_MACHINE = ("MACHINE",)
+_MACHINE = "MACHINE"
 
 
 def _list_updates(call: Call) -> None:
@@ -230,38 +231,16 @@ def _fake(call: Call) -> None:
 _LIMIT = Flag("limit", "The most rows to show, or 0 for all", integer, 100)
 
 COMMANDS = (
-    Command("instance", "Show machines, order updates for them, and simulate them."),
-    Command("instance list", "Search for machines.", _list, (*_FILTER, _LIMIT)),
-    Command(
-        "instance problems",
-        "List the machines that name an unknown group or share an ID.",
-        _problems,
-        (*SCOPE, _LIMIT),
-    ),
-    Command("instance show", "Show a machine and its timeline.", _show, (APP, _LIMIT), _MACHINE),
-    Command(
-        "instance order",
-        "Order an update of one machine, whatever its rollout's stage.",
-        _order,
-        (APP, Flag("version", "The version to install (default: the rollout's)")),
-        _MACHINE,
-    ),
-    Command("instance cancel-order", "Cancel a machine's order.", _cancel_order, (APP,), _MACHINE),
-    Command(
-        "instance set",
-        "Set a machine's labels, zone or interval.",
-        _set,
-        (APP, *_SETTINGS),
-        _MACHINE,
-    ),
-    Command("instance delete", "Forget a machine and its timeline.", _delete, (APP,), _MACHINE),
-    Command("instance export", "Export machines as CSV or JSON.", _export, (*_FILTER, *EXPORT)),
-    Command("instance list-updates", "List all machines.", _list_updates, (*SCOPE, *PERIOD)),
-    Command(
-        "instance list-app-versions",
-        "Count machines by version.",
-        _list_versions,
-        (*SCOPE, *PERIOD),
-    ),
-    Command("instance fake", "Simulate machines. This needs no token.", _fake, own_parser=True),
+    Command("instance", "", "Show machines, order updates for them, and simulate them."),
+    Command("instance list", "", "Search for machines.", _list, (*_FILTER, _LIMIT)),
+    Command("instance problems", "", "List the machines that name an unknown group or share an ID.", _problems, (*SCOPE, _LIMIT)),
+    Command("instance show", _MACHINE, "Show a machine and its timeline.", _show, (APP, _LIMIT)),
+    Command("instance order", _MACHINE, "Order an update of one machine, whatever its rollout's stage.", _order, (APP, Flag("version", "The version to install (default: the rollout's)"))),
+    Command("instance cancel-order", _MACHINE, "Cancel a machine's order.", _cancel_order, (APP,)),
+    Command("instance set", _MACHINE, "Set a machine's labels, zone or interval.", _set, (APP, *_SETTINGS)),
+    Command("instance delete", _MACHINE, "Forget a machine and its timeline.", _delete, (APP,)),
+    Command("instance export", "", "Export machines as CSV or JSON.", _export, (*_FILTER, *EXPORT)),
+    Command("instance list-updates", "", "List all machines.", _list_updates, (*SCOPE, *PERIOD)),
+    Command("instance list-app-versions", "", "Count machines by version.", _list_versions, (*SCOPE, *PERIOD)),
+    Command("instance fake", "", "Simulate machines. This needs no token.", _fake, standalone=True),
 )

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
+from services.lib.cli.commands import Command
 from services.lib.cli.flags import Flag
 from services.lib.cli.values import integer
 from services.update_server.ctl.call import Call, Columns, Record, fields, note, table, when
 from services.update_server.ctl.client import path
-from services.update_server.ctl.flags import Command
 
 _PAGE = 1000
 _SUMMARY_WIDTH = 60
@@ -81,18 +81,7 @@ def _show(call: Call) -> None:
 
 
 COMMANDS = (
-    Command("vulnerability", "Show which machines have known vulnerabilities."),
-    Command(
-        "vulnerability list",
-        "List the vulnerabilities of the releases that machines run.",
-        _list,
-        (_GROUP, _MACHINE, _SEARCH, _LIMIT),
-    ),
-    Command(
-        "vulnerability show",
-        "List the machines that lack the fix for a CVE, and why they wait.",
-        _show,
-        (_GROUP, _LIMIT),
-        ("CVE",),
-    ),
+    Command("vulnerability", "", "Show which machines have known vulnerabilities."),
+    Command("vulnerability list", "", "List the vulnerabilities of the releases that machines run.", _list, (_GROUP, _MACHINE, _SEARCH, _LIMIT)),
+    Command("vulnerability show", "CVE", "List the machines that lack the fix for a CVE, and why they wait.", _show, (_GROUP, _LIMIT)),
 )

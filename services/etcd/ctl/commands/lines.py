@@ -51,7 +51,7 @@ def parse_command(tokens: Sequence[str]) -> Invocation | None:
     Raises:
         UsageError: a flag is invalid.
     """
-    command = next((each for each in COMMANDS if each.path == tuple(tokens[:1])), None)
+    command = next((row for row in COMMANDS if row.words == tuple(tokens[:1])), None)
     if command is None:
         return None
     parsed = parse_flags(flags_of(command), tokens[1:])

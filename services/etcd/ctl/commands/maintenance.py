@@ -102,7 +102,7 @@ async def move_leader(ctx: CommandContext) -> None:
 
 async def downgrade(ctx: CommandContext) -> None:
     """Validate, enable or cancel a downgrade."""
-    action = ctx.invocation.command.path[-1]
+    action = ctx.invocation.command.words[-1]
     if action == "cancel":
         ctx.arguments(0, "downgrade cancel accepts no arguments")
     else:

@@ -15,5 +15,5 @@ def version(invocation: Invocation) -> None:
 
 def completion(invocation: Invocation) -> None:
     """Print the completion script for the shell that the subcommand names."""
-    script = completions.SCRIPTS[invocation.command.path[1]]
+    script = completions.SCRIPTS[invocation.command.words[1]]
     print(script("etcdctl", completions.etcdctl_tree()), end="")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping, Sequence
-from importlib import import_module
 
 from services.etcd.ctl.v2.command_table import ROOT
 from services.etcd.ctl.v2.errors import CommandError, ExitCode
@@ -37,8 +36,7 @@ def _run(argv: Sequence[str], env: Mapping[str, str]) -> int:
 
         print_out(version())
         return ExitCode.OK
-    module, _, name = invocation.command.handler.partition(":")
-    handler = getattr(import_module(f"services.etcd.ctl.v2.commands.{module}"), name)
+    handler = invocation.command.load_handler()
     return handler(invocation) or ExitCode.OK
 
 

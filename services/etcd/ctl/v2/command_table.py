@@ -1,15 +1,14 @@
 """The table of all v2 commands and flags.
 
-Names and defaults match etcdctl 3.4, and `import` takes the flags of etcdctl 2.3. A handler is
-named as `module:function`, relative to `services.etcd.ctl.v2.commands`.
+Names and defaults match etcdctl 3.4, and `import` takes the flags of etcdctl 2.3.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import NamedTuple
 
+from services.lib.cli.commands import Command, in_package
 from services.lib.cli.durations import parse_duration
 from services.lib.cli.flags import Flag
 from services.lib.text import gotext
@@ -50,28 +49,14 @@ def _list(name: str, text: str) -> Flag:
     return Flag(name, text, repeated=True)
 
 
-class Command(NamedTuple):
-    """A command, or a group of subcommands. `usage` is the synopsis of the arguments."""
-
-    name: str
-    usage: str
-    summary: str
-    handler: str = ""
-    flags: tuple[Flag, ...] = ()
-    details: str = ""
-    subcommands: tuple[Command, ...] = ()
-
-    def subcommand(self, name: str) -> Command | None:
-        """Return the subcommand with this name, if there is one."""
-        return next((each for each in self.subcommands if each.name == name), None)
-
-    def flag(self, name: str) -> Flag | None:
-        """Return the flag with this name or alias, if there is one."""
-        flags = (*self.flags, HELP) if name else ()
-        return next((each for each in flags if name in (each.name, each.short)), None)
-
-
 HELP = _bool("help", "show this help", "h")
+
+
+def flag_of(command: Command, name: str) -> Flag | None:
+    """Return a command's flag with this name or alias, if it has one."""
+    flags = (*command.flags, HELP) if name else ()
+    return next((flag for flag in flags if name in (flag.name, flag.short)), None)
+
 
 # fmt: off
 _GLOBAL = (
@@ -108,7 +93,7 @@ _PERMISSION = (
 )
 _VALUE = "If VALUE is omitted, it is read from stdin. Put -- before a VALUE that looks like a flag."
 
-ROOT = Command("etcdctl", "", "A command-line client for the v2 API of etcd.", "", _GLOBAL, "", (
+_ROOT = Command("etcdctl", "", "A command-line client for the v2 API of etcd.", "", _GLOBAL, "", (
     Command("backup", "", "Copy a member's data into the data directory of a new cluster.",
             "backup:backup", (
         _string("data-dir", "data directory of the member, which may be running"),
@@ -194,3 +179,4 @@ ROOT = Command("etcdctl", "", "A command-line client for the v2 API of etcd.", "
     )),
 ))
 # fmt: on
+(ROOT,) = in_package("services.etcd.ctl.v2.commands", _ROOT)

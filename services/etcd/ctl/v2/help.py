@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from services.lib.cli.commands import Command
 from services.etcd.ctl.command_table import VERSION
-from services.etcd.ctl.v2.command_table import HELP, ROOT, Command
+from services.etcd.ctl.v2.command_table import HELP, ROOT
 from services.etcd.ctl.v2.invocation import Path
 from services.lib.cli.flags import Flag
 from services.lib.cli.help import columns, sections
@@ -23,7 +24,7 @@ def render(path: Path) -> str:
         "USAGE": [f"{name} {_usage(command)}".rstrip()],
         "VERSION": [VERSION] if command is ROOT else [],
         "DESCRIPTION": [command.details] if command.details else [],
-        "COMMANDS": columns((each.name, each.summary) for each in command.subcommands),
+        "COMMANDS": columns((each.name, each.summary) for each in command.load_subcommands()),
         "GLOBAL OPTIONS" if command is ROOT else "OPTIONS": options,
     }
     return sections(parts, "   ")

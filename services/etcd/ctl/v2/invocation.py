@@ -10,7 +10,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple, TypeVar
 
-from services.etcd.ctl.v2.command_table import HELP, ROOT, Command
+from services.lib.cli.commands import Command
+from services.etcd.ctl.v2.command_table import HELP, ROOT, flag_of
 from services.etcd.ctl.v2.errors import CommandError, ExitCode
 from services.lib.cli.flags import Dialect, FlagError, Parsed, UnknownFlagError, is_flag, parse
 
@@ -108,7 +109,7 @@ def _parse_flags(argv: Sequence[str], path: Path) -> Parsed:
     try:
         return parse(argv, (*path[-1].flags, HELP), dialect)
     except FlagError as error:
-        is_global = isinstance(error, UnknownFlagError) and ROOT.flag(error.name)
+        is_global = isinstance(error, UnknownFlagError) and flag_of(ROOT, error.name)
         hint = "a global flag must come before the command" if is_global else ""
         raise UsageError(error.message, path, hint) from None
 

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Sequence
 
 from services.etcd.client.options.table import Option, SupportLevel
-from services.etcd.proxy.command import Command, Flags, host_port, strings
+from services.etcd.proxy.command import ProxyProgram, Flags, host_port, strings
 from services.etcd.urls import Address, address_of
 from services.lib.cli.durations import duration
 from services.lib.cli.values import boolean, integer
@@ -28,7 +28,7 @@ _LEASING_HELP = (
 )
 
 # fmt: off
-COMMAND = Command("grpc-proxy", "Serve etcd's v3 API in front of a cluster, and coalesce watches, lease renewals and reads.", (
+COMMAND = ProxyProgram("grpc-proxy", "Serve etcd's v3 API in front of a cluster, and coalesce watches, lease renewals and reads.", (
     Option("listen-addr", "Clients", "127.0.0.1:23790", host_port, "The address on which to serve clients."),
     Option("namespace", "Clients", "", str, "A prefix that is added to all keys."),
     Option("advertise-client-url", "Clients", "", str, _ADVERTISE_HELP),

@@ -8,13 +8,13 @@ import sys
 from collections.abc import Sequence
 
 from services.etcd.client.options.table import Option
-from services.etcd.proxy.command import Command, host_port, strings
+from services.etcd.proxy.command import ProxyProgram, host_port, strings
 from services.etcd.proxy.tcp.gateway import serve
 from services.lib.cli.durations import duration
 from services.lib.cli.values import boolean
 
 # fmt: off
-COMMAND = Command("gateway", "Forward TCP connections to the members of an etcd cluster.", (
+COMMAND = ProxyProgram("gateway", "Forward TCP connections to the members of an etcd cluster.", (
     Option("listen-addr", "Flags", "127.0.0.1:23790", host_port, "The address on which to accept connections."),
     Option("endpoints", "Flags", "127.0.0.1:2379", strings, "The client addresses of the members, separated by commas."),
     Option("retry-delay", "Flags", "1m0s", duration, "The time until an endpoint that failed is tried again."),
