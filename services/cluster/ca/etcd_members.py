@@ -9,7 +9,8 @@ from __future__ import annotations
 import asyncio
 from urllib.parse import urlsplit
 
-from services.etcd.client.gateway import GatewayClient, Json
+from services.etcd.client.gateway import GatewayClient
+from services.etcd.client.json_api import Json
 
 
 async def addresses(etcd: GatewayClient) -> dict[str, str]:

@@ -14,7 +14,8 @@ from dataclasses import dataclass
 from ipaddress import IPv4Network
 from typing import Protocol
 
-from services.etcd.client.gateway import GatewayClient, Json
+from services.etcd.client.gateway import GatewayClient
+from services.etcd.client.json_api import Json
 from services.cluster.flannel import allocation, leases, network_config
 from services.cluster.flannel.allocation import (
     CONFIG,

@@ -9,7 +9,7 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from services.etcd.client.gateway import Json
+from services.etcd.client.json_api import Json
 from services.fleet.unit_state import UnitState
 from services.fleet.client.labels import machine_label
 from services.fleet.client.verdicts import ExpectedState, Verdict, judge

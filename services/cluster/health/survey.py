@@ -9,7 +9,6 @@ the other members at the URLs in that list.
 from __future__ import annotations
 
 import asyncio
-import json
 import re
 import ssl
 import time
@@ -19,11 +18,13 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from urllib.parse import urlsplit
 
+from services.etcd.client import json_api
 from services.etcd.client.errors import ResponseError
-from services.etcd.client.gateway import GatewayConfig, Json, reason
+from services.etcd.client.gateway import GatewayConfig, reason
+from services.etcd.client.json_api import Json, Request
 from services.fleet.reachability import can_connect
 from services.fleet.registry.members import usable_urls
-from services.lib.http.http1 import AsyncConnection, encode_request
+from services.lib.http.http1 import AsyncConnection, Response
 from services.lib.http.reloading_tls import ClientTls
 from services.lib.machine.identity import CLIENT_PORT, PEER_PORT
 from services.lib.runtime.tasks import until_first_error
@@ -179,9 +180,10 @@ class Surveyor:
         member = EtcdMember(url, State.DOWN, host=urlsplit(url).hostname or "")
         try:
             async with asyncio.timeout(self._config.request_timeout):
-                session = await self._open(url)
+                streams = await json_api.connect(url, self._tls)
         except _FAILURES as error:
             return _Reply(_failed(member, error))
+        session = _Session(AsyncConnection(*streams), url, self._config)
         with closing(session.connection):
             try:
                 status = await session.call("maintenance/status", {})
@@ -202,55 +204,47 @@ class Surveyor:
                 # Only the metrics have the quota. They are read if the quota is not known yet, and
                 # on every survey once the database has reached half of the quota.
                 if member.size * 2 >= self._quotas.get(url, 0):
-                    found = _QUOTA.search(await session.send("GET", "/metrics"))
+                    found = _QUOTA.search((await session.send("/metrics")).body)
                     self._quotas[url] = int(float(found[1])) if found else 0
         return _Reply(replace(member, quota=self._quotas.get(url, 0)), listed)
-
-    async def _open(self, server: str) -> _Session:
-        url = urlsplit(server)
-        context = self._tls.context() if url.scheme == "https" else None
-        streams = await asyncio.open_connection(url.hostname, url.port or CLIENT_PORT, ssl=context)
-        return _Session(AsyncConnection(*streams), url.netloc, self._config)
 
 
 class _Session:
     """The requests on one connection. They raise one of `_FAILURES`."""
 
-    def __init__(self, connection: AsyncConnection, host: str, config: GatewayConfig) -> None:
-        self.connection, self._config = connection, config
+    def __init__(self, connection: AsyncConnection, url: str, config: GatewayConfig) -> None:
+        self.connection = connection
         self.skew: int | None = None
-        self._headers = {"Host": host, "Content-Type": "application/json"}
+        self._url = url
+        self._config = config
+        self._token = ""
 
     async def call(self, path: str, request: Json) -> Json:
         """Call the JSON gateway. Log in only if that is refused, because a login needs a quorum."""
         try:
             return await self._post(path, request)
         except ResponseError:
-            if not self._config.username or "Authorization" in self._headers:
+            if not self._config.username or self._token:
                 raise
         login = {"name": self._config.username, "password": self._config.password}
-        self._headers["Authorization"] = (await self._post("auth/authenticate", login))["token"]
+        self._token = (await self._post("auth/authenticate", login))["token"]
         return await self._post(path, request)
 
     async def _post(self, path: str, request: Json) -> Json:
-        return dict(
-            json.loads(await self.send("POST", f"/v3/{path}", json.dumps(request).encode()))
-        )
+        return json_api.result(await self.send(f"/v3/{path}", request))
 
-    async def send(self, method: str, target: str, body: bytes | None = None) -> bytes:
+    async def send(self, target: str, body: Json | None = None) -> Response:
+        """Return the response, which has the status 200."""
+        request = Request(target, body, self._token)
         sent = time.time()
         async with asyncio.timeout(self._config.request_timeout):
-            response = await self.connection.send(
-                encode_request(method, target, self._headers, body)
-            )
-            data = await self.connection.read_body()
+            response = await json_api.send_on(self.connection, self._url, request)
         self.skew = _skew(response.headers.get("date", ""), sent, time.time())
         if response.status == 200:
-            return data
-        message = f"status {response.status}"
-        with suppress(ValueError, LookupError, TypeError):
-            message = str(json.loads(data)["message"])
-        raise ResponseError(response.status, message)
+            return response
+        with suppress(ValueError):
+            json_api.result(response)  # It raises etcd's own reason.
+        raise ResponseError(response.status, f"status {response.status}")
 
 
 def _peer_url(entry: Json, default: str = "") -> str:

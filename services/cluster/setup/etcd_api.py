@@ -7,7 +7,6 @@ import re
 import socket
 import ssl
 import time
-from base64 import b64decode, b64encode
 from collections.abc import Iterable, Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass
@@ -15,9 +14,12 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
+from services.etcd.client import json_api
+from services.etcd.client.errors import ResponseError
+from services.etcd.client.json_api import Json, Request, base64
 from services.fleet import interfaces
 from services.lib.errors import StrakeError
-from services.lib.http.http1 import Response, encode_request, read_response
+from services.lib.http.http1 import Response
 from services.lib.http.tls import client_context
 from services.lib.machine.identity import API_PORT, CLIENT_PORT, PEER_PORT, Paths, member_url
 
@@ -76,7 +78,7 @@ class Etcd:
 
         A host that has no data yet, and is waiting to create a cluster, returns an empty list.
         """
-        response = self._exchange(PEER_PORT, self.paths.peer_certificate, "GET", "/members")
+        response = self._exchange(PEER_PORT, self.paths.peer_certificate, Request("/members"))
         try:
             return _members(json.loads(response.body), "id")
         except (ValueError, TypeError, LookupError) as error:
@@ -84,12 +86,12 @@ class Etcd:
 
     def cluster_id(self) -> str:
         """Return the ID of this etcd's cluster, or "" if it has no data. Asking needs no quorum."""
-        response = self._exchange(PEER_PORT, self.paths.peer_certificate, "GET", "/members")
+        response = self._exchange(PEER_PORT, self.paths.peer_certificate, Request("/members"))
         return response.headers.get("x-etcd-cluster-id", "")
 
     def connected_peers(self) -> set[int]:
         """Return the IDs of the members that this one reaches at their peer URLs."""
-        response = self._exchange(CLIENT_PORT, self.paths.root_certificate, "GET", "/metrics")
+        response = self._exchange(CLIENT_PORT, self.paths.root_certificate, Request("/metrics"))
         if response.status != 200:
             raise MembershipError(f"etcd at {self.host} refused its metrics: {response.reason}")
         return {int(peer, 16) for peer in _ACTIVE_PEER.findall(response.body)}
@@ -121,16 +123,16 @@ class Etcd:
 
     def machine_can_read(self, key: str) -> bool:
         """Return whether a key exists, as seen with this machine's own certificate."""
-        request = {"key": _encode(key.encode())}
+        request = {"key": base64(key)}
         return bool(self.post("kv/range", request, self.paths.certificate).get("kvs"))
 
     def check_fleet(self) -> None:
         """Check that fleetd serves a member's API at this address."""
-        self._exchange(API_PORT, self.paths.certificate, "GET", "/fleet/v1/cluster/hello")
+        self._exchange(API_PORT, self.paths.certificate, Request("/fleet/v1/cluster/hello"))
 
     def check_client_port(self) -> None:
         """Check that etcd answers this machine, which may be a worker."""
-        self._exchange(CLIENT_PORT, self.paths.certificate, "GET", "/version")
+        self._exchange(CLIENT_PORT, self.paths.certificate, Request("/version"))
 
     def add_learner(self, address: str) -> list[Member]:
         request = {"peerURLs": [member_url(address, PEER_PORT)], "isLearner": True}
@@ -147,63 +149,50 @@ class Etcd:
 
     def get(self, key: str) -> tuple[bytes, int] | None:
         """Return a key's value and revision."""
-        for found in self.post("kv/range", {"key": _encode(key.encode())}).get("kvs", ()):
-            return b64decode(found.get("value", "")), int(found["mod_revision"])
-        return None
+        return json_api.key_values(self.post("kv/range", {"key": base64(key)})).get(key)
 
     def put_for(self, key: str, value: bytes, seconds: int) -> None:
         """Write a key that expires."""
         lease = self.post("lease/grant", {"TTL": str(seconds)})["ID"]
-        self.post("kv/put", {"key": _encode(key.encode()), "value": _encode(value), "lease": lease})
+        self.post("kv/put", {"key": base64(key), "value": base64(value), "lease": lease})
 
     def amend(self, key: str, revision: int, value: bytes) -> None:
         """Replace a key's value but not its lease, unless it has changed since `revision`."""
-        name = _encode(key.encode())
+        name = base64(key)
         unchanged = {"key": name, "target": "MOD", "mod_revision": str(revision)}
-        put = {"key": name, "value": _encode(value), "ignore_lease": True}
+        put = {"key": name, "value": base64(value), "ignore_lease": True}
         self.post("kv/txn", {"compare": [unchanged], "success": [{"request_put": put}]})
 
-    def _call(self, action: str, request: Mapping[str, object]) -> dict[str, Any]:
+    def _call(self, action: str, request: Mapping[str, object]) -> Json:
         return self.post(f"cluster/member/{action}", request)
 
     def post(
         self, path: str, request: Mapping[str, object], certificate: Path | None = None
-    ) -> dict[str, Any]:
+    ) -> Json:
         """Call `/v3/PATH`."""
-        body = json.dumps(request).encode()
-        certificate = certificate or self.paths.root_certificate
-        response = self._exchange(CLIENT_PORT, certificate, "POST", f"/v3/{path}", body)
+        call = Request(f"/v3/{path}", request, needs_leader=True)
+        response = self._exchange(CLIENT_PORT, certificate or self.paths.root_certificate, call)
         try:
-            document = dict(json.loads(response.body))
-        except (ValueError, TypeError) as error:
+            return json_api.result(response)
+        except ValueError as error:
             raise UnreachableError(f"{self.host} does not respond like etcd") from error
-        if response.status != 200:
+        except ResponseError as error:
             action = " ".join(path.split("/")[-2:])
-            reason = document.get("message") or response.reason
-            raise MembershipError(f"etcd at {self.host} refused `{action}`: {reason}")
-        return document
+            message = f"etcd at {self.host} refused `{action}`: {error.reason}"
+            raise MembershipError(message) from error
 
-    def _exchange(
-        self, port: int, certificate: Path, method: str, target: str, body: bytes | None = None
-    ) -> Response:
-        paths = self.paths
+    def _exchange(self, port: int, certificate: Path, request: Request) -> Response:
         context = client_context(
-            ca_file=str(paths.ca), cert_file=str(certificate), key_file=str(paths.key)
+            ca_file=str(self.paths.ca), cert_file=str(certificate), key_file=str(self.paths.key)
         )
-        headers = {
-            "Host": "etcd",
-            "Content-Type": "application/json",
-            "Connection": "close",
-            "Grpc-Metadata-Hasleader": "true",
-        }
         try:
-            with (
-                socket.create_connection((self.host, port), _CONNECT_TIMEOUT_S) as plain,
-                context.wrap_socket(plain, server_hostname=self.host) as sock,
-            ):
-                sock.settimeout(_REQUEST_TIMEOUT_S)
-                sock.sendall(encode_request(method, target, headers, body))
-                return read_response(sock)
+            return json_api.send(
+                member_url(self.host, port),
+                request,
+                context,
+                connect_timeout_s=_CONNECT_TIMEOUT_S,
+                timeout_s=_REQUEST_TIMEOUT_S,
+            )
         except ssl.SSLError as error:
             reason = getattr(error, "verify_message", None) or error.reason or error
             raise CertificateError(
@@ -215,10 +204,6 @@ class Etcd:
             raise UnreachableError(
                 f"port {port} of {self.host} does not respond: {reason}"
             ) from error
-
-
-def _encode(data: bytes) -> str:
-    return b64encode(data).decode()
 
 
 def _listed(response: Mapping[str, Any]) -> list[Member]:

@@ -36,12 +36,13 @@ The parts, from top to bottom:
     ops                            builds key-value operations
     config, endpoints              the client's configuration, and the parsing of endpoints
     gateway                        a client of the JSON gateway, for daemons that must stay small
+    json_api                       single requests to one member over HTTP, blocking or not
     discovery                      a client of a discovery service
     options                        the server's settings, for programs that check them or look for
                                    the local server
     errors                         the exceptions
 
-`gateway`, `discovery` and `options` load neither gRPC nor protobuf.
+`gateway`, `json_api`, `discovery` and `options` load neither gRPC nor protobuf.
 
 The exported names are imported lazily, because importing gRPC is slow.
 """

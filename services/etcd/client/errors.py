@@ -100,6 +100,7 @@ class ResponseError(GatewayError):
     def __init__(self, status: int, message: str) -> None:
         super().__init__(f"etcd: {message}")
         self.status = status
+        self.reason = message
 
     @property
     def is_member_failure(self) -> bool:

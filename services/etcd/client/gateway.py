@@ -11,32 +11,28 @@ import asyncio
 import json
 import socket
 import ssl
-from base64 import b64encode
 from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
 from contextlib import closing
 from dataclasses import dataclass
-from typing import Any
-from urllib.parse import quote, urlsplit
+from urllib.parse import quote
 
+from services.etcd.client import json_api
 from services.etcd.client.errors import GatewayError, ResponseError
-from services.lib.http.http1 import AsyncConnection, encode_request
+from services.etcd.client.json_api import Json, Request
+from services.lib.http.http1 import AsyncConnection
 from services.lib.http.reloading_tls import ClientTls
 from services.lib.runtime import tasks
-
-Json = dict[str, Any]
 
 _MAX_IDLE = 4
 """The maximum number of idle connections in the pool."""
 _KEEPALIVE = ((socket.TCP_KEEPIDLE, 10), (socket.TCP_KEEPINTVL, 3), (socket.TCP_KEEPCNT, 3))
 """TCP keepalive settings: probe after 10 idle seconds, then up to 3 times, 3 seconds apart."""
-_UNAUTHENTICATED, _NOT_FOUND, _UNAVAILABLE = 401, 404, 503
-_STATUS_BY_GRPC_CODE = {3: 400, 5: _NOT_FOUND, 7: 403, 16: _UNAUTHENTICATED}
-"""The HTTP statuses of the gRPC errors that are caused by the request and not by the member."""
+_UNAUTHENTICATED = 401
+_NOT_FOUND = 404
 _NO_LEADER = "no leader"
 """The error message with which a member rejects a request before it proposes anything."""
 _STALE_TOKEN = "revision of auth store is old"
 """etcd's error message for a request or a JWT from before users or roles changed."""
-_PORT = 2379
 _MAX_ATTEMPTS = 2
 _PROBE_DELAY_S = 0.3
 
@@ -103,7 +99,7 @@ class GatewayClient:
     async def health(self, url: str) -> str:
         """Return why the member at `url` is unhealthy, or an empty string if it is healthy."""
         try:
-            _, response = await self._get(url, "/health", {})
+            _, response = await self._get(url, Request("/health"))
         except _FAILURES as error:
             return reason(error)
         return (
@@ -156,13 +152,14 @@ class GatewayClient:
                 reader, writer = await self._connect(url)
                 connection, transport = AsyncConnection(reader, writer), writer.transport
                 self._streams.add(transport)
-                response = await connection.send(self._encode(path, request), max_body_bytes=None)
+                encoded = self._request(path, request).encode(url)
+                response = await connection.send(encoded, max_body_bytes=None)
             async for data in connection.body():
                 *lines, rest = (rest + data).split(b"\n")
                 for line in filter(None, lines):
                     message = json.loads(line)
                     if "result" not in message:
-                        raise _response_error(response.status, message)
+                        raise json_api.refusal(response.status, message)
                     yield message["result"]
             raise GatewayError(f"{url} closed the connection")
         except ResponseError as error:
@@ -184,12 +181,11 @@ class GatewayClient:
 
         Return `{}` if the key or the API is absent.
         """
-        url, headers = await self._member(), {}
-        if self._config.username:
-            credentials = f"{self._config.username}:{self._config.password}"
-            headers["Authorization"] = f"Basic {b64encode(credentials.encode()).decode()}"
+        url = await self._member()
+        login = json_api.basic_login(self._config.username, self._config.password)
+        request = Request(f"/v2/keys{quote(key)}?recursive=true", authorization=login)
         try:
-            status, response = await self._get(url, f"/v2/keys{quote(key)}?recursive=true", headers)
+            status, response = await self._get(url, request)
         except _FAILURES as error:
             self._fail(url)
             raise GatewayError(f"{url}: {reason(error)}") from error
@@ -197,14 +193,12 @@ class GatewayClient:
             raise GatewayError(f"{url}: {response.get('message', status)}")
         return dict(response.get("node", {}))
 
-    async def _get(self, url: str, target: str, headers: dict[str, str]) -> tuple[int, Json]:
-        request = encode_request("GET", target, {"Host": urlsplit(url).netloc, **headers})
+    async def _get(self, url: str, request: Request) -> tuple[int, Json]:
         async with asyncio.timeout(self._config.request_timeout):
             with closing(AsyncConnection(*await self._connect(url))) as connection:
-                status = (await connection.send(request)).status
-                body = b"" if status == _NOT_FOUND else await connection.read_body()
-        found = json.loads(body or b"{}")
-        return status, found if isinstance(found, dict) else {}
+                response = await json_api.send_on(connection, url, request)
+        found = {} if response.status == _NOT_FOUND else json.loads(response.body or b"{}")
+        return response.status, found if isinstance(found, dict) else {}
 
     def _fail(self, url: str) -> None:
         """Give up a member, unless a concurrent request has already done so."""
@@ -253,23 +247,17 @@ class GatewayClient:
             self._token = response["token"]
 
     async def _round_trip(self, connection: AsyncConnection, path: str, request: Json) -> Json:
-        complete, route = False, (self._url, self._idle_context)
+        route = self._url, self._idle_context
         try:
-            status = (await connection.send(self._encode(path, request))).status
-            response = json.loads(await connection.read_body())
-            complete = True
-        finally:
-            if (
-                complete
-                and route == (self._url, self._idle_context)
-                and len(self._idle) < _MAX_IDLE
-            ):
-                self._idle.append(connection)
-            else:
-                connection.close()
-        if status != 200 or "error" in response:  # Streaming calls report errors with status 200.
-            raise _response_error(status, response)
-        return dict(response)
+            response = await json_api.send_on(connection, self._url, self._request(path, request))
+        except BaseException:
+            connection.close()
+            raise
+        if route == (self._url, self._idle_context) and len(self._idle) < _MAX_IDLE:
+            self._idle.append(connection)
+        else:
+            connection.close()
+        return json_api.result(response)
 
     async def _connection(self) -> AsyncConnection:
         if self._url.startswith("https:") and self._idle_context is not self._tls.context():
@@ -283,25 +271,12 @@ class GatewayClient:
         return AsyncConnection(*await self._connect(self._url))
 
     async def _connect(self, server: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        url = urlsplit(server)
-        context = self._tls.context() if url.scheme == "https" else None
-        reader, writer = await asyncio.open_connection(
-            url.hostname, url.port or _PORT, ssl=context, limit=1 << 20
-        )
+        reader, writer = await json_api.connect(server, self._tls)
         keep_alive(writer)
         return reader, writer
 
-    def _encode(self, path: str, request: Json) -> bytes:
-        body = json.dumps(request, separators=(",", ":")).encode()
-        headers = {
-            "Host": urlsplit(self._url).netloc,
-            "Content-Type": "application/json",
-            # A member without a leader then fails the request instead of waiting.
-            "Grpc-Metadata-Hasleader": "true",
-        }
-        if self._token:
-            headers["Authorization"] = self._token
-        return encode_request("POST", f"/v3/{path}", headers, body)
+    def _request(self, path: str, body: Json) -> Request:
+        return Request(f"/v3/{path}", body, self._token, needs_leader=True)
 
 
 def keep_alive(writer: asyncio.StreamWriter) -> None:
@@ -310,15 +285,6 @@ def keep_alive(writer: asyncio.StreamWriter) -> None:
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for option, value in _KEEPALIVE:
         sock.setsockopt(socket.IPPROTO_TCP, option, value)
-
-
-def _response_error(status: int, response: Json) -> ResponseError:
-    error = response.get("error", response)
-    found = error.get("message") if isinstance(error, dict) else response.get("message") or error
-    if status == 200:
-        code = error.get("grpc_code", error.get("code")) if isinstance(error, dict) else None
-        status = _STATUS_BY_GRPC_CODE.get(code or 0, _UNAVAILABLE)
-    return ResponseError(status, str(found or "no reason given"))
 
 
 def reason(error: BaseException) -> str:

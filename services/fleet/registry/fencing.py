@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from services.etcd.client.gateway import GatewayClient, GatewayConfig, Json
+from services.etcd.client.gateway import GatewayClient, GatewayConfig
+from services.etcd.client.json_api import Json
 from services.fleet.registry.store import StoreError
 
 

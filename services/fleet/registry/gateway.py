@@ -8,7 +8,8 @@ from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from contextlib import aclosing
 
 from services.etcd.client.errors import ResponseError
-from services.etcd.client.gateway import GatewayClient, Json
+from services.etcd.client.gateway import GatewayClient
+from services.etcd.client.json_api import Json
 from services.fleet.registry import batches
 from services.fleet.registry.store import PREFIX, Change, Guard, Item, StoreError
 

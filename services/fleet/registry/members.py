@@ -15,7 +15,8 @@ from ipaddress import ip_address
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from services.etcd.client.gateway import GatewayClient, GatewayConfig, Json
+from services.etcd.client.gateway import GatewayClient, GatewayConfig
+from services.etcd.client.json_api import Json
 from services.fleet.registry.retry import Retry
 from services.fleet.registry.store import StoreError
 from services.lib import files

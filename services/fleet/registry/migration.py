@@ -18,7 +18,8 @@ import logging
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
-from services.etcd.client.gateway import GatewayClient, Json
+from services.etcd.client.gateway import GatewayClient
+from services.etcd.client.json_api import Json
 from services.fleet import unit as units
 from services.fleet.model import JobState, Unit
 from services.fleet.registry import changes

@@ -6,22 +6,23 @@ from the v3 keys. Every function returns None if it cannot tell; the gRPC client
 
 from __future__ import annotations
 
-import json
-import socket
-from binascii import a2b_base64, b2a_base64
 from collections.abc import Callable
-from contextlib import ExitStack
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING
 from urllib.parse import quote, urlsplit
 
-from services.lib.http import http1
+from services.etcd.client import json_api
+from services.etcd.client.errors import ResponseError
+from services.etcd.client.json_api import Json, Request, base64
 from services.update.locksmith.connection import Connection
 from services.update.locksmith.errors import LockError, RebootPostponedError
 from services.update.locksmith.semaphore import PREFIX, Semaphore, Snapshot, semaphore_key
 
+if TYPE_CHECKING:
+    import ssl
+
 _TIMEOUT_S = 2.0
-_UNUSABLE = (OSError, ValueError, LookupError, TypeError, AttributeError, LockError)
+_UNUSABLE = (OSError, ValueError, LookupError, TypeError, AttributeError, LockError, ResponseError)
 
 SEPARATE = (
     "this etcd keeps the original locksmith's semaphore in a separate v2 store, so machines with "
@@ -35,7 +36,7 @@ def read(connection: Connection) -> Snapshot | None:
     if connection.username:
         return None
     try:
-        found = _range(connection, key=_base64(PREFIX), range_end=_base64(f"{PREFIX[:-1]}0"))
+        found = _range(connection, key=base64(PREFIX), range_end=base64(f"{PREFIX[:-1]}0"))
     except _UNUSABLE:
         return None
     snapshot = Snapshot({k: v[0] for k, v in found.items()}, {k: v[1] for k, v in found.items()})
@@ -75,68 +76,52 @@ def check_free(separate: Semaphore | None) -> None:
 
 def _earlier(connection: Connection, key: str, revision: int) -> tuple[bytes, int] | None:
     try:
-        return _range(connection, key=_base64(key), revision=revision).get(key, (b"", 0))
+        return _range(connection, key=base64(key), revision=revision).get(key, (b"", 0))
     except _UNUSABLE:
         return None
 
 
 def _range(connection: Connection, **request: object) -> dict[str, tuple[bytes, int]]:
-    found = _request(connection, "/v3/kv/range", json.dumps(request).encode())
+    found = _request(connection, "/v3/kv/range", request)
     if "header" not in found:
         raise ValueError("the response is not etcd's")
-    return {
-        a2b_base64(kv["key"]).decode(errors="replace"): (
-            a2b_base64(kv.get("value", "")),
-            int(kv["mod_revision"]),
-        )
-        for kv in found.get("kvs", ())
-    }
+    return json_api.key_values(found)
 
 
-def _request(connection: Connection, target: str, body: bytes | None = None) -> Any:
-    """Return the response of the first endpoint that has one. Raises OSError or ValueError."""
+def _request(connection: Connection, target: str, body: Json | None = None) -> Json:
+    """Return the response of the first endpoint that has one. Raises one of `_UNUSABLE`."""
+    request = Request(target, body, json_api.basic_login(connection.username, connection.password))
     for endpoint in connection.endpoints:
+        url = _url(connection, endpoint)
         try:
-            response = _send(connection, endpoint, target, body)
+            context = _tls_context(connection) if url.startswith("https:") else None
+            response = json_api.send(
+                url, request, context, connect_timeout_s=_TIMEOUT_S, timeout_s=_TIMEOUT_S
+            )
         except OSError:
             continue
-        if response.status == 200:
-            return json.loads(response.body)
         if response.status < 500:
-            break
+            return json_api.result(response)
     raise OSError("no endpoint has served the request")
 
 
-def _send(connection: Connection, endpoint: str, target: str, body: bytes | None) -> http1.Response:
-    tls_files = connection.ca_file, connection.cert_file, connection.key_file
-    scheme = "https" if any(tls_files) or connection.skip_verify else "http"
+def _url(connection: Connection, endpoint: str) -> str:
+    """Return an endpoint with its scheme. Raises ValueError."""
+    has_tls_files = connection.ca_file or connection.cert_file or connection.key_file
+    scheme = "https" if has_tls_files or connection.skip_verify else "http"
     url = urlsplit(endpoint if "://" in endpoint else f"{scheme}://{endpoint}")
-    if url.scheme not in ("http", "https") or bool(tls_files[1]) != bool(tls_files[2]):
+    lacks_half_a_pair = bool(connection.cert_file) != bool(connection.key_file)
+    if url.scheme not in ("http", "https") or lacks_half_a_pair:
         raise ValueError("the endpoint or its TLS settings need the full client")
-    headers = {"Host": url.netloc, "Content-Type": "application/json"}
-    if connection.username:
-        login = _base64(f"{connection.username}:{connection.password}")
-        headers["Authorization"] = f"Basic {login}"
-    with ExitStack() as stack:
-        sock = socket.create_connection((url.hostname, url.port or 2379), _TIMEOUT_S)
-        stack.enter_context(sock)
-        if url.scheme == "https":
-            sock = stack.enter_context(_secured(connection, sock, url.hostname))
-        sock.sendall(http1.encode_request("POST" if body else "GET", target, headers, body))
-        return http1.read_response(sock)
+    return url.geturl()
 
 
-def _secured(connection: Connection, sock: socket.socket, host: str | None) -> socket.socket:
+def _tls_context(connection: Connection) -> ssl.SSLContext:
     from services.lib.http.tls import client_context  # loads OpenSSL, which is slow
 
-    context = client_context(
+    return client_context(
         ca_file=connection.ca_file,
         cert_file=connection.cert_file,
         key_file=connection.key_file,
         verify=not connection.skip_verify,
     )
-    return context.wrap_socket(sock, server_hostname=host)
-
-
-def _base64(text: str) -> str:
-    return b2a_base64(text.encode(), newline=False).decode()

@@ -12,7 +12,8 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing
 
 from services.etcd.client.errors import ResponseError
-from services.etcd.client.gateway import GatewayClient, Json
+from services.etcd.client.gateway import GatewayClient
+from services.etcd.client.json_api import Json
 from services.fleet.registry import StoreError
 
 _FORBIDDEN = 403

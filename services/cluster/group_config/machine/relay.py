@@ -21,7 +21,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from services.etcd.client.gateway import Json
+from services.etcd.client.json_api import Json
 from services.cluster.group_config import keys
 from services.cluster.group_config.machine import ranges
 from services.cluster.hosting import FeatureHost
