@@ -206,7 +206,7 @@ def test_workers_that_do_not_know_the_new_address_keep_their_registration(backed
     )
     backed_up.run(store.commit([Change(puts=((key, b"{}"), (marker, b"x 1")), lease=lease)]))
     found = backed_up.run(prepare(store))
-    assert len(found.stranded) == 1 and not backed_up.run(store.get([marker]))
+    assert len(found.workers_to_refresh) == 1 and not backed_up.run(store.get([marker]))
     backed_up.run(backed_up.etcd.call("lease/revoke", {"ID": str(lease)}))
     assert backed_up.run(store.get([key]))
 

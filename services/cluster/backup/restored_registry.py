@@ -4,10 +4,10 @@ Before fleet starts on the restored member, `prepare` does the following:
 
 1. If asked to, it pauses the scheduled backups. A copy of the cluster that is restored as a
    rehearsal would otherwise write to the same destination, and delete the real cluster's backups.
-2. If this member has a new address, the workers are *stranded*: they cannot reach it yet. A
-   machine's *registration* is its key under `machines/`, and its units move once that key expires.
-   So the workers' registrations get a new etcd lease of `grace` seconds, which keeps their units
-   in place for that long. With a `grace` of 0, the registrations are left as they are.
+2. If this member has a new address, the workers cannot reach it yet. A machine's *registration* is
+   its key under `machines/`, and its units move once that key expires. So the workers'
+   registrations get a new etcd lease of `grace` seconds, which keeps their units in place for that
+   long. With a `grace` of 0, the registrations are left as they are.
 3. It deletes the keys under `seen/`, of which each machine's agent has written one. An agent that
    finds its key missing knows that the registry was replaced, and keeps running the units that the
    backup lacks.
@@ -37,7 +37,7 @@ class RestoredCluster:
     """The cluster's CAs and its members' addresses, as of the backup."""
     other_members: tuple[str, ...]
     """The addresses of the earlier members, apart from this machine."""
-    stranded: tuple[str, ...]
+    workers_to_refresh: tuple[str, ...]
     """The addresses of the workers that were up, if they do not know this member's address."""
     paused_backups_to: str
     """The destination of the scheduled backups if they are paused, or ""."""
@@ -53,16 +53,16 @@ async def prepare(
         await store.commit([pause])
     state = await records.read(store)
     active = {key: record for key, record in state.machines.items() if not record.revoked}
-    stranded = []
+    workers_to_refresh = []
     if address not in state.trust.members:
-        # Step 2: give the stranded workers time.
+        # Step 2: give the workers time to learn the address.
         lease = await store.grant(grace) if grace else 0
         puts = []
         for item in (await store.read("machines/"))[0]:
             # An enrollment is the CA's record of a machine, with its role and address.
             enrollment = active.get(item.key.removeprefix("machines/"))
             if enrollment and enrollment.role == WORKER and item.value:
-                stranded.append(enrollment.address)
+                workers_to_refresh.append(enrollment.address)
                 unchanged = Guard(item.key, revision=item.revision)
                 placeholder = (item.key, _awaited(item.value))
                 puts.append(Change(guards=(unchanged,), puts=(placeholder,), lease=lease))
@@ -88,7 +88,7 @@ async def prepare(
     paused = (await status.read(store)).paused
     destination = paused.destination if paused else ""
     return RestoredCluster(
-        state.trust, tuple(sorted(set(others))), tuple(sorted(stranded)), destination
+        state.trust, tuple(sorted(set(others))), tuple(sorted(workers_to_refresh)), destination
     )
 
 

@@ -327,9 +327,8 @@ def _require_lost_quorum(seed: MemberSeed, address: str, force: bool) -> tuple[s
 
 def _advise(restored: RestoredCluster, address: str, grace: str) -> None:
     """Print what the operator must still do. `address` is that of the new cluster's only member."""
-    # The `stranded` workers know only the addresses of the lost members.
-    if restored.stranded:
-        say(f"Within {grace}, or their units move, run this on {', '.join(restored.stranded)}:")
+    if workers := restored.workers_to_refresh:
+        say(f"Within {grace}, or their units move, run this on {', '.join(workers)}:")
         say(f"    sudo fleetctl member refresh {address}")
     # If the old cluster had no member at this address, the administrators' fleetctl does not know
     # the address either.

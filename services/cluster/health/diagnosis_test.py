@@ -97,14 +97,14 @@ def test_scheduling():
     assert [p.kind for p in diagnosis.of_machines(machines)] == ["all-cordoned", "kept-units"]
     units = [
         {"name": "placed", "desiredState": "launched", "machineID": "a" * 32},
-        {"name": "stranded", "desiredState": "launched", "machineID": "b" * 32},
+        {"name": "on-down-machine", "desiredState": "launched", "machineID": "b" * 32},
         {"name": "stopped", "desiredState": "loaded", "machineID": "b" * 32},
         {"name": "new", "desiredState": "launched"},
         {"name": "job", "desiredState": "launched", "finished": True},
         {"name": "idle", "desiredState": "inactive"},
     ]
     down, waiting = diagnosis.of_units(units, machines)
-    assert (down.severity, down.message.partition(": ")[2]) == ("critical", "stranded")
+    assert (down.severity, down.message.partition(": ")[2]) == ("critical", "on-down-machine")
     assert (waiting.severity, waiting.message.partition(": ")[2]) == ("warning", "stopped, new")
 
 
