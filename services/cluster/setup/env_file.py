@@ -1,9 +1,12 @@
-"""The shell file that points fleetctl and etcdctl at a cluster, with the credentials beside it."""
+"""The shell file that points fleetctl and etcdctl at a cluster, with the credentials beside it.
+
+The file finds its own directory, sets `cluster_members`, and exports the programs' variables. It
+gets the members in one of two ways: from a list in the file, or from a discovery service.
+"""
 
 from __future__ import annotations
 
 import json
-import re
 import secrets
 import shlex
 from collections.abc import Sequence
@@ -14,7 +17,10 @@ from services.lib.errors import StrakeError
 from services.lib.machine.identity import API_PORT, CLIENT_PORT, PEER_PORT
 from services.lib.text import textfile
 
-CA_FILE, CERTIFICATE_FILE, KEY_FILE, ENV_FILE = "ca.crt", "admin.crt", "admin.key", "env"
+CA_FILE = "ca.crt"
+CERTIFICATE_FILE = "admin.crt"
+KEY_FILE = "admin.key"
+ENV_FILE = "env"
 PASSPHRASE_FILE = "passphrase"
 """The passphrase of the cluster's backups. fleetctl looks for it beside the certificate."""
 
@@ -40,9 +46,12 @@ export ETCDCTL_KEY="$FLEETCTL_KEY_FILE"
 unset -f cluster_urls
 unset cluster_dir cluster_members
 """
-_LISTED = """\
-# `fleetctl member refresh` updates this list.
-cluster_members={members}"""
+"""The whole file.
+
+Not every shell tells a sourced file its path, and the directory may have been moved. So the loop
+tries the likely directories for an `env` that contains `marker`. This file does, in that very loop.
+"""
+_LIST_COMMENT = "# `fleetctl member refresh` updates this list."
 _DISCOVERED = """\
 # The members are saved in the file `members`. `fleetctl member refresh` updates it.
 cluster_members=$(echo {request} | curl -gfsL -m 5 -K - | tr , '\\n' |
@@ -58,6 +67,10 @@ The answer is saved in the file `members`, which is also used while the service 
 `.discovered` keeps the last answer, and `members` is overwritten only when the answer changes. So
 the user's own edit of `members` lasts until then.
 """
+_ASSIGNMENT = "cluster_members="
+_FIRST_OF_DISCOVERY = "cluster_members=$(echo "
+_LAST_OF_DISCOVERY = "cluster_members=${cluster_members:-"
+"""How the first and the last command of `_DISCOVERED` begin, in the files of every release."""
 
 
 def render(
@@ -70,23 +83,19 @@ def render(
 ) -> str:
     """Return the file for a directory that has `ca.crt`, `PERSON.crt` and `PERSON.key`.
 
-    Not every shell tells a sourced file its path, and the directory may have been moved. So the
-    file tries the likely directories, and takes the first whose file `env` contains the start of
-    `ca_fingerprint`. The file itself does, because that text is part of its `grep` command.
-
     With the URL `discovery`, the file asks that discovery service instead of listing `members`.
     """
     if discovery:
         request = shlex.quote(f"url = {json.dumps(discovery)}")
-        listed = _DISCOVERED.format(request=request, peer_port=PEER_PORT)
+        members_lines = _DISCOVERED.format(request=request, peer_port=PEER_PORT)
     else:
-        listed = _LISTED.format(members=shlex.quote(_hosts(members)))
+        members_lines = f"{_LIST_COMMENT}\n{_assignment(members)}"
     return _ENV.format(
         name=name,
         directory=shlex.quote(str(directory.absolute())),
         relative=shlex.quote(f"./{directory.name}"),
         marker=ca_fingerprint[:16],
-        members=listed,
+        members=members_lines,
         api_port=API_PORT,
         client_port=CLIENT_PORT,
         env=ENV_FILE,
@@ -102,18 +111,31 @@ def new_passphrase() -> str:
 
 def set_members(path: Path, members: Sequence[str]) -> None:
     """Replace the members in such a file, and keep all else. Raises StrakeError or OSError."""
-    text, line = textfile.read(path), f"cluster_members={shlex.quote(_hosts(members))}"
-    # A discovery service lists only the members with which the cluster started. So if the file has
-    # the block `_DISCOVERED`, that whole block is replaced with a fixed list.
-    discovered = r"^# The members are saved in the file .*?no-member-known\.invalid\}$"
-    listed = _LISTED.format(members=shlex.quote(_hosts(members)))
-    new, count = re.subn(discovered, lambda _: listed, text, count=1, flags=re.M | re.S)
-    if not count:
-        new, count = re.subn(r"^cluster_members=.*$", lambda _: line, text, count=1, flags=re.M)
-    if not count:
+    lines = textfile.read(path).split("\n")
+    if discovery := _discovery_lines(lines):
+        # A discovery service knows only the first members, so it is not asked again.
+        lines[discovery] = [_LIST_COMMENT, _assignment(members)]
+    elif (listed := _index_of(_ASSIGNMENT, lines)) is not None:
+        lines[listed] = _assignment(members)
+    else:
         raise StrakeError(f"{path} has no list of members", f"they are {', '.join(members)}")
-    files.write(path.resolve(), new.encode(), mode=path.stat().st_mode & 0o777)
+    files.write(path.resolve(), "\n".join(lines).encode(), mode=path.stat().st_mode & 0o777)
 
 
-def _hosts(members: Sequence[str]) -> str:
-    return ",".join(f"[{host}]" if ":" in host else host for host in members)
+def _discovery_lines(lines: Sequence[str]) -> slice | None:
+    """Return the place of the commands of `_DISCOVERED`, and of the comment before them."""
+    first = _index_of(_FIRST_OF_DISCOVERY, lines)
+    last = _index_of(_LAST_OF_DISCOVERY, lines)
+    if first is None or last is None or last < first:
+        return None
+    has_comment = first > 0 and lines[first - 1].startswith("#")
+    return slice(first - 1 if has_comment else first, last + 1)
+
+
+def _index_of(prefix: str, lines: Sequence[str]) -> int | None:
+    return next((index for index, line in enumerate(lines) if line.startswith(prefix)), None)
+
+
+def _assignment(members: Sequence[str]) -> str:
+    hosts = ",".join(f"[{host}]" if ":" in host else host for host in members)
+    return _ASSIGNMENT + shlex.quote(hosts)
