@@ -12,6 +12,7 @@ python_sources(
                 "./join.py",
                 "./members.py",
                 "./recovery.py",
+                "./restores.py",
                 "./rotation.py",
                 "./secure.py",
                 "./tokens.py",

@@ -2,7 +2,9 @@
 
 The parts, from top to bottom:
 
-    members, recovery, backups  the commands that change and repair a secure cluster
+    members, recovery           the commands that change the members, and recover their quorum
+    restores, backups           the commands that restore backups, and that make them
+    new_member                  what a restore and a recovery share
     eviction, users, tokens, grants, rotation, join, secure
                                 the commands for access to a secure cluster
     health, discovery           the commands that show problems and DNS records

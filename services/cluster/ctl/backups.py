@@ -1,4 +1,4 @@
-"""`fleetctl backup`: saving, scheduling and verifying backups. `recovery` restores them.
+"""`fleetctl backup`: saving, scheduling and verifying backups. `restores` restores them.
 
 A backup's manifest has a `seed`, with the cluster's name, its members and its CA.
 """
@@ -48,7 +48,7 @@ COMMANDS = in_package(
         "drill",
         "FILE|-",
         "Prove that a backup can be restored, without starting a unit or changing anything",
-        "recovery:drill",
+        "restores:drill",
         (_DECRYPT,),
         standalone=True,
     ),
@@ -56,7 +56,7 @@ COMMANDS = in_package(
         "restore",
         "FILE|-",
         "Bring the cluster back from a backup; run it as root on each new member",
-        "recovery:restore",
+        "restores:restore",
         (
             Flag(
                 "members",
