@@ -8,7 +8,7 @@ A unit's address takes three steps. `feature` runs them in fleetd.
 2. One elected machine runs the `publisher`. Its `catalog` checks that each reported unit is really
    assigned to the machine that reports it, and gives the unit a DNS name. The publisher stores the
    results in etcd as `records`.
-3. Every machine keeps a `mirror` of those records, from which its DNS `server` answers, with `zone`
+3. Every machine keeps a `replica` of those records, from which its DNS `server` answers, with `zone`
    for the content and `wire` for the format. `resolver` makes the host and its containers ask that
    server.
 
@@ -18,7 +18,7 @@ The parts, from top to bottom:
     publisher, catalog                    write the records; the rules for them, without I/O
     resolver, server                      point the host and its containers at the DNS server; its
                                           sockets
-    mirror                                a machine's copy of the records
+    replica                               a machine's copy of the records
     local_units, endpoints, health_check  the health, address and ports of this machine's units
     container_watch, inspection, docker_events, inotify
                                           follow this machine's containers without polling

@@ -1,7 +1,7 @@
 """Service discovery as a feature of fleetd.
 
 `LocalUnits` adds the health, address and ports to the states that this machine reports. One elected
-machine publishes those as records in etcd. `Mirror` copies all records into this machine's `Zone`,
+machine publishes those as records in etcd. `Replica` copies all records into this machine's `Zone`,
 from which its DNS server answers.
 """
 
@@ -17,7 +17,7 @@ from services.fleet.agent.containers import Containers
 from services.fleet.agent.unit_files import STATE_DIR
 from services.cluster.dns import resolver, routes, server
 from services.cluster.dns.local_units import LocalUnits
-from services.cluster.dns.mirror import Mirror
+from services.cluster.dns.replica import Replica
 from services.cluster.dns.pages import PagedStore
 from services.cluster.dns.zone import Zone
 from services.cluster.flannel import moves
@@ -41,7 +41,7 @@ class ServiceDiscovery:
         self._host, self._settings = host, host.settings()
         self._store = PagedStore(host.etcd, self._settings.etcd_key_prefix)
         self._zone = Zone(self._settings.dns_domain)
-        self._mirror = Mirror(
+        self._replica = Replica(
             self._store, self._zone, host.machine_id, STATE_DIR / "dns-records", _RECORDS_ON_DISK
         )
         self._sockets: list[socket.socket] = []
@@ -62,7 +62,7 @@ class ServiceDiscovery:
     async def run(self) -> None:
         parts = {
             "the search for containers": self._units.containers.run,
-            "the copy of the DNS records": self._mirror.run,
+            "the copy of the DNS records": self._replica.run,
             "the DNS server": self._serve,
             "the setup of systemd-resolved": self._set_up_resolver,
         }
@@ -122,10 +122,10 @@ class ServiceDiscovery:
 
         async def publish(_lease: int) -> None:
             while True:
-                await self._mirror.is_current.wait()
+                await self._replica.is_current.wait()
                 with suppress(StoreError):  # The agent logs that the registry is unreachable.
                     await publisher.run(
-                        self._store, self._host.machine_id, ttl, self._mirror.former
+                        self._store, self._host.machine_id, ttl, self._replica.former
                     )
                 await asyncio.sleep(_RETRY_DELAY_S)
 

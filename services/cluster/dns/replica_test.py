@@ -1,4 +1,4 @@
-"""Publishers and mirrors against a real etcd."""
+"""Publishers and replicas against a real etcd."""
 
 import asyncio
 import itertools
@@ -8,8 +8,8 @@ from contextlib import AsyncExitStack
 import pytest
 
 from services.etcd.client.gateway import GatewayClient, GatewayConfig
-from services.cluster.dns import mirror, pages, publisher, records
-from services.cluster.dns.mirror import Mirror
+from services.cluster.dns import replica, pages, publisher, records
+from services.cluster.dns.replica import Replica
 from services.cluster.dns.pages import PagedStore
 from services.cluster.dns.testkit import ONE, TWO, until
 from services.cluster.dns.zone import Zone
@@ -31,13 +31,13 @@ class Cluster:
     async def stop(self):
         await cancel(*self.tasks)
 
-    def mirror(self):
+    def replica(self):
         zone = Zone("cluster.internal")
         paths = self.directory / "run", self.directory / "var/records"
-        return zone, Mirror(self.store, zone, ONE, *paths)
+        return zone, Replica(self.store, zone, ONE, *paths)
 
     def follow(self):
-        zone, found = self.mirror()
+        zone, found = self.replica()
         self.start(found.run())
         return zone
 
@@ -83,7 +83,7 @@ def server(tmp_path_factory):
 
 @pytest.fixture
 def run(server, tmp_path, monkeypatch):
-    monkeypatch.setattr(mirror, "_RETRY_DELAY_S", 0.01)
+    monkeypatch.setattr(replica, "_RETRY_DELAY_S", 0.01)
     monkeypatch.setattr(pages, "PAGE_KEYS", 2)
     runner, url, numbers = server
 
@@ -141,12 +141,12 @@ async def test_the_next_publisher_writes_only_what_has_changed(cluster):
 
 @scenario
 async def test_the_next_process_and_the_next_boot_need_no_etcd(cluster):
-    assert not cluster.mirror()[0].is_loaded
+    assert not cluster.replica()[0].is_loaded
     before = found(await cluster.two_units())
     await cluster.stop()
-    assert found(cluster.mirror()[0]) == before
+    assert found(cluster.replica()[0]) == before
     (cluster.directory / "run").unlink()
-    zone, _ = cluster.mirror()
+    zone, _ = cluster.replica()
     assert zone.is_loaded and found(zone) == [("db", "192.0.2.2")]
     await cluster.delete("")
     zone = cluster.follow()
@@ -158,16 +158,16 @@ async def test_damaged_files_are_ignored(cluster):
     (cluster.directory / "var").mkdir()
     for name in ("var/records", "run"):
         (cluster.directory / name).write_bytes(b'{"marker')
-        assert not cluster.mirror()[0].is_loaded
+        assert not cluster.replica()[0].is_loaded
 
 
 def test_the_records_of_a_lost_registry_are_held_for_a_while(run, monkeypatch):
-    monkeypatch.setattr(mirror, "HOLD_S", 0.3)
+    monkeypatch.setattr(replica, "HOLD_S", 0.3)
 
     async def lose(cluster):
         await cluster.two_units()
         await cluster.stop()
-        zone, copy = cluster.mirror()
+        zone, copy = cluster.replica()
         cluster.start(copy.run())
         await copy.is_current.wait()
         await cluster.delete("")
@@ -191,7 +191,7 @@ def test_a_restore_is_noticed_although_the_revision_is_higher(run, tmp_path, new
         await cluster.delete(f"placed/{TWO}/")
         keeping = FleetMachine(TWO, "192.0.2.2", kept=("db.service",))
         await cluster.store.commit([Change(puts=changes.join(keeping, 0).puts)])
-        zone, copy = cluster.mirror()
+        zone, copy = cluster.replica()
         cluster.start(copy.run())
         await copy.is_current.wait()
         assert len(found(zone)) == 2

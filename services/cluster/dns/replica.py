@@ -44,7 +44,7 @@ _COPY_DELAY_S = 10.0
 """The pause between two copies to the disk."""
 
 
-class Mirror:
+class Replica:
     """Keeps `zone` equal to the records in etcd.
 
     It saves the zone to `path` for the next process, and less often to `on_disk` for the next boot.
