@@ -7,11 +7,11 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
+    from services.cluster.member_client import MemberClient
     from services.etcd.client.gateway import GatewayClient
     from services.fleet.agent.unit_manager import UnitManager
     from services.fleet.api.gates import Users
     from services.fleet.api.routes import Route
-    from services.cluster.member_client import MemberClient
     from services.fleet.client.settings import Settings
     from services.fleet.metrics import Metrics
     from services.fleet.model import FleetMachine

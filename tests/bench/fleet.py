@@ -27,10 +27,10 @@ from services.fleet.events import MachineSet, Ready, UnitSet
 from services.fleet.model import FleetMachine, JobState, Requirements, Resources, Unit
 from services.fleet.registry import Registry
 from services.fleet.registry.gateway import GatewayStore
-from tests.simulators.fleet.faults import Scenario
 from tests.bench.etcd.load import cpu_seconds
 from tests.faults.processes import LocalCluster, from_work_tree
 from tests.harness.measurements import AS_LONG, Display, Row
+from tests.simulators.fleet.faults import Scenario
 
 GB = 1 << 30
 BATCH = 480

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from tests.simulators.raft.parallel_runs import run_all
 from tests.harness.scenario import expect
 from tests.harness.scenario.context import Context
+from tests.simulators.raft.parallel_runs import run_all
 
 
 def run(context: Context, seeds: range) -> None:

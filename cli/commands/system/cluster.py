@@ -21,15 +21,15 @@ import click
 
 from cli.groups import SubcommandGroup
 from cli.paths import CallerPath, resolve_from_caller
-from services.config.ssh_keys import is_public_key
-from services.etcd.client.discovery import Discovery, check_url, has_token
-from services.fleet import addresses
 from services.cluster.ca import own_ca
 from services.cluster.ca.issuer import ClusterCa, new_ca
 from services.cluster.ca.seed import Bootstrap
 from services.cluster.flannel.network_config import BACKENDS
 from services.cluster.setup import creation, env_file, lifetimes
 from services.cluster.setup.creation import CreationError, Plan
+from services.config.ssh_keys import is_public_key
+from services.etcd.client.discovery import Discovery, check_url, has_token
+from services.fleet import addresses
 from services.lib.text import textfile
 from services.lib.text.times import rfc3339
 

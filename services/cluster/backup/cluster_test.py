@@ -8,7 +8,6 @@ from dataclasses import replace
 
 import pytest
 
-from services.fleet.api.routes import RequestError
 from services.cluster.backup import (
     age,
     archive,
@@ -23,6 +22,7 @@ from services.cluster.ca import admission, records, token
 from services.cluster.ca.joining import JoinError
 from services.cluster.ca.testkit import MEMBER_ID, SecureCluster
 from services.cluster.setup.testkit import member_seed
+from services.fleet.api.routes import RequestError
 from services.fleet.registry import Change
 from services.fleet.registry.store import PREFIX
 

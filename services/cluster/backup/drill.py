@@ -16,13 +16,13 @@ from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from services.etcd.client.gateway import GatewayClient, GatewayConfig
 from services.cluster.backup import restoring
 from services.cluster.backup.archive import BackupError
 from services.cluster.ca import records
 from services.cluster.ca.seed import MemberSeed
 from services.cluster.setup import member
 from services.cluster.setup.etcd_api import LOOPBACK
+from services.etcd.client.gateway import GatewayClient, GatewayConfig
 from services.fleet.model import FleetMachine, Unit
 from services.fleet.registry import Registry, StoreError
 from services.fleet.registry.gateway import GatewayStore

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 
-from services.fleet.api.routes import Route
 from services.cluster.hosting import Feature, FeatureHost
+from services.fleet.api.routes import Route
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,12 +14,12 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from services.fleet.client.errors import FleetError
-from services.fleet.client.options import Options
 from services.cluster.backup import archive, saving
 from services.cluster.backup.archive import BackupError, Manifest
 from services.cluster.backup.destinations import Remote
 from services.cluster.backup.status import SOURCE_FAILED, Outcome, Schedule
+from services.fleet.client.errors import FleetError
+from services.fleet.client.options import Options
 from services.lib.errors import StrakeError
 from services.lib.machine.identity import Paths
 

@@ -3,8 +3,8 @@
 from services.cluster.dns.catalog import Catalog
 from services.cluster.dns.testkit import ONE, TWO
 from services.fleet.model import Assignment, FleetMachine, JobState
-from services.fleet.unit_state import UnitState
 from services.fleet.registry import Item, changes
+from services.fleet.unit_state import UnitState
 
 
 def keep(catalog, machine, *units):

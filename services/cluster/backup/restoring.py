@@ -22,7 +22,6 @@ from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
-from services.etcd.client.gateway import GatewayClient, GatewayConfig
 from services.cluster.backup import restored_registry
 from services.cluster.backup.archive import BackupError, Manifest
 from services.cluster.backup.restored_registry import RestoredCluster
@@ -35,6 +34,7 @@ from services.cluster.setup.etcd_api import LOOPBACK, Etcd, MembershipError
 from services.cluster.setup.etcd_settings import InitialCluster
 from services.cluster.setup.markers import Stage
 from services.cluster.setup.survey import Survey
+from services.etcd.client.gateway import GatewayClient, GatewayConfig
 from services.fleet.registry import StoreError
 from services.fleet.registry.gateway import GatewayStore
 from services.lib import files, proc

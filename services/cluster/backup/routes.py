@@ -15,14 +15,14 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import AsyncExitStack, aclosing, closing
 from dataclasses import replace
 
-from services.etcd.client.gateway import GatewayClient, GatewayConfig
-from services.fleet.api.access import Role
-from services.fleet.api.routes import Json, Request, RequestError, Route, no_content, reply
 from services.cluster.backup import settings, status
 from services.cluster.backup.scheduler import Scheduler
 from services.cluster.backup.status import Attempt, Outcome, Schedule
 from services.cluster.ca import records, seed, wire
 from services.cluster.ca.bootstrap import NETWORK_CONFIG
+from services.etcd.client.gateway import GatewayClient, GatewayConfig
+from services.fleet.api.access import Role
+from services.fleet.api.routes import Json, Request, RequestError, Route, no_content, reply
 from services.fleet.registry import Store
 from services.fleet.registry.gateway import GatewayStore
 from services.lib.machine.identity import Identity

@@ -15,12 +15,12 @@ from contextlib import ExitStack
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from services.fleet.client import endpoint, wire
-from services.fleet.client.errors import ApiError
-from services.fleet.client.options import Options
 from services.cluster.backup import archive
 from services.cluster.backup.archive import BackupError, Manifest
 from services.cluster.setup import calls
+from services.fleet.client import endpoint, wire
+from services.fleet.client.errors import ApiError
+from services.fleet.client.options import Options
 from services.lib import files
 from services.lib.http.http1 import READ_BYTES, ResponseParser
 

@@ -27,12 +27,12 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager, closing
 from dataclasses import replace
 from typing import NamedTuple
 
-from services.etcd.client.gateway import GatewayClient, GatewayConfig
-from services.fleet.api.routes import RequestError
 from services.cluster.backup import status
 from services.cluster.backup.status import Attempt, Outcome, Report, Schedule, Stored
 from services.cluster.ca import records
 from services.cluster.child import run_module
+from services.etcd.client.gateway import GatewayClient, GatewayConfig
+from services.fleet.api.routes import RequestError
 from services.fleet.registry import Change, Guard, Store, StoreError
 from services.lib.machine.identity import API_PORT, Identity, member_url
 

@@ -25,13 +25,13 @@ from collections.abc import Mapping, Set
 from contextlib import suppress
 from dataclasses import replace
 
-from services.fleet.api.routes import Json, Request, RequestError, reply
 from services.cluster.ca import records, token
 from services.cluster.ca.bootstrap import NETWORK_CONFIG
 from services.cluster.ca.directory import RateLimit
 from services.cluster.ca.joining import NOT_ENROLLED, REVOKED
 from services.cluster.ca.member import Member
 from services.cluster.ca.records import MEMBER, WORKER, Enrollment, JoinToken, State, Trust
+from services.fleet.api.routes import Json, Request, RequestError, reply
 from services.fleet.registry import Change, changes
 from services.fleet.registry.gateway import GatewayStore
 from services.lib.machine.identity import MACHINE_PREFIX

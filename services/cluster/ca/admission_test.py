@@ -7,8 +7,6 @@ from dataclasses import replace
 
 import pytest
 
-from services.fleet.api.routes import RequestError
-from services.fleet.client import wire
 from services.cluster.ca import (
     admission,
     certificates,
@@ -21,6 +19,8 @@ from services.cluster.ca import (
 from services.cluster.ca.issuer import new_ca
 from services.cluster.ca.joining import JoinError
 from services.cluster.ca.testkit import MEMBER_ID
+from services.fleet.api.routes import RequestError
+from services.fleet.client import wire
 from services.fleet.registry import Change, Registry
 from services.fleet.registry.gateway import GatewayStore
 from services.lib.certificates import pki

@@ -6,8 +6,8 @@ import grp
 import os
 from contextlib import suppress
 
-from services.fleet import interfaces
 from services.cluster.ca.issuer import ClusterCa
+from services.fleet import interfaces
 from services.lib import files
 from services.lib.certificates import pki
 from services.lib.machine.identity import ADMIN_NAME, Identity, Paths

@@ -11,10 +11,10 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 
-from services.fleet.api.access import Role
-from services.fleet.api.routes import RequestError
 from services.cluster.ca import records
 from services.cluster.ca.records import MEMBER, WORKER, State
+from services.fleet.api.access import Role
+from services.fleet.api.routes import RequestError
 from services.fleet.registry import Store
 from services.lib.machine.identity import ADMIN_NAME
 from services.lib.transport.peer import Peer

@@ -5,10 +5,10 @@ from __future__ import annotations
 from base64 import b64decode, b64encode
 from collections.abc import Iterable
 
+from services.cluster.ca.permissions import Permission
 from services.etcd.client.errors import ResponseError
 from services.etcd.client.gateway import GatewayClient
 from services.etcd.client.json_api import Json
-from services.cluster.ca.permissions import Permission
 from services.lib.machine.identity import MACHINE_PREFIX
 
 ROOT = "root"

@@ -16,11 +16,11 @@ import time
 from contextlib import suppress
 from dataclasses import replace
 
-from services.fleet.api.routes import Request, RequestError, reply
 from services.cluster.ca import etcd_members, permissions, records, rotation
 from services.cluster.ca.etcd_auth import key_range
 from services.cluster.ca.member import Member
 from services.cluster.ca.records import MEMBER, Record
+from services.fleet.api.routes import Request, RequestError, reply
 from services.fleet.registry import Change, Guard, StoreError, changes
 from services.fleet.registry.gateway import GatewayStore
 from services.lib.machine.identity import MACHINE_PREFIX

@@ -3,11 +3,11 @@ import secrets
 
 import pytest
 
-from services.fleet.client.errors import FleetError
 from services.cluster.ca import eviction, records, token
 from services.cluster.ca.joining import JoinError
 from services.cluster.ca.testkit import MEMBER_ID, eventually
 from services.cluster.ctl.eviction import find
+from services.fleet.client.errors import FleetError
 from services.fleet.registry import Change
 from services.fleet.registry.gateway import GatewayStore
 from services.update.locksmith import semaphore

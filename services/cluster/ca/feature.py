@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from services.fleet.api.routes import Route
 from services.cluster.hosting import Feature, FeatureHost
+from services.fleet.api.routes import Route
 from services.lib.runtime.tasks import until_first_error
 
 if TYPE_CHECKING:

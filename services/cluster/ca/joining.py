@@ -19,11 +19,11 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
-from services.fleet.client import wire
-from services.fleet.client.errors import ApiError
 from services.cluster.ca import certificate, proof
 from services.cluster.ca.records import Trust
 from services.cluster.ca.token import Token, fingerprints
+from services.fleet.client import wire
+from services.fleet.client.errors import ApiError
 from services.lib.errors import StrakeError
 from services.lib.http.http1 import read_response
 from services.lib.http.tls import client_context

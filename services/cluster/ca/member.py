@@ -10,13 +10,13 @@ import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace
 
-from services.etcd.client.gateway import GatewayClient
-from services.fleet.api.routes import RequestError
 from services.cluster.ca import certificate, grants, permissions, records
 from services.cluster.ca.directory import Directory
 from services.cluster.ca.etcd_auth import ROOT, EtcdAuth
 from services.cluster.ca.records import MEMBER, WORKER, Enrollment, State
 from services.cluster.ca.signer import Signer, SigningError
+from services.etcd.client.gateway import GatewayClient
+from services.fleet.api.routes import RequestError
 from services.fleet.registry import Store, StoreError
 from services.fleet.registry.gateway import GatewayStore
 from services.lib.machine.identity import ADMIN_NAME, MACHINE_PREFIX, Identity

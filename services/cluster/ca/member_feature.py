@@ -10,7 +10,6 @@ from contextlib import closing, suppress
 from dataclasses import replace
 from functools import partial
 
-from services.etcd.client.gateway import GatewayClient
 from services.cluster.ca import bootstrap, routes
 from services.cluster.ca.directory import Directory
 from services.cluster.ca.leader import Leader
@@ -19,6 +18,7 @@ from services.cluster.ca.renewal import Renewal
 from services.cluster.ca.signer import Signer
 from services.cluster.hosting import FeatureHost
 from services.cluster.supervision import supervise
+from services.etcd.client.gateway import GatewayClient
 from services.fleet.registry import Guard
 from services.fleet.registry.fencing import FencedClient
 from services.fleet.registry.gateway import GatewayStore

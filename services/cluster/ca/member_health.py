@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from services.cluster.ca.records import MEMBER, State
 from services.etcd.client.gateway import GatewayClient
 from services.etcd.client.json_api import Json
-from services.cluster.ca.records import MEMBER, State
 from services.lib.runtime.tasks import until_first_error
 
 OUT = "out-of-etcd"

@@ -19,12 +19,12 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from services.etcd.client.gateway import GatewayClient
 from services.cluster.ca import certificate, records, token
 from services.cluster.ca.certificate import Certificate
 from services.cluster.ca.credentials import Credentials
 from services.cluster.ca.joining import REVOKED, Admission, JoinError
 from services.cluster.ca.records import Status, Trust
+from services.etcd.client.gateway import GatewayClient
 from services.fleet.metrics import Metrics
 from services.fleet.registry import Change, Item, Store, StoreError
 from services.lib import files

@@ -19,11 +19,11 @@ import time
 from contextlib import suppress
 from dataclasses import replace
 
-from services.fleet.api.routes import Request, RequestError, no_content, reply
 from services.cluster.ca import etcd_members, eviction, records, rotation, seed
 from services.cluster.ca.member import Member
 from services.cluster.ca.records import MEMBER, WORKER, Enrollment, RoleOrder, State
 from services.cluster.ca.signer import SigningError
+from services.fleet.api.routes import Request, RequestError, no_content, reply
 from services.fleet.registry import Change, Guard, Registry
 from services.lib.machine.identity import MACHINE_PREFIX
 from services.lib.transport.http import HttpResponse

@@ -2,13 +2,13 @@ import time
 
 import pytest
 
-from services.fleet.client.endpoint import connect
-from services.fleet.client.errors import ApiError
-from services.fleet.client.options import Options
 from services.cluster.ca import records, rotation, token
 from services.cluster.ca.records import Enrollment, State, Trust
 from services.cluster.ca.testkit import MEMBER_ID
 from services.cluster.ctl import expiry
+from services.fleet.client.endpoint import connect
+from services.fleet.client.errors import ApiError
+from services.fleet.client.options import Options
 from services.fleet.registry import Change
 from services.fleet.registry.gateway import GatewayStore
 

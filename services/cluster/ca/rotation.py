@@ -22,11 +22,11 @@ import logging
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
-from services.fleet.api.routes import Request, RequestError, reply
 from services.cluster.ca import etcd_members, records, token
 from services.cluster.ca.member import Member
 from services.cluster.ca.records import MEMBER, WORKER, Rotation, State, Status
 from services.cluster.ca.signer import SigningError
+from services.fleet.api.routes import Request, RequestError, reply
 from services.fleet.registry import Change
 from services.lib.transport.http import HttpResponse
 

@@ -5,8 +5,8 @@ from services.cluster.ca.issuer import cross_sign, new_ca
 from services.cluster.ca.records import Enrollment, Status, Trust
 from services.cluster.ca.seed import MemberSeed
 from services.cluster.ca.testkit import MEMBER_ID, eventually
-from services.cluster.setup.testkit import foreign_ca
 from services.cluster.ctl import credentials
+from services.cluster.setup.testkit import foreign_ca
 from services.fleet.registry import Change
 from services.fleet.registry.gateway import GatewayStore
 from services.lib.certificates import pki

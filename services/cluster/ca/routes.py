@@ -5,8 +5,6 @@ from __future__ import annotations
 import time
 from functools import partial
 
-from services.fleet.api.access import Role
-from services.fleet.api.routes import Json, Request, Route, no_content, reply
 from services.cluster.ca import (
     admission,
     etcd_members,
@@ -23,6 +21,8 @@ from services.cluster.ca import (
 )
 from services.cluster.ca.member import Member
 from services.cluster.ca.records import MEMBER, State, Status
+from services.fleet.api.access import Role
+from services.fleet.api.routes import Json, Request, Route, no_content, reply
 from services.fleet.model import FleetMachine
 from services.fleet.registry import Registry
 from services.lib.text.controls import drop_unprintable

@@ -14,10 +14,10 @@ from ipaddress import ip_network
 from pathlib import Path
 from typing import Any
 
-from services.fleet import addresses
 from services.cluster.ca import token
 from services.cluster.ca.records import Trust
 from services.cluster.ca.token import Token
+from services.fleet import addresses
 from services.lib.errors import StrakeError
 from services.lib.machine.identity import (
     DEFAULT_LIFETIME_S,

@@ -23,12 +23,6 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, TypeVar, cast
 
-from services.etcd.client.gateway import GatewayClient, GatewayConfig
-from services.fleet.api.gates import ClusterGate, Users
-from services.fleet.api.handler import Api
-from services.fleet.api.memory_backend import MemoryBackend
-from services.fleet.api.routes import Route
-from services.fleet.api.server import listen, serve
 from services.cluster.ca import certificates, joining, records, signing, token
 from services.cluster.ca.credentials import Credentials
 from services.cluster.ca.etcd_auth import EtcdAuth
@@ -37,10 +31,16 @@ from services.cluster.ca.issuer import ClusterCa, new_ca
 from services.cluster.ca.member_feature import MemberFeature
 from services.cluster.ca.renewal import Renewal
 from services.cluster.ca.signer import Job, Signer
+from services.cluster.ctl.__main__ import main as fleetctl
 from services.cluster.flannel.subnets import Subnets
 from services.cluster.hosting import FeatureHost
 from services.cluster.setup import creation, etcd_settings
-from services.cluster.ctl.__main__ import main as fleetctl
+from services.etcd.client.gateway import GatewayClient, GatewayConfig
+from services.fleet.api.gates import ClusterGate, Users
+from services.fleet.api.handler import Api
+from services.fleet.api.memory_backend import MemoryBackend
+from services.fleet.api.routes import Route
+from services.fleet.api.server import listen, serve
 from services.fleet.metrics import Metrics
 from services.fleet.model import FleetMachine
 from services.fleet.registry import Guard, Registry, StoreError

@@ -1,7 +1,7 @@
 import pytest
 
-from services.fleet import addresses
 from services.cluster.ca import token
+from services.fleet import addresses
 
 CA = "c" * 64
 

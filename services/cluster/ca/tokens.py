@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import time
 
-from services.fleet.api.routes import Json, Request, RequestError, no_content, reply
 from services.cluster.ca import admission, records, rotation, token, wire
 from services.cluster.ca.member import Member
 from services.cluster.ca.records import JoinToken
+from services.fleet.api.routes import Json, Request, RequestError, no_content, reply
 from services.fleet.unit.metadata import check as check_metadata
 from services.lib.transport.http import HttpResponse
 

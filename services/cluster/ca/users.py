@@ -10,10 +10,10 @@ import re
 import time
 from dataclasses import replace
 
-from services.fleet.api.routes import Json, Request, RequestError, no_content, reply
 from services.cluster.ca import admission, records, wire
 from services.cluster.ca.member import Member
 from services.cluster.ca.records import USER_ROLES, Enrollment, Trust
+from services.fleet.api.routes import Json, Request, RequestError, no_content, reply
 from services.lib.machine.identity import ADMIN_NAME
 from services.lib.transport.http import HttpResponse
 

@@ -8,9 +8,9 @@ import re
 from collections.abc import Sequence
 from pathlib import Path
 
+from services.cluster.setup import lifetimes
 from services.fleet.client.api import Client, Json
 from services.fleet.client.errors import ApiError, FleetError
-from services.cluster.setup import lifetimes
 from services.fleet.ctl.flags import Arguments, UsageError
 from services.lib.cli.flags import Flag
 from services.lib.cli.table import table_lines

@@ -14,14 +14,14 @@ from dataclasses import replace
 from pathlib import Path
 from typing import IO
 
+from services.cluster.ctl import arguments, local
+from services.cluster.setup import calls
+from services.cluster.setup.env_file import PASSPHRASE_FILE
 from services.fleet.client.api import Client, Json
 from services.fleet.client.errors import ApiError, FleetError
 from services.fleet.client.options import numeric
-from services.cluster.setup import calls
-from services.cluster.setup.env_file import PASSPHRASE_FILE
-from services.cluster.ctl import arguments, local
-from services.lib.cli.commands import Command, in_package
 from services.fleet.ctl.flags import Arguments, UsageError
+from services.lib.cli.commands import Command, in_package
 from services.lib.cli.flags import Flag
 from services.lib.cli.values import boolean
 from services.lib.text.sizes import megabytes

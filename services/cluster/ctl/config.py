@@ -12,17 +12,17 @@ from collections.abc import Sequence
 from contextlib import suppress
 from urllib.parse import quote, urlencode
 
+from services.cluster.ctl import config_files, config_progress
+from services.cluster.ctl.config_arguments import pairs, parse_group, parse_number, split
+from services.cluster.ctl.config_progress import call, read_status
+from services.cluster.group_config import groups
+from services.cluster.group_config.model import MAX_CONFIG_BYTES, too_large
 from services.fleet.client.api import Client, Json
 from services.fleet.client.errors import ApiError, FleetError
 from services.fleet.client.labels import machine_label
-from services.cluster.group_config import groups
-from services.cluster.group_config.model import MAX_CONFIG_BYTES, too_large
-from services.cluster.ctl import config_files, config_progress
 from services.fleet.ctl.command_table import FULL, NO_BLOCK, NO_LEGEND
-from services.lib.cli.commands import Command, in_package
-from services.cluster.ctl.config_arguments import pairs, parse_group, parse_number, split
-from services.cluster.ctl.config_progress import call, read_status
 from services.fleet.ctl.flags import Arguments, UsageError
+from services.lib.cli.commands import Command, in_package
 from services.lib.cli.flags import Flag
 from services.lib.cli.table import table_lines
 from services.lib.cli.values import boolean

@@ -7,8 +7,8 @@ import io
 import sys
 import zlib
 
-from services.fleet.client.errors import FleetError
 from services.cluster.group_config.model import MAX_CONFIG_BYTES, too_large
+from services.fleet.client.errors import FleetError
 from services.lib.text import textfile
 
 _GZIP = b"\x1f\x8b"

@@ -11,19 +11,19 @@ from pathlib import Path
 
 import pytest
 
+from services.cluster.ctl import config_progress
+from services.cluster.ctl.__main__ import main as fleetctl
+from services.cluster.ctl.command_table import COMMANDS
+from services.cluster.group_config.model import MAX_CONFIG_BYTES
+from services.cluster.group_config.routes import ConfigApi
+from services.cluster.group_config.testkit import World
+from services.cluster.group_config.validation import Finding, Validation
 from services.fleet.api.access import Access, Role
 from services.fleet.api.handler import Api
 from services.fleet.api.inprocess import serving
 from services.fleet.api.memory_backend import MemoryBackend
 from services.fleet.client.endpoint import connect
 from services.fleet.client.errors import ApiError
-from services.cluster.group_config.model import MAX_CONFIG_BYTES
-from services.cluster.group_config.routes import ConfigApi
-from services.cluster.group_config.testkit import World
-from services.cluster.group_config.validation import Finding, Validation
-from services.cluster.ctl import config_progress
-from services.cluster.ctl.__main__ import main as fleetctl
-from services.cluster.ctl.command_table import COMMANDS
 from services.fleet.ctl.program import parse_command_line
 from services.fleet.ctl.testkit import check_transcript
 from services.fleet.model import FleetMachine

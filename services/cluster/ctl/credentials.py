@@ -7,12 +7,12 @@ from contextlib import ExitStack
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from services.fleet.client import endpoint
-from services.fleet.client.errors import ApiError, FleetError
 from services.cluster.ca import certificate, joining, records, signing, token
 from services.cluster.ca.joining import Admission
 from services.cluster.ca.records import Trust
 from services.cluster.ctl import arguments
+from services.fleet.client import endpoint
+from services.fleet.client.errors import ApiError, FleetError
 from services.fleet.ctl.flags import Arguments
 from services.lib import files
 

@@ -8,12 +8,12 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from urllib.parse import urlsplit
 
+from services.cluster.ctl import arguments
 from services.fleet.client.api import Client, Json
 from services.fleet.client.endpoint import connect
 from services.fleet.client.errors import FleetError
 from services.fleet.client.labels import machine_label
 from services.fleet.client.units import requirements_of
-from services.cluster.ctl import arguments
 from services.fleet.ctl.flags import Arguments
 from services.fleet.model import CutOff
 from services.lib.machine.identity import API_PORT, member_url

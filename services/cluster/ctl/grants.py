@@ -11,12 +11,12 @@ from __future__ import annotations
 import sys
 from urllib.parse import quote
 
-from services.fleet.client.api import Client
 from services.cluster.ca import grants
 from services.cluster.ctl import arguments
+from services.fleet.client.api import Client
 from services.fleet.ctl.command_table import JSON, NO_LEGEND
-from services.lib.cli.commands import Command, in_package
 from services.fleet.ctl.flags import Arguments
+from services.lib.cli.commands import Command, in_package
 from services.lib.cli.flags import Flag
 from services.lib.cli.values import boolean
 

@@ -17,6 +17,13 @@ from dataclasses import dataclass, field
 from typing import NamedTuple, TypeVar
 from urllib.parse import urlsplit
 
+from services.cluster.ca import certificate, grants, wire
+from services.cluster.ctl import arguments
+from services.cluster.health import diagnosis
+from services.cluster.health.diagnosis import decode, encode
+from services.cluster.health.survey import EtcdMember, State, Surveyor
+from services.cluster.setup import markers
+from services.cluster.setup.markers import Stage
 from services.etcd.client.gateway import GatewayConfig
 from services.fleet.client import settings
 from services.fleet.client.api import Client, Json
@@ -25,13 +32,6 @@ from services.fleet.client.errors import ApiError, FleetError, too_old
 from services.fleet.client.labels import machine_label
 from services.fleet.client.options import Options
 from services.fleet.client.units import has_unpinned_data, is_global
-from services.cluster.ca import certificate, grants, wire
-from services.cluster.health import diagnosis
-from services.cluster.health.diagnosis import decode, encode
-from services.cluster.health.survey import EtcdMember, State, Surveyor
-from services.cluster.setup import markers
-from services.cluster.setup.markers import Stage
-from services.cluster.ctl import arguments
 from services.fleet.ctl.flags import Arguments
 from services.lib.cli.table import table_lines
 from services.lib.errors import StrakeError

@@ -6,16 +6,16 @@ from dataclasses import replace
 
 import pytest
 
+from services.cluster.ctl import health
+from services.cluster.ctl.__main__ import main
+from services.cluster.health import diagnosis
+from services.cluster.health.survey import EtcdMember, State
+from services.cluster.setup import markers
 from services.fleet.api.access import Role
 from services.fleet.api.handler import Api
 from services.fleet.api.inprocess import serving
 from services.fleet.api.memory_backend import MemoryBackend
 from services.fleet.api.routes import Route, reply
-from services.cluster.health import diagnosis
-from services.cluster.health.survey import EtcdMember, State
-from services.cluster.setup import markers
-from services.cluster.ctl import health
-from services.cluster.ctl.__main__ import main
 from services.fleet.model import FleetMachine
 from services.lib.machine.identity import Paths
 

@@ -9,8 +9,8 @@ from pathlib import Path
 
 from services.cluster.ca import seed, token
 from services.cluster.ca.token import Token
-from services.cluster.setup import markers, system, worker
 from services.cluster.ctl import local
+from services.cluster.setup import markers, system, worker
 from services.fleet.ctl.flags import Arguments, UsageError
 from services.lib.errors import StrakeError
 from services.lib.machine import identity

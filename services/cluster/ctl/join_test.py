@@ -3,9 +3,9 @@
 import pytest
 
 from services.cluster.ca import token
-from services.cluster.setup import configs
 from services.cluster.ctl.__main__ import main
 from services.cluster.ctl.join import read_token
+from services.cluster.setup import configs
 
 TOKEN = token.generate("c" * 64, ["192.0.2.1"])
 TEXT = TOKEN.encode()

@@ -16,18 +16,18 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
+from services.cluster.ca import joining, signing
+from services.cluster.ctl import arguments, backups, credentials, eviction, local, rotation, tokens
+from services.cluster.ctl.local import say
+from services.cluster.setup import calls, env_file, markers, system
 from services.fleet.client.api import Client, Json
 from services.fleet.client.drain import LocalMachine, StillMovingError
 from services.fleet.client.errors import FleetError
 from services.fleet.client.labels import machine_label
-from services.cluster.ca import joining, signing
-from services.cluster.setup import calls, env_file, markers, system
-from services.cluster.ctl import arguments, backups, credentials, eviction, local, rotation, tokens
 from services.fleet.ctl.command_table import ATTEMPTS
-from services.lib.cli.commands import Command, in_package
 from services.fleet.ctl.flags import Arguments
-from services.cluster.ctl.local import say
 from services.lib import files
+from services.lib.cli.commands import Command, in_package
 from services.lib.cli.flags import Flag
 from services.lib.cli.values import boolean
 from services.lib.errors import StrakeError

@@ -15,10 +15,10 @@ import sys
 import time
 from collections.abc import Iterator, Sequence
 
-from services.fleet.client.api import Client, Json
-from services.fleet.client.errors import ApiError, FleetError
 from services.cluster.ca import own_ca
 from services.cluster.ctl import arguments, credentials
+from services.fleet.client.api import Client, Json
+from services.fleet.client.errors import ApiError, FleetError
 from services.fleet.ctl.flags import Arguments, UsageError
 from services.lib.errors import StrakeError
 

@@ -24,13 +24,13 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from services.fleet import addresses
-from services.fleet.client import ssh
-from services.fleet.client.errors import FleetError
 from services.cluster.ca.seed import MemberSeed
 from services.cluster.secure.facts import ClusterFacts, SecuringError
 from services.cluster.secure.procedure import Procedure
 from services.cluster.setup import env_file
+from services.fleet import addresses
+from services.fleet.client import ssh
+from services.fleet.client.errors import FleetError
 from services.fleet.ctl.flags import Arguments, UsageError
 from services.lib import files
 from services.lib.errors import StrakeError

@@ -3,11 +3,11 @@ from subprocess import CompletedProcess
 import pytest
 
 from services.cluster.ca.issuer import new_ca
+from services.cluster.ctl import secure
+from services.cluster.ctl.__main__ import main
 from services.cluster.secure.facts import ClusterFacts, SecuringError
 from services.cluster.secure.procedure import Survey
 from services.cluster.setup import creation
-from services.cluster.ctl import secure
-from services.cluster.ctl.__main__ import main
 
 NOW = 1_800_000_000
 

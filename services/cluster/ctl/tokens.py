@@ -7,15 +7,15 @@ import sys
 from collections.abc import Sequence
 from urllib.parse import quote
 
+from services.cluster.ca.seed import MemberSeed
+from services.cluster.ctl import arguments
+from services.cluster.setup import configs
 from services.fleet.client.api import Client
 from services.fleet.client.options import numeric
-from services.cluster.ca.seed import MemberSeed
-from services.cluster.setup import configs
-from services.cluster.ctl import arguments
 from services.fleet.ctl.command_table import JSON, NO_LEGEND
-from services.lib.cli.commands import Command, in_package
 from services.fleet.ctl.flags import Arguments, UsageError
 from services.fleet.ctl.metadata import parse_pairs
+from services.lib.cli.commands import Command, in_package
 from services.lib.cli.flags import Flag
 from services.lib.cli.values import boolean
 

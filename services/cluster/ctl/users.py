@@ -7,13 +7,13 @@ import sys
 from pathlib import Path
 from urllib.parse import quote
 
+from services.cluster.ctl import arguments
 from services.fleet.client.api import Client
 from services.fleet.client.errors import FleetError
-from services.cluster.ctl import arguments
 from services.fleet.ctl.command_table import JSON, NO_LEGEND
-from services.lib.cli.commands import Command, in_package
 from services.fleet.ctl.flags import Arguments, UsageError
 from services.lib import files
+from services.lib.cli.commands import Command, in_package
 from services.lib.cli.flags import Flag
 from services.lib.errors import StrakeError
 from services.lib.text.times import rfc3339

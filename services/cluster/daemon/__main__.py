@@ -13,8 +13,8 @@ from asyncio import sslproto
 from collections.abc import Sequence
 from pathlib import Path
 
-from services.fleet.client import fleet_conf
 from services.cluster.daemon.fleetd import Daemon
+from services.fleet.client import fleet_conf
 from services.fleet.model import VERSION
 from services.lib.cli import flags
 from services.lib.cli.flags import Flag

@@ -14,6 +14,10 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
 
+from services.cluster.daemon import serving
+from services.cluster.daemon.worker_routes import WorkerRoutes
+from services.cluster.hosting import FeatureHost
+from services.cluster.supervision import supervise
 from services.etcd.client.gateway import GatewayClient
 from services.fleet.agent.agent import RETRY_DELAY_S, Agent
 from services.fleet.api.access import Access
@@ -22,11 +26,7 @@ from services.fleet.api.handler import Api
 from services.fleet.api.registry_backend import RegistryBackend
 from services.fleet.api.routes import Route
 from services.fleet.api.server import Listener
-from services.cluster.daemon.worker_routes import WorkerRoutes
 from services.fleet.client import settings
-from services.cluster.hosting import FeatureHost
-from services.cluster.supervision import supervise
-from services.cluster.daemon import serving
 from services.fleet.engine.leader import TTL_S, Engine
 from services.fleet.registry import Registry, Store, StoreError, variables
 from services.fleet.registry.gateway import GatewayStore

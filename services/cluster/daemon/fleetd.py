@@ -17,6 +17,11 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from services.cluster.daemon import features, local_machine, serving, watchdog
+from services.cluster.daemon.worker import WorkerApi, WorkerStore, fetch_variables
+from services.cluster.hosting import FeatureHost
+from services.cluster.member_client import MemberClient
+from services.cluster.supervision import supervise
 from services.etcd.client.gateway import GatewayClient
 from services.fleet.agent import last_address
 from services.fleet.agent.agent import Agent
@@ -27,11 +32,6 @@ from services.fleet.api.gates import Users
 from services.fleet.api.routes import Route
 from services.fleet.api.server import Listener, activated, listen
 from services.fleet.client import fleet_conf, settings
-from services.cluster.member_client import MemberClient
-from services.cluster.hosting import FeatureHost
-from services.cluster.supervision import supervise
-from services.cluster.daemon import features, local_machine, serving, watchdog
-from services.cluster.daemon.worker import WorkerApi, WorkerStore, fetch_variables
 from services.fleet.metrics import Metrics
 from services.fleet.model import FleetMachine
 from services.fleet.registry import Registry, variables

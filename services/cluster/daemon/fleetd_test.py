@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
+from services.cluster.daemon import control_plane, features, fleetd
+from services.cluster.dns import feature as dns
+from services.cluster.dns.testkit import until
 from services.fleet import unit as units
 from services.fleet.agent import unit_manager
 from services.fleet.agent.containers import Containers
 from services.fleet.agent.unit_files import UnitFiles
-from services.cluster.dns import feature as dns
-from services.cluster.dns.testkit import until
-from services.cluster.daemon import control_plane, features, fleetd
 from services.fleet.model import JobState
 from services.fleet.registry import MemoryStore, Registry, members
 from services.lib.runtime import tasks

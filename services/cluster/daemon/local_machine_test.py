@@ -4,9 +4,9 @@ import os
 
 import pytest
 
-from services.fleet.client import settings
 from services.cluster.daemon import local_machine
 from services.cluster.daemon.local_machine import disk_capacity, is_full
+from services.fleet.client import settings
 from services.lib.machine.identity import Identity
 
 DISKS = {

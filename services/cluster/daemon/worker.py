@@ -7,12 +7,12 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequen
 from contextlib import closing, suppress
 from urllib.parse import quote
 
+from services.cluster.member_client import MemberClient, MemberError
 from services.etcd.client.gateway import GatewayClient
 from services.fleet.api.access import Access, Role
 from services.fleet.api.gates import OpenGate
 from services.fleet.api.router import Gate, Router, read_body
 from services.fleet.api.routes import Request, RequestError, Route, worker_error
-from services.cluster.member_client import MemberClient, MemberError
 from services.fleet.metrics import CONTENT_TYPE, Metrics
 from services.fleet.registry import batches, delegation
 from services.fleet.registry.gateway import GatewayStore

@@ -9,6 +9,12 @@ from types import SimpleNamespace
 
 import pytest
 
+from services.cluster.ca import permissions
+from services.cluster.ca.issuer import new_ca
+from services.cluster.daemon import serving
+from services.cluster.daemon.worker import WorkerApi, commit_as_worker, fetch_variables
+from services.cluster.daemon.worker_routes import WorkerRoutes
+from services.cluster.member_client import MemberClient, MemberError
 from services.etcd.client.gateway import GatewayClient, GatewayConfig
 from services.fleet import unit as units
 from services.fleet.agent.agent import Agent
@@ -22,12 +28,6 @@ from services.fleet.api.handler import Api
 from services.fleet.api.registry_backend import RegistryBackend
 from services.fleet.api.routes import Route, reply
 from services.fleet.api.server import listen, serve
-from services.cluster.daemon.worker_routes import WorkerRoutes
-from services.cluster.member_client import MemberClient, MemberError
-from services.cluster.ca import permissions
-from services.cluster.ca.issuer import new_ca
-from services.cluster.daemon import serving
-from services.cluster.daemon.worker import WorkerApi, commit_as_worker, fetch_variables
 from services.fleet.metrics import Metrics
 from services.fleet.model import Assignment, FleetMachine, JobState, Outcome, Placement, Removal
 from services.fleet.registry import Change, MemoryStore, Registry, StoreError

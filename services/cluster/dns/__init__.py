@@ -8,9 +8,9 @@ A unit's address takes three steps. `feature` runs them in fleetd.
 2. One elected machine runs the `publisher`. Its `catalog` checks that each reported unit is really
    assigned to the machine that reports it, and gives the unit a DNS name. The publisher stores the
    results in etcd as `records`.
-3. Every machine keeps a `replica` of those records, from which its DNS `server` answers, with `zone`
-   for the content and `wire` for the format. `resolver` makes the host and its containers ask that
-   server.
+3. Every machine keeps a `replica` of those records, from which its DNS `server` answers, with
+   `zone` for the content and `wire` for the format. `resolver` makes the host and its containers
+   ask that server.
 
 The parts, from top to bottom:
 

@@ -29,9 +29,9 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from services.fleet.addresses import is_ip
 from services.cluster.dns import endpoints, records
 from services.cluster.dns.records import Record
+from services.fleet.addresses import is_ip
 from services.fleet.model import JobState
 from services.fleet.registry import Item, changes
 from services.fleet.registry.feed import DECODE_ERRORS

@@ -5,8 +5,8 @@ import pytest
 from services.cluster.dns.catalog import Catalog
 from services.cluster.dns.testkit import ONE, TWO, record
 from services.fleet.model import Assignment, FleetMachine, Health, JobState
-from services.fleet.unit_state import UnitState
 from services.fleet.registry import Item, changes
+from services.fleet.unit_state import UnitState
 
 RUNNING = UnitState("web.service", ONE, "h", "loaded", "active", "running")
 WEB = "web.service", ONE

@@ -19,10 +19,10 @@ from contextlib import closing, suppress
 from dataclasses import asdict
 from pathlib import Path
 
-from services.fleet.agent.containers import ContainerError, Containers, Engine
 from services.cluster.dns import docker_events, inspection
 from services.cluster.dns.inotify import Watcher
 from services.cluster.dns.inspection import Container
+from services.fleet.agent.containers import ContainerError, Containers, Engine
 from services.fleet.model import Health
 from services.lib import files
 from services.lib.runtime.retry import Backoff

@@ -15,9 +15,9 @@ from ipaddress import IPv4Network, ip_address
 from services.cluster.dns.inspection import Container
 from services.cluster.dns.records import MAX_PORTS
 from services.fleet.model import Outcome
-from services.fleet.unit_state import UnitState
 from services.fleet.unit import discovery
 from services.fleet.unit.discovery import Discovery, Port
+from services.fleet.unit_state import UnitState
 
 _UP = ("active", "reloading", "refreshing")
 _ALL_ADDRESSES = ("", "0.0.0.0", "::")

@@ -13,16 +13,16 @@ import socket
 from contextlib import suppress
 from pathlib import Path
 
-from services.fleet.agent.containers import Containers
-from services.fleet.agent.unit_files import STATE_DIR
 from services.cluster.dns import resolver, routes, server
 from services.cluster.dns.local_units import LocalUnits
-from services.cluster.dns.replica import Replica
 from services.cluster.dns.pages import PagedStore
+from services.cluster.dns.replica import Replica
 from services.cluster.dns.zone import Zone
 from services.cluster.flannel import moves
 from services.cluster.hosting import FeatureHost
 from services.cluster.supervision import supervise
+from services.fleet.agent.containers import Containers
+from services.fleet.agent.unit_files import STATE_DIR
 from services.fleet.registry import StoreError
 from services.lib.errors import StrakeError
 from services.lib.runtime.tasks import until_first_error

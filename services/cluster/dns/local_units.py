@@ -19,16 +19,16 @@ from functools import partial
 from ipaddress import IPv4Network
 from pathlib import Path
 
-from services.fleet import unit as units
-from services.fleet.agent.containers import Containers
-from services.fleet.agent.unit_files import now
 from services.cluster.dns import endpoints, health_check
 from services.cluster.dns.container_watch import ContainerWatch
 from services.cluster.dns.inspection import Container
+from services.fleet import unit as units
+from services.fleet.agent.containers import Containers
+from services.fleet.agent.unit_files import now
 from services.fleet.model import Health, Unit
-from services.fleet.unit_state import UnitState
 from services.fleet.unit import discovery, service
 from services.fleet.unit.discovery import Discovery
+from services.fleet.unit_state import UnitState
 from services.lib import files
 from services.lib.runtime.tasks import Owner
 

@@ -12,8 +12,8 @@ from services.cluster.dns import health_check, local_units
 from services.cluster.dns.local_units import LocalUnits
 from services.cluster.dns.testkit import CONTAINER_ID, ONE, inspected, until
 from services.fleet.model import Health, Unit
-from services.fleet.unit_state import UnitState
 from services.fleet.unit import discovery
+from services.fleet.unit_state import UnitState
 from services.lib.runtime import tasks
 
 RUNNING = UnitState("web.service", ONE, "h", "loaded", "active", "running", since=1.0)

@@ -23,11 +23,11 @@ from collections.abc import Container
 from contextlib import suppress
 from pathlib import Path
 
-from services.fleet.agent.unit_files import now
 from services.cluster.dns import records
 from services.cluster.dns.pages import PagedStore
 from services.cluster.dns.records import Record
 from services.cluster.dns.zone import Zone
+from services.fleet.agent.unit_files import now
 from services.fleet.registry import Item, StoreError
 from services.fleet.registry.feed import DECODE_ERRORS
 from services.lib import files

@@ -7,15 +7,15 @@ from contextlib import AsyncExitStack
 
 import pytest
 
-from services.etcd.client.gateway import GatewayClient, GatewayConfig
-from services.cluster.dns import replica, pages, publisher, records
-from services.cluster.dns.replica import Replica
+from services.cluster.dns import pages, publisher, records, replica
 from services.cluster.dns.pages import PagedStore
+from services.cluster.dns.replica import Replica
 from services.cluster.dns.testkit import ONE, TWO, until
 from services.cluster.dns.zone import Zone
+from services.etcd.client.gateway import GatewayClient, GatewayConfig
 from services.fleet.model import Assignment, FleetMachine
-from services.fleet.unit_state import UnitState
 from services.fleet.registry import Change, changes, testkit
+from services.fleet.unit_state import UnitState
 from services.lib.runtime.tasks import cancel
 
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from services.fleet.api.access import Role
-from services.fleet.api.routes import Json, Request, RequestError, Route, reply
 from services.cluster.dns import records
 from services.cluster.dns.records import Record
 from services.cluster.dns.zone import Zone
+from services.fleet.api.access import Role
+from services.fleet.api.routes import Json, Request, RequestError, Route, reply
 from services.lib.transport.http import HttpResponse
 
 

@@ -5,12 +5,12 @@ import re
 
 import pytest
 
+from services.cluster.ctl.__main__ import main as fleetctl
+from services.cluster.dns import routes
+from services.cluster.dns.testkit import ONE, loaded_zone, record
 from services.fleet.api.handler import Api
 from services.fleet.api.inprocess import serving
 from services.fleet.api.memory_backend import MemoryBackend
-from services.cluster.dns import routes
-from services.cluster.dns.testkit import ONE, loaded_zone, record
-from services.cluster.ctl.__main__ import main as fleetctl
 
 ZONE = loaded_zone(
     record("api@1.service", "1.api", "10.244.1.3", "http:80"),

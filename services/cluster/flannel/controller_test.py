@@ -8,7 +8,6 @@ from ipaddress import IPv4Address
 
 import pytest
 
-from services.etcd.client.gateway import GatewayClient, GatewayConfig
 from services.cluster.flannel import controller, leases, state
 from services.cluster.flannel.allocation import Claim, ExhaustedError
 from services.cluster.flannel.controller import Controller
@@ -19,6 +18,7 @@ from services.cluster.flannel.options import Options
 from services.cluster.flannel.state import Paths
 from services.cluster.flannel.subnets import TTL_S, Subnets, decode_claim, encode_claim
 from services.cluster.flannel.testkit import HOST, UPLINK, config_text, endpoint, lease
+from services.etcd.client.gateway import GatewayClient, GatewayConfig
 from services.fleet.registry import testkit
 from services.fleet.registry.gateway import GatewayStore
 from services.fleet.registry.store import Change

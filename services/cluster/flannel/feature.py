@@ -18,11 +18,11 @@ from collections.abc import Sequence
 from contextlib import closing, suppress
 from typing import TYPE_CHECKING
 
+from services.cluster.flannel import handover, moves
+from services.cluster.hosting import FeatureHost
 from services.etcd.client.gateway import GatewayClient
 from services.fleet.api.access import Role
 from services.fleet.api.routes import Request, RequestError, Route, reply
-from services.cluster.flannel import handover, moves
-from services.cluster.hosting import FeatureHost
 from services.lib.transport.http import HttpResponse
 
 if TYPE_CHECKING:

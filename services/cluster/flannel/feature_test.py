@@ -5,10 +5,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from services.fleet.api.access import Role
-from services.fleet.api.routes import Caller, Request, RequestError
 from services.cluster.flannel import feature, handover, session
 from services.cluster.flannel.options import Options
+from services.fleet.api.access import Role
+from services.fleet.api.routes import Caller, Request, RequestError
 from services.lib.machine.identity import Identity
 from services.lib.runtime import tasks
 

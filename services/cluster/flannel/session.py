@@ -13,8 +13,6 @@ from dataclasses import replace
 from functools import partial
 from ipaddress import IPv4Address, IPv4Network
 
-from services.etcd.client.gateway import GatewayClient, GatewayConfig
-from services.cluster.member_client import MemberClient, MemberError
 from services.cluster.ca.etcd_auth import EtcdAuth
 from services.cluster.flannel import monitor
 from services.cluster.flannel.allocation import Claim, ExhaustedError
@@ -23,6 +21,8 @@ from services.cluster.flannel.local import Local
 from services.cluster.flannel.options import OptionError, Options
 from services.cluster.flannel.state import PATHS, try_lock
 from services.cluster.flannel.subnets import PREFIX, Acquired, Subnets, encode_claim
+from services.cluster.member_client import MemberClient, MemberError
+from services.etcd.client.gateway import GatewayClient, GatewayConfig
 from services.lib.machine.identity import Identity
 
 LEASE_ROUTE = "flannel/lease"

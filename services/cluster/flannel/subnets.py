@@ -14,8 +14,6 @@ from dataclasses import dataclass
 from ipaddress import IPv4Network
 from typing import Protocol
 
-from services.etcd.client.gateway import GatewayClient
-from services.etcd.client.json_api import Json
 from services.cluster.flannel import allocation, leases, network_config
 from services.cluster.flannel.allocation import (
     CONFIG,
@@ -26,6 +24,8 @@ from services.cluster.flannel.allocation import (
     Snapshot,
 )
 from services.cluster.flannel.leases import Endpoint
+from services.etcd.client.gateway import GatewayClient
+from services.etcd.client.json_api import Json
 from services.fleet.registry.store import StoreError
 
 PREFIX = "/coreos.com/network"

@@ -11,10 +11,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
-from services.fleet.api.routes import Json, Request, RequestError, reply
 from services.cluster.ca import records
 from services.cluster.group_config import groups, store
 from services.cluster.group_config.snapshot import OVERRIDES, Node, Snapshot
+from services.fleet.api.routes import Json, Request, RequestError, reply
 from services.fleet.registry import Change, Guard, Registry, Store, StoreError, changes
 from services.lib.transport.http import HttpResponse
 

@@ -3,10 +3,10 @@ from dataclasses import replace
 
 import pytest
 
-from services.fleet.api.routes import Request, RequestError
 from services.cluster.ca import records
 from services.cluster.group_config import claims, keys, store
 from services.cluster.group_config.model import Status
+from services.fleet.api.routes import Request, RequestError
 from services.fleet.registry import Change, MemoryStore, Registry
 from services.lib.runtime import tasks
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from functools import partial
 
+from services.cluster.hosting import FeatureHost
 from services.fleet.api.access import Role
 from services.fleet.api.routes import Route
-from services.cluster.hosting import FeatureHost
 from services.fleet.registry import Guard
 
 

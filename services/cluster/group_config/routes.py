@@ -8,13 +8,13 @@ from base64 import b64decode, b64encode
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import asdict
 
-from services.fleet.api.access import Role
-from services.fleet.api.routes import Caller, Json, Request, RequestError, Route, reply
 from services.cluster.group_config import groups, keys, report, store
 from services.cluster.group_config.groups import GroupError
 from services.cluster.group_config.history import History
 from services.cluster.group_config.model import MAX_CONFIG_BYTES, too_large
 from services.cluster.group_config.validation import Validation, validate
+from services.fleet.api.access import Role
+from services.fleet.api.routes import Caller, Json, Request, RequestError, Route, reply
 from services.fleet.registry import Registry
 from services.lib.errors import StrakeError
 from services.lib.text.controls import drop_unprintable

@@ -9,12 +9,12 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
+from services.cluster.health.survey import EtcdMember, State
 from services.etcd.client.json_api import Json
-from services.fleet.unit_state import UnitState
 from services.fleet.client.labels import machine_label
 from services.fleet.client.verdicts import ExpectedState, Verdict, judge
-from services.cluster.health.survey import EtcdMember, State
 from services.fleet.model import START_TIMEOUT_S, Health, Outcome
+from services.fleet.unit_state import UnitState
 from services.lib.machine.problems import Problem
 from services.lib.text.sizes import megabytes_of
 

@@ -19,15 +19,15 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from services.fleet import architecture
-from services.fleet.api import schema
-from services.fleet.api.access import Role
-from services.fleet.api.routes import Json, Request, Route, reply
-from services.cluster.member_client import MemberError
 from services.cluster.health import diagnosis, notices
 from services.cluster.health.diagnosis import decode, encode
 from services.cluster.health.survey import EtcdMember, State, Surveyor
 from services.cluster.hosting import FeatureHost
+from services.cluster.member_client import MemberError
+from services.fleet import architecture
+from services.fleet.api import schema
+from services.fleet.api.access import Role
+from services.fleet.api.routes import Json, Request, Route, reply
 from services.fleet.registry import StoreError, changes
 from services.lib.machine import problems
 from services.lib.machine.identity import API_PORT, Identity

@@ -6,12 +6,12 @@ import time
 from contextlib import asynccontextmanager, closing
 from types import SimpleNamespace
 
-from services.etcd.client.gateway import GatewayClient, GatewayConfig
-from services.fleet.api.access import Role
-from services.fleet.api.routes import Caller, Request
 from services.cluster.health import diagnosis, feature, survey
 from services.cluster.health.feature import Monitor, Report
 from services.cluster.health.survey import EtcdMember, State
+from services.etcd.client.gateway import GatewayClient, GatewayConfig
+from services.fleet.api.access import Role
+from services.fleet.api.routes import Caller, Request
 from services.fleet.model import FleetMachine
 from services.fleet.registry import Change, Registry, testkit
 from services.fleet.registry.gateway import GatewayStore

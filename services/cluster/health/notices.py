@@ -12,9 +12,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 
+from services.cluster.health import diagnosis
 from services.fleet.api.routes import Request, RequestError, no_content
 from services.fleet.client.labels import machine_label
-from services.cluster.health import diagnosis
 from services.fleet.registry import Change, Item, Store, changes
 from services.lib.machine.problems import Problem
 from services.lib.transport.http import HttpResponse

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
-from services.etcd.client.gateway import GatewayClient
 from services.cluster.ca import etcd_members, grants, permissions, records
 from services.cluster.ca.etcd_auth import ROOT, EtcdAuth
 from services.cluster.ca.member import WORKER_ROLE
 from services.cluster.ca.permissions import Permission
 from services.cluster.ca.seed import Bootstrap
 from services.cluster.group_config import keys as config_keys
+from services.etcd.client.gateway import GatewayClient
 from services.fleet.registry.gateway import GatewayStore
 from services.lib.machine.identity import ADMIN_NAME, MACHINE_PREFIX
 

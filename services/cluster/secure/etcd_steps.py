@@ -11,13 +11,13 @@ from dataclasses import asdict
 from typing import Any
 from urllib.parse import urlsplit
 
-from services.etcd.client.errors import ResponseError
-from services.etcd.client.gateway import GatewayClient
 from services.cluster.ca import grants, permissions, records
 from services.cluster.ca.etcd_auth import EtcdAuth
 from services.cluster.ca.member import WORKER_ROLE
 from services.cluster.group_config import claims
 from services.cluster.secure.facts import ClusterFacts
+from services.etcd.client.errors import ResponseError
+from services.etcd.client.gateway import GatewayClient
 from services.fleet.registry import Change, changes, migration
 from services.fleet.registry.gateway import GatewayStore
 from services.lib.machine.identity import MACHINE_PREFIX, USER_PREFIX

@@ -3,13 +3,13 @@
 from contextlib import closing
 from dataclasses import replace
 
-from services.etcd.client.gateway import GatewayClient, GatewayConfig
 from services.cluster.ca import grants, permissions, records
 from services.cluster.ca.etcd_auth import EtcdAuth
 from services.cluster.ca.seed import Bootstrap
 from services.cluster.secure.audit import audit
 from services.cluster.secure.etcd_steps import EtcdSteps
 from services.cluster.secure.feature import OpenNotice
+from services.etcd.client.gateway import GatewayClient, GatewayConfig
 from services.fleet.registry import Change, testkit
 from services.fleet.registry.gateway import GatewayStore
 from services.fleet.registry.store import PREFIX

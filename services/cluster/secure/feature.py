@@ -8,9 +8,9 @@ from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from services.cluster.hosting import FeatureHost
 from services.etcd.client.gateway import GatewayClient, GatewayConfig
 from services.fleet.api.routes import Route
-from services.cluster.hosting import FeatureHost
 from services.fleet.registry.gateway import GatewayStore
 from services.fleet.registry.store import StoreError
 from services.lib import files

@@ -13,10 +13,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
-from services.etcd.client.gateway import GatewayClient, GatewayConfig
-from services.fleet.client import settings
 from services.cluster.secure.facts import SecuringError
 from services.cluster.setup import etcd_overrides
+from services.etcd.client.gateway import GatewayClient, GatewayConfig
+from services.fleet.client import settings
 from services.lib.errors import StrakeError
 from services.lib.machine.identity import CLIENT_PORT, PATHS, member_url
 from services.lib.systemd import systemctl

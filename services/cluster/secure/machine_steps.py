@@ -16,8 +16,6 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from services.etcd.client.gateway import GatewayClient
-from services.fleet.client import settings
 from services.cluster.ca import etcd_members, records
 from services.cluster.ca import token as tokens
 from services.cluster.ca.bootstrap import SECURING
@@ -26,6 +24,8 @@ from services.cluster.secure import local
 from services.cluster.secure.facts import MachineFacts, SecuringError
 from services.cluster.secure.local import ETCD, FLEET, Process
 from services.cluster.setup import etcd_overrides, etcd_settings, member, system, worker
+from services.etcd.client.gateway import GatewayClient
+from services.fleet.client import settings
 from services.fleet.registry.gateway import GatewayStore
 from services.lib import files
 from services.lib.machine import identity

@@ -14,12 +14,12 @@ from collections.abc import Awaitable, Callable, Mapping
 from contextlib import closing
 from typing import Any
 
-from services.etcd.client.gateway import GatewayClient
 from services.cluster.ca.seed import load_bootstrap
 from services.cluster.secure import local, machine_steps
 from services.cluster.secure.audit import audit
 from services.cluster.secure.etcd_steps import EtcdSteps
 from services.cluster.setup import system
+from services.etcd.client.gateway import GatewayClient
 from services.lib.errors import StrakeError
 from services.lib.machine.identity import PATHS
 from services.lib.runtime import tasks

@@ -26,7 +26,6 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from services.fleet import interfaces
 from services.cluster.ca import records, seed, token
 from services.cluster.ca.joining import JoinError
 from services.cluster.ca.seed import MemberSeed, SeedError
@@ -35,6 +34,7 @@ from services.cluster.setup import clones, markers, member, membership, roles, s
 from services.cluster.setup.bootstrap_probe import BootstrapProbeServer
 from services.cluster.setup.etcd_api import LOOPBACK, Etcd, MembershipError
 from services.cluster.setup.markers import Stage
+from services.fleet import interfaces
 from services.lib.errors import StrakeError
 from services.lib.machine import identity
 from services.lib.machine.identity import PATHS, Identity, Paths

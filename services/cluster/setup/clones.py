@@ -20,11 +20,11 @@ import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 
-from services.fleet import interfaces
-from services.fleet.addresses import is_ip
 from services.cluster.ca import records
 from services.cluster.setup import markers, member, membership, survey, system
 from services.cluster.setup.etcd_api import Etcd, MembershipError
+from services.fleet import interfaces
+from services.fleet.addresses import is_ip
 from services.lib.certificates import pki
 from services.lib.machine.identity import API_PORT, PEER_PORT, Identity
 from services.lib.systemd.machine_id import read as read_machine_id

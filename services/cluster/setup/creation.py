@@ -18,7 +18,6 @@ from ipaddress import ip_address, ip_network
 from pathlib import Path
 from typing import Any
 
-from services.fleet import addresses
 from services.cluster.ca import grants, proof, token
 from services.cluster.ca.issuer import ClusterCa
 from services.cluster.ca.records import USER_LIFETIME_S
@@ -26,6 +25,7 @@ from services.cluster.ca.seed import Bootstrap, MemberSeed
 from services.cluster.flannel import network_config
 from services.cluster.setup import configs, env_file
 from services.cluster.setup.env_file import CA_FILE, CERTIFICATE_FILE, ENV_FILE, KEY_FILE
+from services.fleet import addresses
 from services.fleet.registry.store import PREFIX
 from services.fleet.unit import metadata
 from services.lib import files

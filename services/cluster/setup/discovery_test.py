@@ -2,10 +2,10 @@ import subprocess
 
 import pytest
 
+from services.cluster.setup import discovery, env_file
 from services.etcd.client.discovery import Discovery, has_token
 from services.etcd.client.errors import DiscoveryError
 from services.etcd.discovery.testkit import Processes
-from services.cluster.setup import discovery, env_file
 
 HOSTS = ("192.0.2.2", "2001:db8::1", "one.example")
 

@@ -1,10 +1,10 @@
 import pytest
 
-from services.etcd.client.options.sources import parse
-from services.etcd.daemon.config import configure
 from services.cluster.secure.local import Process
 from services.cluster.secure.machine_steps import obstacle
 from services.cluster.setup import etcd_overrides, etcd_settings
+from services.etcd.client.options.sources import parse
+from services.etcd.daemon.config import configure
 from services.lib.machine.identity import Identity
 
 OWN = Identity("prod", "member", ("10.0.0.1",), "10.0.0.1")

@@ -12,14 +12,14 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from urllib.parse import urlsplit
 
-from services.etcd.client.discovery import Discovery
-from services.fleet import interfaces
-from services.fleet.addresses import is_ip
 from services.cluster.ca import certificates
 from services.cluster.ca.seed import MemberSeed, subnet_file
 from services.cluster.setup import discovery, etcd_settings, markers, membership
 from services.cluster.setup.etcd_api import Etcd
 from services.cluster.setup.markers import Stage
+from services.etcd.client.discovery import Discovery
+from services.fleet import interfaces
+from services.fleet.addresses import is_ip
 from services.lib import files
 from services.lib.certificates import pki
 from services.lib.errors import StrakeError

@@ -4,8 +4,6 @@ from dataclasses import replace
 
 import pytest
 
-from services.fleet import interfaces
-from services.fleet.addresses import AddressError
 from services.cluster.ca import seed
 from services.cluster.ca.records import Trust
 from services.cluster.setup import discovery, markers, member
@@ -17,6 +15,8 @@ from services.cluster.setup.testkit import (
     member_seed,
     on_machine,
 )
+from services.fleet import interfaces
+from services.fleet.addresses import AddressError
 from services.lib import files
 from services.lib.certificates import pki
 from services.lib.machine import identity

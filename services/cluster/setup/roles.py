@@ -10,12 +10,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from services.fleet.client.errors import ApiError
 from services.cluster.ca import joining, signing
 from services.cluster.ca.joining import Admission, JoinError
 from services.cluster.ca.seed import MemberSeed
 from services.cluster.setup import calls, markers, member, system
 from services.cluster.setup.markers import Stage
+from services.fleet.client.errors import ApiError
 from services.lib import files
 from services.lib.certificates import pki
 from services.lib.errors import StrakeError

@@ -17,8 +17,8 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from services.fleet.client import settings
 from services.cluster.setup import etcd_overrides, etcd_settings, markers
+from services.fleet.client import settings
 from services.lib import files
 from services.lib.errors import StrakeError
 from services.lib.machine.identity import Paths

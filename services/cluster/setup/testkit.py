@@ -18,7 +18,6 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ed25519
 
-from services.fleet import interfaces
 from services.cluster.ca import certificates
 from services.cluster.ca.issuer import new_ca
 from services.cluster.ca.seed import MemberSeed
@@ -30,6 +29,7 @@ from services.cluster.setup.etcd_api import (
     MembershipError,
     UnreachableError,
 )
+from services.fleet import interfaces
 from services.lib.certificates import pki
 
 MACHINE = "a" * 32

@@ -17,15 +17,15 @@ import time
 from collections.abc import Sequence
 from contextlib import suppress
 
-from services.fleet import interfaces
-from services.fleet.addresses import is_ip
-from services.fleet.api.routes import Route
 from services.cluster.ca import records
 from services.cluster.ca.records import RoleOrder
 from services.cluster.hosting import FeatureHost
 from services.cluster.setup import markers, survey, system
 from services.cluster.setup.etcd_api import LOOPBACK
 from services.cluster.supervision import supervise
+from services.fleet import interfaces
+from services.fleet.addresses import is_ip
+from services.fleet.api.routes import Route
 from services.fleet.registry import Item, StoreError
 from services.lib.machine import identity
 from services.lib.machine.identity import CLIENT_PORT, Identity, member_url

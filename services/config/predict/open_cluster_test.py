@@ -1,7 +1,7 @@
 import pytest
 
-from services.config.predict.testkit import butane, cloud, messages
 from services.cluster.setup import configs
+from services.config.predict.testkit import butane, cloud, messages
 
 PLAIN = {"listen-client-urls": "http://0.0.0.0:2379", "advertise-client-urls": "http://a:2379"}
 TLS = {**PLAIN, "listen-client-urls": "https://0.0.0.0:2379"}

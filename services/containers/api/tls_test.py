@@ -5,13 +5,13 @@ from contextlib import ExitStack, closing
 
 import pytest
 
+from services.cluster.ca.issuer import new_ca
 from services.containers.api import server
 from services.containers.api.errors import Conflict, Forbidden, Unreachable
 from services.containers.api.messages import Response
 from services.containers.api.testkit import route, serving
 from services.containers.client import Client, Host, http_transport
 from services.containers.daemon.ca import open_ca
-from services.cluster.ca.issuer import new_ca
 from services.lib.certificates import pki
 
 

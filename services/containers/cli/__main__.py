@@ -6,10 +6,10 @@ import signal
 import sys
 from collections.abc import Sequence
 
-from services.lib.cli.commands import Command, find, similar
 from services.containers.cli.command_table import COMMANDS, JSON
 from services.containers.cli.parser import Parser, UsageError
 from services.containers.client import Client
+from services.lib.cli.commands import Command, find, similar
 from services.lib.cli.exits import report_errors
 
 _LEADING_FLAGS_WITH_VALUE = (

@@ -8,7 +8,9 @@ from services.lib.cli.flags import Flag
 JSON = Flag("json", "print the result as JSON")
 
 
-def _command(name: str, module: str, function: str, summary: str = "", json: bool = False) -> Command:
+def _command(
+    name: str, module: str, function: str, summary: str = "", json: bool = False
+) -> Command:
     """Return a command. Aliases, and commands that only programs call, have no `summary`.
 
     `module` is written in full, so that the build finds it and ships it. `FUNCTION(args, client)`
@@ -42,7 +44,9 @@ COMMANDS = (
     ),
     _command("status", _LIFECYCLE, "status", "Show the state of containers.", json=True),
     _command("logs", _LIFECYCLE, "logs", "Show the output of a container or a project.", json=True),
-    _command("ps", _LIFECYCLE, "ps", "List the containers of a project, or all of them.", json=True),
+    _command(
+        "ps", _LIFECYCLE, "ps", "List the containers of a project, or all of them.", json=True
+    ),
     _command("list-units", _LIFECYCLE, "list_units", "List containers.", json=True),
     _command("delete", _LIFECYCLE, "delete", "Remove containers or projects."),
     _command("purge", _LIFECYCLE, "purge", "Remove all containers."),

@@ -8,7 +8,6 @@ import sys
 from collections.abc import Sequence
 from typing import NoReturn
 
-from services.lib.cli.commands import Command, Handler
 from services.containers.rkt import fetch, flag_help, image_commands, options, pod_commands, run
 from services.containers.rkt.flags import (
     GLOBAL,
@@ -20,6 +19,7 @@ from services.containers.rkt.flags import (
     first_argument,
     split,
 )
+from services.lib.cli.commands import Command, Handler
 from services.lib.cli.exits import report_errors
 from services.lib.errors import StrakeError
 

@@ -15,7 +15,9 @@ from services.etcd.ctl.variables import API_VARIABLE
 
 SHARED_COMMANDS = frozenset({"auth", "get", "member", "role", "user", "watch"})
 """The v2 commands that v3 has too."""
-V2_ONLY_COMMANDS = tuple(each for each in ROOT.load_subcommands() if each.name not in SHARED_COMMANDS)
+V2_ONLY_COMMANDS = tuple(
+    each for each in ROOT.load_subcommands() if each.name not in SHARED_COMMANDS
+)
 SHARED_FLAGS = frozenset({"debug", "discovery-srv", "endpoints", "help", "insecure-discovery"})
 """The global flags of v2 that v3 has too."""
 

@@ -1,8 +1,8 @@
 """The table of all etcdctl commands and flags.
 
 The parser, the help text, the environment variables and shell completion are derived from this
-table. Names, defaults and shorthands match etcd 3.5, with what 3.6 added. A `standalone` command does
-not connect to etcd.
+table. Names, defaults and shorthands match etcd 3.5, with what 3.6 added. A `standalone` command
+does not connect to etcd.
 """
 
 from __future__ import annotations

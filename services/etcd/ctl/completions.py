@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from types import MappingProxyType
 
-from services.lib.cli.commands import Command
 from services.etcd.ctl.api_version import V2_ONLY_COMMANDS
 from services.etcd.ctl.command_table import COMMANDS, FORMATS, GLOBAL, GROUPS
 from services.etcd.ctl.invocation import children, flags_of
 from services.etcd.ctl.v2 import command_table as v2
 from services.etcd.ctl.v2.help import spellings
+from services.lib.cli.commands import Command
 from services.lib.cli.flags import Flag
 
 Words = list[tuple[str, str]]

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from services.lib.cli.commands import Command
 from services.etcd.ctl.api_version import V2_ONLY_COMMANDS
 from services.etcd.ctl.command_table import API_VERSION, COMMANDS, GLOBAL, VERSION, Group
 from services.etcd.ctl.invocation import Node, flags_of
+from services.lib.cli.commands import Command
 from services.lib.cli.flags import Flag
 from services.lib.cli.help import columns, sections
 

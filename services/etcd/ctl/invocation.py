@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import TypeVar
 
-from services.lib.cli.commands import Command, similar
 from services.etcd.ctl.command_table import COMMANDS, GLOBAL, GROUPS, HELP, Group
 from services.etcd.ctl.errors import CtlError, ExitCode, UsageError, bad_args
 from services.etcd.ctl.variables import API_VARIABLE, ENV_PREFIX
+from services.lib.cli.commands import Command, similar
 from services.lib.cli.flags import PFLAG, Flag, FlagError, Parsed, first_argument, parse
 
 T = TypeVar("T")

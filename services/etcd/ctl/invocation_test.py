@@ -6,11 +6,11 @@ from collections.abc import Mapping
 
 import pytest
 
-from services.lib.cli.commands import Command
 from services.etcd.ctl import help as help_text
 from services.etcd.ctl.command_table import COMMANDS, GROUPS
 from services.etcd.ctl.errors import CtlError, UsageError
 from services.etcd.ctl.invocation import HelpRequest, Invocation, parse_invocation
+from services.lib.cli.commands import Command
 
 
 def invoke(line: str, env: Mapping[str, str] | None = None) -> Invocation:

@@ -7,8 +7,8 @@ import sys
 from collections.abc import Sequence
 from types import SimpleNamespace
 
-from services.lib.cli.commands import Command, find
 from services.etcd.utl.commands import COMMANDS, GLOBAL_FLAGS
+from services.lib.cli.commands import Command, find
 from services.lib.cli.exits import report_errors
 from services.lib.cli.flags import PFLAG, FlagError, first_argument, parse
 from services.lib.cli.help import columns, flag_lines, sections

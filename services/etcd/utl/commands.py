@@ -8,9 +8,9 @@ from dataclasses import asdict
 from pathlib import Path
 from types import SimpleNamespace
 
-from services.lib.cli.commands import Command, Handler
 from services.etcd.ctl import completions
 from services.etcd.ctl.command_table import API_VERSION, FORMATS, VERSION
+from services.lib.cli.commands import Command, Handler
 from services.lib.cli.flags import HELP, Flag, FlagError
 from services.lib.cli.values import boolean, choice, integer
 from services.lib.errors import StrakeError

@@ -43,11 +43,11 @@ from services.fleet.agent.reconcile import (
 )
 from services.fleet.agent.unit_files import now
 from services.fleet.model import CutOff, FleetMachine, JobState, Outcome, Unit
-from services.fleet.unit_state import UnitState
 from services.fleet.registry import Registry, StoreError, changes, delegation
 from services.fleet.registry.retry import Retry, is_denial
 from services.fleet.scoped_tasks import TaskScope
 from services.fleet.unit import timers
+from services.fleet.unit_state import UnitState
 from services.lib.runtime.tasks import until_first_error
 from services.lib.systemd.manager import SystemdError
 

@@ -29,8 +29,8 @@ from collections.abc import Mapping, Set
 from dataclasses import dataclass, field, replace
 
 from services.fleet.model import Assignment, CutOff, JobState, Unit
-from services.fleet.unit_state import UnitState
 from services.fleet.unit import Name
+from services.fleet.unit_state import UnitState
 
 STOP_FRACTION = 1 / 3
 """The last part of the lease TTL, which is reserved for stopping units.

@@ -18,8 +18,8 @@ from services.fleet.agent.reconcile import (
     reconcile,
 )
 from services.fleet.model import Assignment, CutOff, Health, JobState, Requirements, Unit
-from services.fleet.unit_state import UnitState
 from services.fleet.registry import changes
+from services.fleet.unit_state import UnitState
 
 UNIT = Unit("u", "[Service]\n")
 ACTIVE = UnitState("u", "m", UNIT.hash, "loaded", "active", "running", since=100.0)

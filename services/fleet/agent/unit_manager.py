@@ -38,8 +38,8 @@ from services.fleet.agent.stopping import REFUSED_BY_UNIT, Stopper
 from services.fleet.agent.unit_files import UnitFiles
 from services.fleet.agent.unit_states import Entry, UnitStates
 from services.fleet.model import CANNOT_STOP, CutOff, Option, Outcome, Unit
-from services.fleet.unit_state import UnitState
 from services.fleet.unit import fleet_section, service, timers, variables
+from services.fleet.unit_state import UnitState
 from services.lib.runtime.tasks import Owner, until_first_error
 from services.lib.systemd.manager import Systemd, SystemdError
 

@@ -11,8 +11,8 @@ from typing import Protocol
 
 from services.fleet.goals import DrainReport, Intent, PlannedMove, Update
 from services.fleet.model import FleetMachine, JobState, Unit
-from services.fleet.unit_state import UnitState
 from services.fleet.registry.members import MemberHealth
+from services.fleet.unit_state import UnitState
 from services.lib.errors import StrakeError
 
 

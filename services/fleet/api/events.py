@@ -6,9 +6,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from services.fleet.api.backend import Event, ScheduledUnit
 from services.fleet.model import Assignment, JobState, Unit
-from services.fleet.unit_state import UnitState
 from services.fleet.registry import Item, Registry, changes
 from services.fleet.registry.feed import DECODE_ERRORS, decode_unit
+from services.fleet.unit_state import UnitState
 
 _RUNNING = ("active", "activating", "reloading", "refreshing")
 _UNIT_KEY_KINDS = ("units", "holder", "placed", "states")

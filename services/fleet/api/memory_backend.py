@@ -29,10 +29,10 @@ from services.fleet.goals import (
     Update,
 )
 from services.fleet.model import Data, FleetMachine, JobState, Unit
-from services.fleet.unit_state import UnitState
 from services.fleet.registry import goal_keys
 from services.fleet.registry.members import MemberHealth
 from services.fleet.unit import unit as parsed_unit
+from services.fleet.unit_state import UnitState
 
 _MAX_BACKLOG = 10_000
 """A subscriber with this many unread events is disconnected."""

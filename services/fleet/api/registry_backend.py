@@ -47,7 +47,6 @@ from services.fleet.engine.explain import global_targets
 from services.fleet.events import Ready
 from services.fleet.goals import DrainReport, Intent, PlannedMove, Rebalance, Update
 from services.fleet.model import FleetMachine, JobState, Removal, Unit
-from services.fleet.unit_state import UnitState
 from services.fleet.registry import (
     Change,
     Guard,
@@ -60,6 +59,7 @@ from services.fleet.registry import (
 )
 from services.fleet.registry.feed import decode_unit, decode_units
 from services.fleet.registry.members import MemberHealth
+from services.fleet.unit_state import UnitState
 from services.lib.errors import StrakeError
 from services.lib.runtime.tasks import until_first_error
 

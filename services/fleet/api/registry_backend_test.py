@@ -14,10 +14,10 @@ from services.fleet.client import waiting
 from services.fleet.ctl.testkit import check_transcript
 from services.fleet.engine import leader
 from services.fleet.model import FleetMachine, JobState, Placement, Removal
-from services.fleet.unit_state import UnitState
 from services.fleet.registry import MemoryStore, Registry, StoreError, changes
 from services.fleet.registry.testkit import gateway
 from services.fleet.unit import unit
+from services.fleet.unit_state import UnitState
 from services.lib.runtime import tasks
 from services.lib.runtime.tasks import cancel
 

@@ -12,8 +12,8 @@ from services.fleet.api.backend import Event, ScheduledUnit
 from services.fleet.engine import failures
 from services.fleet.goals import MAX_PARALLEL, DrainReport, Failure, Update
 from services.fleet.model import FleetMachine, JobState, Option
-from services.fleet.unit_state import UnitState
 from services.fleet.unit import parse
+from services.fleet.unit_state import UnitState
 from services.lib.errors import StrakeError
 
 Json = dict[str, Any]

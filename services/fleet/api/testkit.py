@@ -18,9 +18,9 @@ from services.fleet.api.registry_backend import RegistryBackend
 from services.fleet.api.router import Router
 from services.fleet.engine.leader import Engine
 from services.fleet.model import FleetMachine, JobState, Outcome
-from services.fleet.unit_state import UnitState
 from services.fleet.registry import Item, MemoryStore, Registry, Store, changes
 from services.fleet.registry.members import MemberHealth
+from services.fleet.unit_state import UnitState
 from services.lib.runtime.tasks import cancel
 from services.lib.transport.http import HttpRequest, HttpResponse
 

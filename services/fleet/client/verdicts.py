@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
-from services.fleet.unit_state import UnitState
 from services.fleet.model import Health, Outcome
+from services.fleet.unit_state import UnitState
 
 RUNNING = ("active", "activating", "reloading", "refreshing", "deactivating")
 _UP = ("active", "reloading", "refreshing")

@@ -17,7 +17,6 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 from urllib.parse import quote
 
-from services.fleet.unit_state import UnitState
 from services.fleet.client.api import Client, Json
 from services.fleet.client.errors import ApiError, FleetError
 from services.fleet.client.units import is_global, machine_label_for, requirements_of
@@ -31,6 +30,7 @@ from services.fleet.model import (
     Health,
     Outcome,
 )
+from services.fleet.unit_state import UnitState
 from services.lib.runtime.retry import Backoff
 
 ATTEMPT_S = 2.0
@@ -311,9 +311,7 @@ class _Watch:
             if is_new_attempt and not all_have_reported:
                 self._on_missing_states(states)
             return False
-        starts = [
-            (state.machine, state.since, state.restarts) for state in states
-        ]
+        starts = [(state.machine, state.since, state.restarts) for state in states]
         if self.up_since is None or sorted(starts) != self._starts:
             self.up_since, self._starts = time.monotonic(), sorted(starts)
         if Verdict.UP in verdicts:

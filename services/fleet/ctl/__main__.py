@@ -1,4 +1,4 @@
-"""A fleetctl with only the scheduler's commands. The one that users get is `services.cluster.ctl`."""
+"""A fleetctl with only the scheduler's commands. Users get that of `services.cluster.ctl`."""
 
 import sys
 

@@ -8,13 +8,12 @@ import sys
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
+from urllib.parse import quote
 
 from services.fleet.client.api import Client
 from services.fleet.client.errors import ApiError, FleetError
 from services.fleet.client.lifecycle import await_started
 from services.fleet.client.units import options_json
-from contextlib import suppress
-from urllib.parse import quote
 from services.fleet.ctl.flags import Arguments, wait_of
 from services.fleet.model import START_TIMEOUT_S, Option
 from services.fleet.unit import (

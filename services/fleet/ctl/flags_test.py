@@ -3,9 +3,9 @@
 import pytest
 
 from services.fleet.ctl import flags
-from services.fleet.ctl.program import main, parse_command_line
 from services.fleet.ctl.command_table import FULL
 from services.fleet.ctl.flags import UsageError
+from services.fleet.ctl.program import main, parse_command_line
 
 COMMAND_LINES = {
     "flag after the command": ("list-units --full --fields unit a", "list-units", {"full": True}),

@@ -8,7 +8,6 @@ import time
 from collections.abc import Callable, Iterable
 from urllib.parse import quote
 
-from services.fleet.unit_state import UnitState
 from services.fleet.client.api import Client, Json
 from services.fleet.client.errors import ApiError, FleetError
 from services.fleet.client.labels import machine_label
@@ -17,6 +16,7 @@ from services.fleet.client.waiting import with_name
 from services.fleet.ctl.flags import Arguments
 from services.fleet.model import Outcome, Resources
 from services.fleet.unit import from_argument
+from services.fleet.unit_state import UnitState
 from services.lib.cli.table import format_table
 from services.lib.text.sizes import three_digit_size
 
@@ -82,13 +82,10 @@ def _table(
     table = [["MACHINE", "UNITS", "FAILED", "CPU", "MEMORY", "DISK", "SCHEDULABLE"]]
     for machine in machines:
         running = by_machine.get(machine["id"], [])
-        usage = [
-            requests.get(state.name, Resources()).max_with(_used(state)) for state in running
-        ]
+        usage = [requests.get(state.name, Resources()).max_with(_used(state)) for state in running]
         capacity = machine.get("room") or {}  # The API calls the capacity "room".
         failed = sum(
-            state.active == "failed" or state.outcome is Outcome.CRASH_LOOP
-            for state in running
+            state.active == "failed" or state.outcome is Outcome.CRASH_LOOP for state in running
         )
         full = machine.get("diskFull")
         table.append(

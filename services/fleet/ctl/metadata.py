@@ -11,13 +11,13 @@ from services.fleet.client.errors import FleetError
 from services.fleet.client.labels import machine_label
 from services.fleet.client.units import requirements_of
 from services.fleet.ctl.command_table import ATTEMPTS, NO_BLOCK
-from services.lib.cli.commands import Command, in_package
 from services.fleet.ctl.flags import Arguments, UsageError, wait_of
 from services.fleet.ctl.maintenance import interruption_warning
 from services.fleet.ctl.remote import find_machine
 from services.fleet.goals import STAYS_WITH_DATA
 from services.fleet.model import Data
 from services.fleet.unit import metadata
+from services.lib.cli.commands import Command, in_package
 
 _NOTICE_ATTEMPTS = 5
 

@@ -19,8 +19,8 @@ from services.fleet.events import (
     UnitSet,
 )
 from services.fleet.model import Affinity, Assignment, CutOff, JobState, Outcome, Resources
-from services.fleet.unit_state import UnitState
 from services.fleet.unit import unit as parsed_unit
+from services.fleet.unit_state import UnitState
 
 GB = 1 << 30
 

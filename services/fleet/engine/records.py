@@ -8,7 +8,16 @@ from dataclasses import dataclass, field
 from services.fleet.engine.failures import UP, is_serving
 from services.fleet.engine.patterns import matches
 from services.fleet.engine.rollout import Rollout
-from services.fleet.model import Affinity, Assignment, CutOff, FleetMachine, JobState, Outcome, Resources, Unit
+from services.fleet.model import (
+    Affinity,
+    Assignment,
+    CutOff,
+    FleetMachine,
+    JobState,
+    Outcome,
+    Resources,
+    Unit,
+)
 from services.fleet.unit_state import UnitState
 from services.lib.text.sizes import mebibytes
 

@@ -7,7 +7,15 @@ from typing import Any
 from services.fleet.engine import ClusterState, Decision, pursue, step
 from services.fleet.events import Event, MachineSet, Ready, StateSet, UnitReleased, UnitSet
 from services.fleet.goals import DrainReport
-from services.fleet.model import FleetMachine, JobState, Placement, Removal, Requirements, Resources, Unit
+from services.fleet.model import (
+    FleetMachine,
+    JobState,
+    Placement,
+    Removal,
+    Requirements,
+    Resources,
+    Unit,
+)
 from services.fleet.unit_state import UnitState
 
 LAUNCHED = JobState.LAUNCHED

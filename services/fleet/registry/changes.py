@@ -48,9 +48,18 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import Any
 
-from services.fleet.model import Assignment, Drain, FleetMachine, JobState, Placement, Removal, Resources, Unit
-from services.fleet.unit_state import UnitState
+from services.fleet.model import (
+    Assignment,
+    Drain,
+    FleetMachine,
+    JobState,
+    Placement,
+    Removal,
+    Resources,
+    Unit,
+)
 from services.fleet.registry.store import Change, Guard, Item
+from services.fleet.unit_state import UnitState
 from services.lib.text.controls import blank_controls
 
 LAYOUT_VERSION = 1

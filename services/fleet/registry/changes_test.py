@@ -3,9 +3,9 @@
 import asyncio
 
 from services.fleet.model import JobState, Outcome
-from services.fleet.unit_state import UnitState
 from services.fleet.registry import MemoryStore, Registry, changes
 from services.fleet.unit import unit
+from services.fleet.unit_state import UnitState
 from services.lib.runtime import tasks
 
 STATE = UnitState("a.service", "m", "h", "loaded", "failed", "failed", 5.0)

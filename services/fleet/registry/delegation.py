@@ -26,9 +26,9 @@ from typing import Any
 from services.fleet.model import JobState, Unit
 from services.fleet.registry import changes
 from services.fleet.registry.feed import DECODE_ERRORS, decode_unit
-from services.fleet.unit_state import checked_time
 from services.fleet.registry.store import Change, Guard, Item
 from services.fleet.unit import check_name, timers
+from services.fleet.unit_state import checked_time
 from services.lib.errors import StrakeError
 
 Json = dict[str, Any]

@@ -18,7 +18,6 @@ from dataclasses import asdict, replace
 from services.fleet.events import AssignmentsObserved, MachineSet
 from services.fleet.goals import GoalDecision
 from services.fleet.model import Drain, FleetMachine, JobState, Placement, Removal, Unit
-from services.fleet.unit_state import UnitState
 from services.fleet.registry import changes, goal_keys, variables
 from services.fleet.registry.coalescer import Coalescer
 from services.fleet.registry.feed import (
@@ -33,6 +32,7 @@ from services.fleet.registry.feed import (
 from services.fleet.registry.migration import migrate
 from services.fleet.registry.store import Change, Guard, Item, Store, StoreError
 from services.fleet.unit import timers
+from services.fleet.unit_state import UnitState
 
 log = logging.getLogger("strake.fleet.registry")
 

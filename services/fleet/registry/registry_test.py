@@ -12,9 +12,9 @@ from services.fleet import unit as units
 from services.fleet.engine.leader import Engine
 from services.fleet.events import MachineGone, MachineSet, Ready, UnitSet
 from services.fleet.model import Assignment, FleetMachine, JobState, Placement, Removal, Resources
-from services.fleet.unit_state import UnitState
 from services.fleet.registry import Change, Guard, MemoryStore, Registry, StoreError, changes
 from services.fleet.registry.testkit import gateway, upstream_node
+from services.fleet.unit_state import UnitState
 from services.lib.runtime import tasks
 from services.lib.runtime.tasks import cancel
 

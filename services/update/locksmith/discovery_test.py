@@ -2,9 +2,9 @@ from __future__ import annotations
 
 import pytest
 
+from services.cluster.setup import etcd_settings
 from services.etcd.client.options import local
 from services.fleet.client import fleet_conf
-from services.cluster.setup import etcd_settings
 from services.lib.machine import identity
 from services.lib.machine.identity import Identity, Paths
 from services.lib.transport.testkit_certs import write_pem

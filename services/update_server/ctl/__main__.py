@@ -65,7 +65,9 @@ _ALL = (
     *admin.COMMANDS,
     Command("watch", "PROGRAM...", "Run a program for each new version.", _watch, _WATCH_FLAGS),
     Command("database", "", "Check the server's database."),
-    Command("database init", "", "Check the database, which the server sets up itself.", _init_database),
+    Command(
+        "database init", "", "Check the database, which the server sets up itself.", _init_database
+    ),
     _unsupported(
         "database backup",
         "a backup holds secrets that the API never gives out",

@@ -76,12 +76,32 @@ def _delete_channel(call: Call) -> None:
 COMMANDS = (
     Command("app", "", "Manage applications."),
     Command("app list", "", "List the applications.", _list_apps),
-    Command("app create", "", "Create an application.", _create_app, (Flag("app-id", "Application ID (default: a random UUID)"), *_APP_FIELDS)),
+    Command(
+        "app create",
+        "",
+        "Create an application.",
+        _create_app,
+        (Flag("app-id", "Application ID (default: a random UUID)"), *_APP_FIELDS),
+    ),
     Command("app update", "", "Change an application.", _update_app, (_THE_APP, *_APP_CHANGES)),
-    Command("app delete", "", "Delete an application and all that it has.", _delete_app, (_THE_APP,)),
+    Command(
+        "app delete", "", "Delete an application and all that it has.", _delete_app, (_THE_APP,)
+    ),
     Command("channel", "", "Manage channels, which name the versions that groups follow."),
     Command("channel list", "", "List an application's channels.", _list_channels, (APP,)),
-    Command("channel create", "", "Create a channel.", _create_channel, (APP, _CHANNEL, *_CHANNEL_FIELDS, _SOURCE)),
-    Command("channel update", "", "Change a channel. Its groups roll out the new version.", _update_channel, (APP, _CHANNEL, *_CHANNEL_FIELDS)),
+    Command(
+        "channel create",
+        "",
+        "Create a channel.",
+        _create_channel,
+        (APP, _CHANNEL, *_CHANNEL_FIELDS, _SOURCE),
+    ),
+    Command(
+        "channel update",
+        "",
+        "Change a channel. Its groups roll out the new version.",
+        _update_channel,
+        (APP, _CHANNEL, *_CHANNEL_FIELDS),
+    ),
     Command("channel delete", "", "Delete an unused channel.", _delete_channel, (APP, _CHANNEL)),
 )

@@ -12,8 +12,8 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
-from services.lib.cli.commands import Command
 from services.lib.cli import durations, flags
+from services.lib.cli.commands import Command
 from services.lib.cli.flags import HELP, Dialect, Flag, FlagError
 from services.lib.cli.help import columns, flag_lines, sections
 from services.lib.cli.values import boolean, number

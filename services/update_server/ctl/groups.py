@@ -249,12 +249,34 @@ COMMANDS = (
     Command("group", "", "Manage groups of machines and their policies."),
     Command("group list", "", "List groups.", _list, (Flag("app-id", "Only this application"),)),
     Command("group show", "", "Show a group's policy, machines and rollout.", _show, (APP, GROUP)),
-    Command("group create", "", "Create a group.", _create, (APP, GROUP, Flag("channel", "The channel to follow", required=True), _PAUSED, *_SETTINGS)),
-    Command("group update", "", "Change a group's settings. Those that you omit stay.", _update, (APP, GROUP, Flag("channel", "The channel to follow"), *_SETTINGS)),
+    Command(
+        "group create",
+        "",
+        "Create a group.",
+        _create,
+        (APP, GROUP, Flag("channel", "The channel to follow", required=True), _PAUSED, *_SETTINGS),
+    ),
+    Command(
+        "group update",
+        "",
+        "Change a group's settings. Those that you omit stay.",
+        _update,
+        (APP, GROUP, Flag("channel", "The channel to follow"), *_SETTINGS),
+    ),
     Command("group delete", "", "Delete a group and its machines' records.", _delete, (APP, GROUP)),
-    Command("group pause", "", "Pause all updates of a group.", partial(_post, "pause"), (APP, GROUP)),
-    Command("group unpause", "", "Let a group update again.", partial(_post, "unpause"), (APP, GROUP)),
-    Command("group percent", "", "Set the highest share of a group that any rollout reaches.", _percent, (APP, GROUP, Flag("update-percent", "0 to 100", percent, required=True))),
+    Command(
+        "group pause", "", "Pause all updates of a group.", partial(_post, "pause"), (APP, GROUP)
+    ),
+    Command(
+        "group unpause", "", "Let a group update again.", partial(_post, "unpause"), (APP, GROUP)
+    ),
+    Command(
+        "group percent",
+        "",
+        "Set the highest share of a group that any rollout reaches.",
+        _percent,
+        (APP, GROUP, Flag("update-percent", "0 to 100", percent, required=True)),
+    ),
     Command("group versions", "", "Count machines by version over time.", _versions, _SERIES),
     Command("group events", "", "Count machines' events over time.", _events, _SERIES),
 )

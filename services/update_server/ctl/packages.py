@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Any, BinaryIO
 from urllib.parse import quote, urlsplit
 
-from services.lib.cli.commands import Command
 from services.lib import files
+from services.lib.cli.commands import Command
 from services.lib.cli.flags import Flag
 from services.lib.errors import StrakeError
 from services.lib.http.client import Client
@@ -202,23 +202,41 @@ def _save(package: Record, directory: Path) -> Record:
 COMMANDS = (
     Command("package", "", "Manage the versions of an application."),
     Command("package list", "", "List an application's packages.", _list, (APP,)),
-    Command("package create", "", "Add a package. The file is not uploaded: machines download it from the URL.", _create, (
+    Command(
+        "package create",
+        "",
+        "Add a package. The file is not uploaded: machines download it from the URL.",
+        _create,
+        (
             APP,
             _VERSION,
             Flag("url", "The file's URL", required=True),
             Flag("file", "A local copy of the file, for its size and hashes", required=True),
             Flag("meta", "A JSON file with metadata_size and metadata_signature_rsa"),
             Flag("release-notes", "A text file with release notes"),
-        )),
-    Command("package create bulk", "", "Add the packages that `package download` saved.", _create_bulk, (
+        ),
+    ),
+    Command(
+        "package create bulk",
+        "",
+        "Add the packages that `package download` saved.",
+        _create_bulk,
+        (
             Flag("dir", "The directory with the info.json files", default="."),
             Flag("base-url", "The URL at which you serve that directory"),
-        )),
+        ),
+    ),
     Command("package delete", "", "Delete an unused package.", _delete, (APP, _VERSION)),
-    Command("package download", "", "Download and verify packages that have a URL.", _download, (
+    Command(
+        "package download",
+        "",
+        "Download and verify packages that have a URL.",
+        _download,
+        (
             Flag("app-id", "Only this application"),
             Flag("version", "Only this version"),
             Flag("min-version", "Only this version and newer ones"),
             Flag("dir", "The directory for the files", default="."),
-        )),
+        ),
+    ),
 )

@@ -162,10 +162,18 @@ def _steering(action: str, about: str, *more: Flag) -> Command:
 
 
 COMMANDS = (
-    Command("rollout", "", "Run staged rollouts, within a release's signed percentage.", _show, _WHICH),
+    Command(
+        "rollout", "", "Run staged rollouts, within a release's signed percentage.", _show, _WHICH
+    ),
     Command("rollout show", "", "Show a rollout, its time left and its failures.", _show, _WHICH),
     Command("rollout list", "", "List rollouts, newest first.", _list, SCOPE),
-    Command("rollout start", "", "Start a rollout in place of the group's current one.", _start, (APP, GROUP, _VERSION, *plans.FLAGS, Flag("paused", "Wait for `rollout resume`", boolean))),
+    Command(
+        "rollout start",
+        "",
+        "Start a rollout in place of the group's current one.",
+        _start,
+        (APP, GROUP, _VERSION, *plans.FLAGS, Flag("paused", "Wait for `rollout resume`", boolean)),
+    ),
     _steering("approve", "Approve a rollout that another user started."),
     _steering("pause", "Pause a rollout, also for machines that have not rebooted yet."),
     _steering("resume", "Resume a paused rollout."),
@@ -177,14 +185,24 @@ COMMANDS = (
     ),
     _steering("cancel", "End a rollout. Machines keep the version that they run."),
     Command("rollout create", "", "Create a rollout that waits for `rollout activate`."),
-    Command("rollout create linear", "", "Create a linear ramp that waits for `rollout activate`.", _create_linear, (
+    Command(
+        "rollout create linear",
+        "",
+        "Create a linear ramp that waits for `rollout activate`.",
+        _create_linear,
+        (
             APP,
             GROUP,
             _VERSION,
             Flag("duration", "Time from 0 to 100 %", duration, 86400),
             plans.FRAME,
             *plans.RULES,
-        )),
-    Command("rollout activate", "", "Let a rollout run.", partial(_set_active, active=True), _WHICH),
-    Command("rollout deactivate", "", "Pause a rollout.", partial(_set_active, active=False), _WHICH),
+        ),
+    ),
+    Command(
+        "rollout activate", "", "Let a rollout run.", partial(_set_active, active=True), _WHICH
+    ),
+    Command(
+        "rollout deactivate", "", "Pause a rollout.", partial(_set_active, active=False), _WHICH
+    ),
 )

@@ -82,6 +82,18 @@ def _show(call: Call) -> None:
 
 COMMANDS = (
     Command("vulnerability", "", "Show which machines have known vulnerabilities."),
-    Command("vulnerability list", "", "List the vulnerabilities of the releases that machines run.", _list, (_GROUP, _MACHINE, _SEARCH, _LIMIT)),
-    Command("vulnerability show", "CVE", "List the machines that lack the fix for a CVE, and why they wait.", _show, (_GROUP, _LIMIT)),
+    Command(
+        "vulnerability list",
+        "",
+        "List the vulnerabilities of the releases that machines run.",
+        _list,
+        (_GROUP, _MACHINE, _SEARCH, _LIMIT),
+    ),
+    Command(
+        "vulnerability show",
+        "CVE",
+        "List the machines that lack the fix for a CVE, and why they wait.",
+        _show,
+        (_GROUP, _LIMIT),
+    ),
 )

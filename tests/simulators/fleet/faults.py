@@ -8,10 +8,10 @@ from functools import partial
 from random import Random
 
 from services.fleet.model import CutOff, FleetMachine, JobState, Resources, Unit
+from services.fleet.unit import unit
 from tests.simulators.fleet.engine import Engine
 from tests.simulators.fleet.machine import SimulatedMachine
 from tests.simulators.fleet.world import TTL_S, World
-from services.fleet.unit import unit
 
 ZONES = 3
 QUIET_S = 60.0

@@ -19,10 +19,10 @@ from services.fleet.agent.reconcile import (
     reconcile,
 )
 from services.fleet.model import FleetMachine, Unit
-from services.fleet.unit_state import UnitState
 from services.fleet.registry import Change, Item
 from services.fleet.registry.changes import decode_assignment, join, release, report
 from services.fleet.registry.feed import decode_unit
+from services.fleet.unit_state import UnitState
 from tests.simulators.fleet.world import TTL_S, World
 
 HEARTBEAT_S = TTL_S / 3

@@ -41,6 +41,7 @@ from services.fleet.goals import (
 from services.fleet.model import Drain, FleetMachine, JobState, Unit
 from services.fleet.registry import Change, changes, goal_keys
 from services.fleet.registry.feed import decode_units
+from services.fleet.unit import unit
 from tests.simulators.fleet.engine import Engine
 from tests.simulators.fleet.workloads import (
     BATCH,
@@ -56,7 +57,6 @@ from tests.simulators.fleet.workloads import (
     WorkloadMachine,
     service_of,
 )
-from services.fleet.unit import unit
 
 LIMIT_S = 800.0
 """Every goal ends within this time."""

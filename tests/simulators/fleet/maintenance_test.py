@@ -13,9 +13,9 @@ from services.fleet.engine.state import ClusterState
 from services.fleet.goals import GoalChange, Update, Wishes
 from services.fleet.model import Drain, JobState
 from services.fleet.registry import goal_keys
+from services.fleet.unit import unit
 from tests.simulators.fleet.maintenance import EFFECTS, History
 from tests.simulators.fleet.workloads import WorkloadMachine
-from services.fleet.unit import unit
 
 STEPS = 8
 

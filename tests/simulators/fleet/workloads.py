@@ -15,9 +15,9 @@ from dataclasses import replace
 
 from services.fleet.agent.reconcile import LocalUnit
 from services.fleet.model import FleetMachine, Health, Outcome
-from services.fleet.unit_state import UnitState
 from services.fleet.registry import changes
 from services.fleet.registry.feed import decode_unit
+from services.fleet.unit_state import UnitState
 from tests.simulators.fleet.machine import SimulatedMachine
 from tests.simulators.fleet.world import World
 

@@ -12,13 +12,13 @@ from services.etcd.raft.config import Config
 from services.etcd.raft.errors import RaftError
 from services.etcd.raft.model import ConfState, Entry, Message, MessageType, Snapshot
 from services.etcd.raft.node import Node
+from services.etcd.raft.storage import MemoryStorage
 from tests.simulators.raft import broken_rules
 from tests.simulators.raft.disk import Disk, Write
 from tests.simulators.raft.invariants import Oracle, SafetyError
 from tests.simulators.raft.network import Network
 from tests.simulators.raft.plan import Plan
 from tests.simulators.raft.run import run_seed
-from services.etcd.raft.storage import MemoryStorage
 
 QUICK_SEEDS = 200
 GROUPS = 10

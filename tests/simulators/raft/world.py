@@ -15,11 +15,11 @@ from random import Random
 from services.etcd.raft.config import Config, ReadMode
 from services.etcd.raft.model import ConfState, Message, MessageType, Snapshot
 from services.etcd.raft.node import Node
+from services.etcd.raft.storage import MemoryStorage
 from tests.simulators.raft.host import Host
 from tests.simulators.raft.invariants import Oracle
 from tests.simulators.raft.network import Network
 from tests.simulators.raft.plan import TICK, Plan
-from services.etcd.raft.storage import MemoryStorage
 
 _VOTES = (MessageType.VOTE, MessageType.PRE_VOTE)
 _CRASH_WEIGHTS = {

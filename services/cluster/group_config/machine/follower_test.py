@@ -9,13 +9,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from services.config.group_config import agent
-from services.etcd.client.errors import ResponseError
-from services.etcd.client.gateway import GatewayClient, GatewayConfig
 from services.cluster.group_config import keys
 from services.cluster.group_config.machine import jobs, ranges, templates
 from services.cluster.group_config.machine.follower import Follower
 from services.cluster.group_config.model import Layer, State, Target, digest_of
+from services.config.group_config import agent
+from services.etcd.client.errors import ResponseError
+from services.etcd.client.gateway import GatewayClient, GatewayConfig
 from services.fleet.model import FleetMachine
 from services.fleet.registry import Change, testkit
 from services.fleet.registry.gateway import GatewayStore

@@ -22,10 +22,10 @@ from functools import partial
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from services.fleet.agent.unit_files import STATE_DIR
-from services.fleet.api import journal_relay
 from services.cluster.flannel import leases, state
 from services.cluster.hosting import FeatureHost
+from services.fleet.agent.unit_files import STATE_DIR
+from services.fleet.api import journal_relay
 from services.fleet.model import FleetMachine
 from services.fleet.reachability import TIMEOUT_S, can_connect
 from services.lib.machine.identity import API_PORT, CLIENT_PORT, PEER_PORT

@@ -21,10 +21,10 @@ from contextlib import closing, suppress
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from services.etcd.client.json_api import Json
 from services.cluster.group_config import keys
 from services.cluster.group_config.machine import ranges
 from services.cluster.hosting import FeatureHost
+from services.etcd.client.json_api import Json
 from services.fleet.registry import StoreError
 from services.lib.runtime.tasks import until_first_error
 

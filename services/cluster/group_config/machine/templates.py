@@ -10,9 +10,9 @@ import asyncio
 from collections.abc import Callable
 from contextlib import aclosing, suppress
 
-from services.etcd.client.gateway import GatewayClient
 from services.cluster.group_config.machine import ranges
 from services.cluster.group_config.machine.jobs import Jobs
+from services.etcd.client.gateway import GatewayClient
 from services.fleet.registry import StoreError
 from services.lib.runtime.retry import Backoff
 from services.lib.runtime.tasks import until_first_error

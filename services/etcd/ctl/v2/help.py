@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from services.lib.cli.commands import Command
 from services.etcd.ctl.command_table import VERSION
 from services.etcd.ctl.v2.command_table import HELP, ROOT
 from services.etcd.ctl.v2.invocation import Path
+from services.lib.cli.commands import Command
 from services.lib.cli.flags import Flag
 from services.lib.cli.help import columns, sections
 

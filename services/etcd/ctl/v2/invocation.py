@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple, TypeVar
 
-from services.lib.cli.commands import Command
 from services.etcd.ctl.v2.command_table import HELP, ROOT, flag_of
 from services.etcd.ctl.v2.errors import CommandError, ExitCode
+from services.lib.cli.commands import Command
 from services.lib.cli.flags import Dialect, FlagError, Parsed, UnknownFlagError, is_flag, parse
 
 T = TypeVar("T")

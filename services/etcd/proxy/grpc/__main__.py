@@ -8,7 +8,7 @@ import sys
 from collections.abc import Sequence
 
 from services.etcd.client.options.table import Option, SupportLevel
-from services.etcd.proxy.command import ProxyProgram, Flags, host_port, strings
+from services.etcd.proxy.command import Flags, ProxyProgram, host_port, strings
 from services.etcd.urls import Address, address_of
 from services.lib.cli.durations import duration
 from services.lib.cli.values import boolean, integer
