@@ -1,4 +1,4 @@
-from subprocess import CompletedProcess
+from subprocess import CompletedProcess, run
 
 import pytest
 
@@ -66,3 +66,21 @@ def test_an_older_directory_gets_a_passphrase_once(tmp_path, monkeypatch):
     written = file.read_text()
     main(["secure", str(file.parent)])
     assert (file.read_text(), len(written), file.stat().st_mode & 0o777) == (written, 33, 0o600)
+
+
+@pytest.mark.parametrize(
+    ("packages", "status", "module"),
+    [
+        (["cluster/securing", "fleet/securing"], 0, "services.cluster.securing audit\n"),
+        (["fleet/securing"], 0, "services.fleet.securing audit\n"),
+        (["fleet/closing"], 86, ""),
+    ],
+)
+def test_a_step_runs_under_the_name_that_the_machine_has(tmp_path, packages, status, module):
+    for package in packages:
+        (tmp_path / package).mkdir(parents=True)
+    script = secure._REMOTE.format(step="audit")
+    script = script.replace("/usr/lib/strake/python/services", str(tmp_path))
+    script = script.replace("sudo -n /usr/lib/strake/configure", "echo")
+    done = run(["sh", "-c", script], capture_output=True, text=True)
+    assert (done.returncode, done.stdout) == (status, module)

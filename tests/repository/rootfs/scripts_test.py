@@ -814,3 +814,17 @@ def test_cloud_init_per_runs_once_and_not_on_a_machine_in_use(
     assert run(["sh", script, frequency, "format", "echo", "ran"]).text == output
     (tmp_path / "adopted").unlink(missing_ok=True)
     assert run(["sh", script, frequency, "format", "echo", "ran"]).text == ""
+
+
+@pytest.mark.parametrize(
+    ("given", "runs"),
+    [
+        ((), "services.config"),
+        (("services.cluster.securing", "audit"), "services.cluster.securing audit"),
+        (("services.fleet.securing", "audit"), "services.cluster.securing audit"),
+    ],
+)
+def test_configure_serves_the_fleetctl_of_both_releases(tmp_path: Path, given, runs) -> None:
+    text = (SCRIPTS / "configure").read_text().replace("/usr/lib/strake/run-module", "echo")
+    write_script(tmp_path / "configure", text)
+    assert run([tmp_path / "configure", *given]).text == f"{runs}\n"
