@@ -69,7 +69,10 @@ def machine_json(machine: FleetMachine) -> Json:
 
 def state_json(state: UnitState) -> Json:
     """Encode a unit state, with a general cause if its machine has sent none."""
-    return replace(state, cause=failures.cause(state)).to_api()
+    cause = failures.cause(state)
+    if cause != state.cause:
+        state = replace(state, cause=cause)
+    return state.to_api()
 
 
 def drain_json(report: DrainReport, obstacle: str = "") -> Json:
