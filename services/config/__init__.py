@@ -26,7 +26,7 @@ The layers, from top to bottom:
     apply                              compares the desired state with the machine, and changes it
     encryption, kernel, esp            LUKS volumes and the encrypted STATE; kernel arguments
     downloads, fetching                remote content
-    userdata, yamltext                 decode user data and detect its format; YAML with lines
+    userdata                           decodes user data and detects its format
     encodings, compression, mime, spaces   the steps of decoding
     notice                             a finding, and the search for its line
     desired, addresses                 the desired state; variables such as `$private_ipv4`

@@ -8,10 +8,13 @@ is exceeded ends the parsing, so the user sees a single error.
 from __future__ import annotations
 
 import re
-from typing import BinaryIO
+from typing import TYPE_CHECKING, BinaryIO
 
 from services.config.errors import ConfigError
 from services.lib.text.sizes import mebibytes
+
+if TYPE_CHECKING:
+    from services.lib.text.yamltext import Size
 
 MAX_BYTES = 64 << 20
 """Cloud user data is at most 256 KiB, but a config from a file or a URL can be larger."""
@@ -93,6 +96,14 @@ class Budget:
                 )
         self.lines.spend(data.count(b"\n" if b"\n" in data else b"\r"), line)
         self.lines.spend(data.count(b"\\n") if b"\\" in data else 0, line)
+
+    def spend_yaml(self, size: Size, line: int) -> None:
+        """Count a YAML node. Raises LimitError."""
+        if size.depth > MAX_DEPTH:
+            raise LimitError(f"nested deeper than {MAX_DEPTH} levels", line)
+        self.values.spend(size.values, line)
+        self.content.spend(size.characters, line)
+        self.lines.spend(size.lines, line)
 
 
 def _character_width(data: bytes) -> int:

@@ -19,7 +19,8 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path as File
 from typing import Any
 
-from services.config import ignition, yamltext
+from services.config import ignition
+from services.lib.text import yamltext
 from services.config.apply import core_ids
 from services.config.butane import boot_device, document, schema
 from services.config.butane.document import Document

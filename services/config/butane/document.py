@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Any
 
-from services.config import yamltext
+from services.lib.text import yamltext
 from services.config.ignition.jsontext import replace_surrogates
 from services.config.ignition.report import Path
 from services.config.limits import Budget

@@ -23,7 +23,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from services.config import addresses, yamltext
+from services.config import addresses
+from services.lib.text import yamltext
 from services.config.cloudconfig import (
     checks,
     commands,

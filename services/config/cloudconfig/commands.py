@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 from services.config.cloudconfig.values import Record, Report
 from services.config.desired import Command, Frequency, Script
-from services.config.yamltext import Mapping, Node, Scalar, Sequence
+from services.lib.text.yamltext import Mapping, Node, Scalar, Sequence
 
 
 class _InvalidCommandError(Exception):

@@ -11,7 +11,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from posixpath import normpath
 
-from services.config import compression, encodings, validators, writable_paths, yamltext
+from services.config import compression, encodings, validators, writable_paths
+from services.lib.text import yamltext
 from services.config.cloudconfig.values import Record, Report
 from services.config.desired import File, Remote, Transport
 from services.config.downloads import LOCAL

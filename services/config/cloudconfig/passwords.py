@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from services.config.cloudconfig.values import Record, Report
 from services.config.desired import Password
-from services.config.yamltext import Scalar
+from services.lib.text.yamltext import Scalar
 
 _HASH = re.compile(r"!{0,2}(\$[^:\s$]++\$[^:\s]+|[A-Za-z0-9./]{13})|[*!]{1,2}")
 _MODERN_HASH = re.compile(r"\$(?:1|2[aby]|5|6|7|g?y)\$[^:\s$]++\$[^:\s]+")

@@ -13,12 +13,13 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from services.config import spelling, yamltext
+from services.config import spelling
+from services.lib.text import yamltext
 from services.config.cloudconfig.hints import hint, intended
 from services.config.cloudconfig.keys import Key
 from services.config.desired import Finding, Level
 from services.config.limits import Budget
-from services.config.yamltext import Node, Scalar, Sequence
+from services.lib.text.yamltext import Node, Scalar, Sequence
 
 _TRUE = frozenset("y yes true on".split())
 _FALSE = frozenset("n no false off".split())

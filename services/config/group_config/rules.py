@@ -6,7 +6,8 @@ import re
 from collections.abc import Iterator
 from contextlib import suppress
 
-from services.config import writable_paths, yamltext
+from services.config import writable_paths
+from services.lib.text import yamltext
 from services.config.desired import DesiredState, Finding, Level
 from services.config.group_config import store
 from services.config.limits import LimitError

@@ -77,7 +77,7 @@ def parse_yaml(response: bytes | None, notes: list[str], name: str) -> object:
     if not response or not response.strip():
         return None
     # Imported lazily: PyYAML is large, and most platforms use no YAML.
-    from services.config import yamltext
+    from services.lib.text import yamltext
 
     def plain(node: yamltext.Node) -> object:
         if isinstance(node, yamltext.Mapping):

@@ -7,21 +7,19 @@ user sees all of them at once. `Document.check` then raises them.
 
 from __future__ import annotations
 
-import io
 import re
 import unicodedata
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from difflib import get_close_matches
-from typing import Any, cast
-
-import yaml
+from typing import cast
 
 from services.containers.api.errors import Invalid
 from services.containers.deploy.compose.variables import interpolate, names_in
 from services.containers.deploy.local_files import LocalFiles
 from services.lib.cli.durations import parse_duration
+from services.lib.text import yamltext
 
 _MAX_VALUES = 100_000
 """The limit for the values in a project's files.
@@ -32,7 +30,6 @@ could expand to billions of values.
 _MAX_CHARACTERS = 32 << 20
 """The limit for the text of all values, after their variables have been replaced."""
 _MAX_ERRORS = 100
-_MAX_MERGES = 20
 _SPACE_HINT = "replace it with an ordinary space"
 _REWRITTEN = re.compile(
     r"""True|TRUE|False|FALSE|\d{4}-\d\d?-\d\d?([Tt\ ]\d\d?:.*)?|\+[\d.]+
@@ -115,49 +112,28 @@ class Document:
 
     def parse(self, text: str, file: ComposeFile) -> list[Value]:
         """Return a file's YAML documents, which Compose merges. An empty file has a null value."""
-        where = file.name
-        stream = io.StringIO(text)
-        # PyYAML copies a stream's `name` into the position (`mark`) of each node. The whole
-        # `ComposeFile` is stored there in place of a string, so that each value still has its own
-        # file after several files have been merged. `Value.file` reads it back.
-        stream.name = cast(str, file)
+        # The parser counts keys too, and a value has at most one.
+        limits = yamltext.Limits(max_values=2 * _MAX_VALUES)
         try:
-            # Scalars stay text, so `no` is no Boolean and `22:22` no number in base 60.
-            roots = list(yaml.compose_all(stream, _LimitedLoader))
-        except yaml.MarkedYAMLError as error:
-            line = error.problem_mark.line + 1 if error.problem_mark else 1
-            hint = "indent with spaces, not with tabs" if "'\\t'" in str(error.problem) else ""
-            # The parser often notices an invisible character only on the next line. So both the
-            # reported line and the one before it are searched.
-            suspect_lines = list(enumerate(text.split("\n"), 1))[max(line - 2, 0) : line]
-            for number, content in suspect_lines:
-                if odd := _odd_space(content):
-                    raise Invalid(
-                        f"{where}:{number}: not valid YAML: the line has {odd}", _SPACE_HINT
-                    ) from None
-            raise Invalid(f"{where}:{line}: not valid YAML: {error.problem}", hint) from None
-        except (yaml.YAMLError, RecursionError):
-            message = "not valid YAML: it has a control character, or is nested too deeply"
-            raise Invalid(f"{where}: {message}") from None
-        mark = yaml.Mark(stream.name, 0, 0, 0, None, 0)  # The start of the file.
-        values = [Value(self, root, "", mark) for root in roots]
-        empty = Value(self, yaml.ScalarNode("", "", mark), "", mark)
+            roots = yamltext.parse_as_written(text, limits, source=file)
+        except yamltext.TooManyValuesError as error:
+            problem = f"the file has more than {_MAX_VALUES} values"
+            raise TooLarge(f"{file.name}:{error.line}: {problem}") from None
+        except yamltext.YamlError as error:
+            raise _syntax_error(error, text, file.name) from None
+        values = [Value(self, root, "", line=1) for root in roots]
+        empty = Value(self, yamltext.Scalar(1, "", source=file), "", line=1)
         return [value for value in values if not value.is_null] or [empty]
 
 
-class _LimitedLoader(yaml.BaseLoader):
-    """Refuses a file with too many values before all of it is parsed."""
-
-    _values = 0
-
-    def compose_node(self, parent: Any, index: Any) -> Any:
-        is_key = index is None and isinstance(parent, yaml.MappingNode)
-        if not is_key:
-            self._values += 1
-        if self._values > _MAX_VALUES:
-            name = cast(ComposeFile, self.name).name
-            raise TooLarge(f"{name}:{self.line + 1}: the file has more than {_MAX_VALUES} values")
-        return super().compose_node(parent, index)
+def _syntax_error(error: yamltext.YamlError, text: str, name: str) -> Invalid:
+    # The parser often notices an invisible character only on the next line. So both the reported
+    # line and the one before it are searched.
+    suspect_lines = list(enumerate(text.split("\n"), 1))[max(error.line - 2, 0) : error.line]
+    for number, content in suspect_lines:
+        if odd := _odd_space(content):
+            return Invalid(f"{name}:{number}: not valid YAML: the line has {odd}", _SPACE_HINT)
+    return Invalid(f"{name}:{error.line}: not valid YAML: {error.message}", error.hint)
 
 
 def _odd_space(text: str) -> str:
@@ -180,35 +156,40 @@ class Value:
     """A scalar, list or mapping of a Compose file. Its methods convert it, or raise an error."""
 
     document: Document
-    node: yaml.Node
+    node: yamltext.Node
     path: str
     """Its keys from the top of the file, such as `services.web.ports`."""
-    mark: yaml.Mark
-    """The file and the line of the value, or of its key."""
+    line: int
+    """The line of the value, or of its key."""
 
     @property
     def file(self) -> ComposeFile:
-        return cast(ComposeFile, self.mark.name)
+        return cast(ComposeFile, self.node.source)
+
+    @property
+    def written(self) -> str:
+        """A single value as the file has it, with its variables. It is empty for any other."""
+        return self.node.text if isinstance(self.node, yamltext.Scalar) else ""
 
     @property
     def is_plain(self) -> bool:
         """Whether it is a single value without quotes."""
-        return isinstance(self.node, yaml.ScalarNode) and not self.node.style
+        return isinstance(self.node, yamltext.Scalar) and self.node.plain
 
     @property
     def is_null(self) -> bool:
-        return self.is_plain and self.node.value in ("", "~", "null", "Null", "NULL")
+        return isinstance(self.node, yamltext.Scalar) and self.node.null
 
     @property
     def is_mapping(self) -> bool:
-        return isinstance(self.node, yaml.MappingNode)
+        return isinstance(self.node, yamltext.Mapping)
 
     @property
     def is_list(self) -> bool:
-        return isinstance(self.node, yaml.SequenceNode)
+        return isinstance(self.node, yamltext.Sequence)
 
     def error(self, problem: str, hint: str = "") -> LocatedError:
-        text = self.node.value if self.is_plain else ""
+        text = self.written if self.is_plain else ""
         if odd := _odd_space(self.path + text):
             return LocatedError(self._placed(f"{problem}, and it has {odd}"), _SPACE_HINT)
         return LocatedError(self._placed(problem), hint)
@@ -246,18 +227,18 @@ class Value:
         A variable that is unset or empty is left out.
         """
         parts = self.entries().values() if self.is_mapping else self.items()
-        texts = (part.node.value for part in parts if isinstance(part.node, yaml.ScalarNode))
-        return [name for text in texts for name in names_in(text) if self.file.variables.get(name)]
+        names = (name for part in parts for name in names_in(part.written))
+        return [name for name in names if self.file.variables.get(name)]
 
     def text(self) -> str:
         """Return a single value, with its variables replaced."""
-        if not isinstance(self.node, yaml.ScalarNode):
+        if not isinstance(self.node, yamltext.Scalar):
             raise self.error("it must be a single value")
 
         def on_unset(name: str) -> None:
             # In `PASSWORD=ab$cd`, the supposed variable cd is probably part of the password. So
             # the warning does not name a variable that starts in the middle of a word.
-            if re.search(rf"[^\s=]\${name}", self.node.value):
+            if re.search(rf"[^\s=]\${name}", self.written):
                 self.warn("a variable is not set, and counts as empty; write $$ for a dollar sign")
             else:
                 self.warn(f"the variable {name} is not set, and counts as empty")
@@ -265,8 +246,8 @@ class Value:
         if self.is_null:
             return ""
         with self.located():
-            text = interpolate(self.node.value, self.file.variables, on_unset)
-        self.document.characters_read += max(len(text), len(self.node.value))
+            text = interpolate(self.written, self.file.variables, on_unset)
+        self.document.characters_read += max(len(text), len(self.written))
         if self.document.characters_read > _MAX_CHARACTERS:
             raise TooLarge(self._placed(f"the values have more than {_MAX_CHARACTERS} characters"))
         return text
@@ -291,9 +272,10 @@ class Value:
         """Return a list's elements. A single value counts as a list of one."""
         if self.is_mapping:
             raise self.error("it must be a list")
-        if not self.is_list:
+        if not isinstance(self.node, yamltext.Sequence):
             return [] if self.is_null else [self]
-        return [self._child(node, self.path, node) for node in self.node.value if node.tag != RESET]
+        kept = (node for node in self.node.items if node.tag != RESET)
+        return [self._child(node, self.path, node.line) for node in kept]
 
     def texts(self) -> list[str]:
         return [item.text() for item in self.items()]
@@ -309,28 +291,23 @@ class Value:
             if value.node.tag != RESET
         }
 
-    def entries_and_resets(self, depth: int = 0) -> dict[str, Value]:
-        """Like `entries`, but include the keys whose value has the tag `!reset`.
-
-        `depth` counts the nested `<<` merges, so that a mapping which merges itself is an error.
-        """
+    def entries_and_resets(self) -> dict[str, Value]:
+        """Like `entries`, but include the keys whose value has the tag `!reset`."""
         if self.is_null:
             return {}
-        if not self.is_mapping or depth > _MAX_MERGES:
+        if not isinstance(self.node, yamltext.Mapping):
             raise self.error("it must be a mapping of keys to values")
         # A mapping's own keys win over merged ones, and an earlier merge over a later one.
         own: dict[str, Value] = {}
         merged: dict[str, Value] = {}
-        for key, node in self.node.value:
-            if not isinstance(key, yaml.ScalarNode):
-                raise self._child(node, self.path, key).error("a key must be a single value")
-            if key.value == "<<":
-                value = self._child(node, self.path, key)
-                for source in value.items() if value.is_list else [value]:
-                    merged = source.entries_and_resets(depth + 1) | merged
+        for entry in self.node.entries:
+            if entry.key == "<<":
+                sources = self._child(entry.value, self.path, entry.line)
+                for source in sources.items() if sources.is_list else [sources]:
+                    merged = source.entries_and_resets() | merged
                 continue
-            value = self._child(node, f"{self.path}.{key.value}".lstrip("."), key)
-            if own.setdefault(key.value, value) is not value:
+            value = self._child(entry.value, f"{self.path}.{entry.key}".lstrip("."), entry.line)
+            if own.setdefault(entry.key, value) is not value:
                 value.refuse("the key is given twice")
         return merged | own
 
@@ -359,7 +336,7 @@ class Value:
         """
         entries = self.entries()
         for value in entries.values():
-            if value.is_plain and _REWRITTEN.fullmatch(value.node.value):
+            if value.is_plain and _REWRITTEN.fullmatch(value.written):
                 value.warn(
                     "gear passes this value as it is written, while Compose rewrites it, as True to"
                     " true and 1.10 to 1.1; put the one that you mean in quotes"
@@ -377,15 +354,15 @@ class Value:
         return {name: value[0] if value else None for name, *value in split}
 
     def _placed(self, problem: str) -> str:
-        place = f"{self.file.name}:{self.mark.line + 1}"
+        place = f"{self.file.name}:{self.line}"
         return ": ".join(filter(None, (place, self.path, problem)))
 
-    def _child(self, node: yaml.Node, path: str, start: yaml.Node) -> Value:
-        """Return an element or an entry of this value. `start` is the node that gives its line."""
-        value = Value(self.document, node, path, start.start_mark)
+    def _child(self, node: yamltext.Node, path: str, line: int) -> Value:
+        """Return an element or an entry of this value."""
+        value = Value(self.document, node, path, line)
         self.document.values_read += 1
         if self.document.values_read > _MAX_VALUES:
             raise TooLarge(value._placed(f"the file has more than {_MAX_VALUES} values"))
-        if node.tag.startswith("!") and node.tag not in ("!", RESET, OVERRIDE):
+        if node.tag.startswith("!") and node.tag not in (RESET, OVERRIDE):
             value.refuse(f"gear does not support the tag {node.tag}")
         return value

@@ -8,16 +8,15 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-import yaml
-
 from services.containers.deploy.compose.document import OVERRIDE, RESET, Value
+from services.lib.text import yamltext
 
 _REPLACED = ("command", "entrypoint", "healthcheck.test")
 _ASSIGNMENTS = ("environment", "labels", "sysctls", "build.args", "extra_hosts")
 _LISTS = ("dns", "dns_opt", "dns_search", "env_file", "tmpfs")
 _NAMED = ("depends_on", "networks", "build")
 _MAX_DEPTH = 10
-"""No key that gear reads is deeper, while an anchor can contain itself."""
+"""No key that gear reads is deeper."""
 
 
 def merged(base: Value, override: Value, keys: Sequence[str] = ()) -> Value:
@@ -48,9 +47,7 @@ def merged(base: Value, override: Value, keys: Sequence[str] = ()) -> Value:
 
 def with_entries(original: Value, entries: Mapping[str, Value]) -> Value:
     """Return a mapping that has the place and the tag of another."""
-    changed = _mapping(original, entries)
-    changed.node.tag = original.node.tag
-    return changed
+    return _mapping(original, entries, original.node.tag)
 
 
 def _kept_assignments(base: Value, override: Value) -> list[Value]:
@@ -59,7 +56,7 @@ def _kept_assignments(base: Value, override: Value) -> list[Value]:
     if not override.is_mapping:
         return earlier
     names = override.entries_and_resets().keys() - override.entries().keys()
-    return [item for item in earlier if str(item.node.value).partition("=")[0] not in names]
+    return [item for item in earlier if item.written.partition("=")[0] not in names]
 
 
 def _assignments(value: Value, override: Value) -> list[Value]:
@@ -74,7 +71,7 @@ def _assignments(value: Value, override: Value) -> list[Value]:
         elif entry.is_null:
             found.append(_text(override, name))
         else:
-            found.append(_text(entry, f"{name}={entry.node.value}"))
+            found.append(_text(entry, f"{name}={entry.written}"))
     return found
 
 
@@ -89,13 +86,14 @@ def _long_form(value: Value, field: str) -> Value:
 
 
 def _text(place: Value, text: str) -> Value:
-    return replace(place, node=yaml.ScalarNode("", text, place.mark, style='"'))
+    return replace(place, node=yamltext.Scalar(place.line, text, plain=False, source=place.file))
 
 
 def _list(place: Value, items: Sequence[Value]) -> Value:
-    return replace(place, node=yaml.SequenceNode("", [item.node for item in items], place.mark))
+    nodes = tuple(item.node for item in items)
+    return replace(place, node=yamltext.Sequence(place.line, nodes, source=place.file))
 
 
-def _mapping(place: Value, entries: Mapping[str, Value]) -> Value:
-    pairs = [(_text(value, key).node, value.node) for key, value in entries.items()]
-    return replace(place, node=yaml.MappingNode("", pairs, place.mark))
+def _mapping(place: Value, values: Mapping[str, Value], tag: str = "") -> Value:
+    entries = tuple(yamltext.Entry(value.line, key, value.node) for key, value in values.items())
+    return replace(place, node=yamltext.Mapping(place.line, entries, tag=tag, source=place.file))

@@ -138,7 +138,7 @@ class Storage:
             text = mode.text()
             # As in Compose, an unquoted `mode: 288` is a decimal number, and equals 0440. A mode in
             # quotes or with a leading zero, such as "440" or 0440, is octal.
-            is_decimal = mode.is_plain and re.fullmatch(r"[1-9][0-9]{0,2}", mode.node.value)
+            is_decimal = mode.is_plain and re.fullmatch(r"[1-9][0-9]{0,2}", mode.written)
             if not (is_decimal or re.fullmatch(r"(0o?)?[0-7]{1,4}", text)):
                 raise mode.error(f"{text!r} is not a file mode", "write one like 0440")
             secret["Mode"] = int(text, 10 if is_decimal else 8)

@@ -1,8 +1,8 @@
 import pytest
 import yaml
 
-from services.config import yamltext
-from services.config.yamltext import Mapping, Scalar, Sequence, YamlError, parse
+from services.lib.text import yamltext
+from services.lib.text.yamltext import Mapping, Scalar, Sequence, YamlError, parse
 
 
 @pytest.fixture(autouse=True, params=["libyaml", "python"])
@@ -139,6 +139,19 @@ def test_limits():
     with pytest.raises(YamlError, match="more than 100000 values") as caught:
         parse(laughs)
     assert caught.value.line == 6
+
+
+def test_as_written_keeps_merge_keys_tags_and_every_document():
+    text = "a: &a {b:}\n<<: *a\nc: !reset []\n---\nd: !!binary x"
+    first, second = yamltext.parse_as_written(text, yamltext.Limits(), source="file")
+    assert plain(first) == {"a": {"b": ""}, "<<": {"b": ""}, "c": []}
+    assert first.get("c") == Sequence(3, (), tag="!reset", source="file")
+    assert plain(second) == {"d": "x"}
+
+
+def test_aliases_of_a_long_text_are_limited():
+    with pytest.raises(YamlError, match="expand to more than 64 MiB"):
+        parse(f"- &a {'x' * (1 << 20)}\n" + "- *a\n" * 65)
 
 
 def test_json_is_yaml():
