@@ -19,7 +19,7 @@ from urllib.parse import unquote, urlsplit
 
 from services.lib.http.client import Client
 from services.lib.http.errors import BUSY_STATUSES, HttpError, StatusError
-from services.lib.http.proxies import basic
+from services.lib.http.http1 import basic
 from services.lib.http.route import Response
 from services.lib.http.tls import client_context
 from services.lib.text.redaction import shown_location, without_secrets

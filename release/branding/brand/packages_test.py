@@ -13,7 +13,7 @@ import pytest
 from release.branding.brand import create, find_inconsistencies, lock_packages
 from release.branding.brand.packages import unlocked
 from release.branding.brand.resolution import BrandPackagesError, resolve_packages
-from services.lib.http.proxies import basic
+from services.lib.http.http1 import basic
 from tests.harness.programs import package_tree, programs
 from tools.debian import commands, deb822, fetch, local_files, signature, testkit, toolstree
 from tools.debian import lock as locks

@@ -11,8 +11,8 @@ The parts, from top to bottom:
     errors          the failures, with hints. No message contains a login or a query
     tls             the context of every outgoing TLS connection
     http1           requests and responses on a connection that the caller owns, such as a Unix
-                    socket, an SSH tunnel or an asyncio stream. It is independent of the rest, and
-                    quick to import
+                    socket, an SSH tunnel or an asyncio stream; logins and proxy tunnels. It is
+                    independent of the rest, and quick to import
 
 Keep this file free of imports.
 """

@@ -21,8 +21,9 @@ from urllib.parse import SplitResult, quote, unquote, urljoin, urlsplit
 from services.lib.http import proxies as proxy_settings
 from services.lib.http.errors import HttpError, StatusError, proxy_refusal, translated
 from services.lib.http.pacing import Progress
-from services.lib.http.proxies import PORTS, authority, basic
-from services.lib.http.route import Connect, Response, Route, encode_header
+from services.lib.http.proxies import PORTS, authority
+from services.lib.http.http1 import basic
+from services.lib.http.route import Connect, Response, Route
 from services.lib.http.tls import client_context
 from services.lib.text.controls import excerpt
 from services.lib.text.redaction import shown_invalid_url, without_secrets
@@ -189,7 +190,9 @@ class Client:
                 response = stack.enter_context(Response(sock, url.geturl(), progress, method))
                 response.read_header()
             if response.status == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED:
-                raise proxy_refusal(url.geturl(), str(proxy or url.netloc), response)
+                offered = response.getheader("Proxy-Authenticate")
+                name = str(proxy or url.netloc)
+                raise proxy_refusal(url.geturl(), name, response.status, response.reason, offered)
             yield response
 
     def _header(
@@ -212,7 +215,8 @@ class Client:
         if route.proxy is not None and route.is_forwarded:
             target = f"http://{host}{target}"
             fields |= route.proxy.headers
-        return encode_header(f"{method} {target}", fields)
+        lines = [f"{method} {target} HTTP/1.1", *(f"{key}: {text}" for key, text in fields.items())]
+        return "\r\n".join((*lines, "", "")).encode("latin-1")
 
 
 def refusal(

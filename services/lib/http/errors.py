@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from http import HTTPStatus
 
 from services.lib.errors import StrakeError
+from services.lib.http.http1 import ProtocolError
 from services.lib.text.controls import excerpt
 from services.lib.text.redaction import without_secrets
 
@@ -121,23 +122,27 @@ def connection_error(url: str, error: Exception, proxy: str = "") -> HttpError:
             hint = f"there is no route to {peer}; check the network, and whether it needs a proxy"
         case http.client.HTTPException():
             reason, hint = f"the answer is not HTTP: {reason}", f"check the port of {peer}"
+        case ProtocolError():
+            hint = f"check the port of {peer}"
         case OSError() if proxy:
             hint = "check the proxy's scheme, port and login in the proxy variable"
     through = f"proxy {proxy}: " if proxy else ""
     return HttpError(url, through + reason, hint, transient=transient)
 
 
-def proxy_refusal(url: str, proxy: str, response: http.client.HTTPResponse) -> HttpError:
-    """Describe an error status that a proxy has given in place of the server's answer."""
+def proxy_refusal(url: str, proxy: str, status: int, reason: str, offered: str | None) -> HttpError:
+    """Describe an error status that a proxy has given in place of the server's answer.
+
+    `offered` is the header Proxy-Authenticate, if there is one.
+    """
     hint = "the proxy cannot reach the server, or its rules forbid that"
-    if response.status == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED:
-        offered = ", ".join(response.headers.get_all("Proxy-Authenticate", ["basic"]))
+    if status == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED:
         hint = "write the proxy's login into its URL, as in http://USER:PASSWORD@HOST:PORT"
-        if "basic" not in offered.lower():
+        if offered and "basic" not in offered.lower():
             hint = f"the proxy wants {excerpt(offered)}, but only a basic login is supported"
-    reason = f"proxy {proxy}: {response.status} {excerpt(response.reason)}"
-    error = ProxyRefusedError(url, reason, hint, transient=response.status in BUSY_STATUSES)
-    error.status = response.status
+    problem = f"proxy {proxy}: {status} {excerpt(reason)}"
+    error = ProxyRefusedError(url, problem, hint, transient=status in BUSY_STATUSES)
+    error.status = status
     return error
 
 

@@ -4,12 +4,13 @@
 (`AsyncConnection`) share it. `http.client` works on blocking sockets only, and importing it takes
 longer than most fleetctl commands run.
 
-This client follows no redirects and uses no proxies. Downloads from arbitrary URLs need both, and
+This client follows no redirects and chooses no proxy. Downloads from arbitrary URLs need both, and
 use `services.lib.http.client`.
 """
 
 from __future__ import annotations
 
+import binascii
 import re
 import socket
 from collections.abc import AsyncIterator, Callable, Generator, Mapping
@@ -61,6 +62,26 @@ def encode_request(
     if body is not None:
         lines.append(f"Content-Length: {len(body)}")
     return "\r\n".join((*lines, "", "")).encode() + (body or b"")
+
+
+def basic(login: tuple[str, str]) -> str:
+    """Return the header value for HTTP basic authentication (RFC 7617)."""
+    pair = ":".join(login).encode(errors="surrogateescape")
+    return f"Basic {binascii.b2a_base64(pair, newline=False).decode()}"
+
+
+def request_tunnel(
+    sock: socket.socket, target: str, headers: Mapping[str, str], receive: Callable[[], bytes]
+) -> Response:
+    """Ask the proxy at `sock` for a tunnel to `target`, a HOST:PORT, and return its response.
+
+    `receive` reads from `sock`, within the caller's time limits. Raises OSError.
+    """
+    sock.sendall(encode_request("CONNECT", target, {"Host": target, **headers}))
+    parser = ResponseParser()
+    while parser.response is None:
+        parser.feed(receive())
+    return parser.response
 
 
 class ResponseParser:
@@ -126,7 +147,11 @@ class ResponseParser:
             if not line:
                 return headers
             name, _colon, value = line.decode("latin-1").partition(":")
-            headers[name.strip().lower()] = value.strip()
+            name = name.strip().lower()
+            if name == "proxy-authenticate" and name in headers:  # It has a line for each scheme.
+                headers[name] += f", {value.strip()}"
+            else:
+                headers[name] = value.strip()
         raise ProtocolError("the response has too many headers")
 
     def _read_body(self, headers: Mapping[str, str]) -> Generator[None]:

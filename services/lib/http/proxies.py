@@ -5,7 +5,6 @@ A proxy that is configured but cannot be used is an error. A request never bypas
 
 from __future__ import annotations
 
-import base64
 import ipaddress
 import os
 import re
@@ -15,6 +14,7 @@ from urllib.parse import SplitResult, unquote, urlsplit
 
 from services.lib.http import socks
 from services.lib.http.errors import HttpError
+from services.lib.http.http1 import basic
 
 PORTS = {"http": 80, "https": 443}
 
@@ -78,11 +78,6 @@ def select(url: SplitResult, variables: Mapping[str, str]) -> Proxy | None:
         )
     user, _, password = login.partition(":")
     return Proxy(scheme, host, port, (unquote(user), unquote(password)) if at else None)
-
-
-def basic(login: tuple[str, str]) -> str:
-    """Return the header value for HTTP basic authentication."""
-    return f"Basic {base64.b64encode(':'.join(login).encode(errors='surrogateescape')).decode()}"
 
 
 def authority(host: str, port: int) -> str:

@@ -10,14 +10,14 @@ import http.client
 import io
 import socket
 import ssl
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Any, TypeVar, cast
 from urllib.parse import SplitResult
 
-from services.lib.http import socks
+from services.lib.http import http1, socks
 from services.lib.http.errors import TooLargeError, connection_error, proxy_refusal, translated
 from services.lib.http.pacing import PacedReader, Progress
 from services.lib.http.proxies import PORTS, Proxy, authority
@@ -113,7 +113,7 @@ class Route:
             else:
                 try:
                     sock = self._through(self.proxy, host, port, stack)
-                except (OSError, http.client.HTTPException) as error:
+                except OSError as error:
                     raise connection_error(self.url.geturl(), error, str(self.proxy)) from error
             if self.url.scheme == "https" and isinstance(sock, ssl.SSLSocket):
                 sock = cast(socket.socket, _InnerTls(sock, self.tls(), host))
@@ -149,19 +149,19 @@ class Route:
                     raise
                 sock = stack.enter_context(self._dial(proxy.host, proxy.port))
         if not self.is_forwarded:
-            target = authority(host, port)
-            sock.sendall(encode_header(f"CONNECT {target}", {"Host": target, **proxy.headers}))
-            with Response(sock, self.url.geturl(), self.progress, "CONNECT") as response:
-                response.begin()
-                if not HTTPStatus.OK <= response.status < HTTPStatus.MULTIPLE_CHOICES:
-                    raise proxy_refusal(self.url.geturl(), str(proxy), response)
+            self._open_tunnel(sock, proxy, authority(host, port))
         return sock
 
+    def _open_tunnel(self, sock: socket.socket, proxy: Proxy, target: str) -> None:
+        def receive() -> bytes:
+            if self.progress:
+                self.progress.check()
+            return sock.recv(_CHUNK)
 
-def encode_header(method_and_target: str, headers: Mapping[str, str]) -> bytes:
-    """Encode an HTTP/1.1 request without a body."""
-    lines = (f"{method_and_target} HTTP/1.1", *(f"{key}: {text}" for key, text in headers.items()))
-    return "".join(f"{line}\r\n" for line in (*lines, "")).encode("latin-1")
+        status, reason, headers, _ = http1.request_tunnel(sock, target, proxy.headers, receive)
+        if not HTTPStatus.OK <= status < HTTPStatus.MULTIPLE_CHOICES:
+            offered = headers.get("proxy-authenticate")
+            raise proxy_refusal(self.url.geturl(), str(proxy), status, reason, offered)
 
 
 class _InnerTls(io.RawIOBase):

@@ -131,3 +131,20 @@ def test_given_proxies_replace_the_variables(server, proxy, monkeypatch) -> None
     monkeypatch.delenv("no_proxy")
     monkeypatch.setenv("all_proxy", f"socks5h://{proxy.address}")
     assert (Client(proxies={}).read(server.url, 1000), len(proxy.hosts)) == (BODY, 1)
+
+
+@pytest.mark.parametrize(
+    ("reply", "expected"),
+    [
+        (answer(407, Proxy_Authenticate="NTLM"), "the proxy wants NTLM"),
+        (answer(407, Proxy_Authenticate="Basic", proxy_authenticate="NTLM"), "USER:PASSWORD"),
+        (answer(403), "its rules forbid that"),
+        (b"SSH-2.0\r\n", "check the port of the proxy"),
+    ],
+)
+def test_a_refused_tunnel_is_explained(monkeypatch, reply, expected) -> None:
+    with running(ScriptedServer()) as refusing:
+        refusing.answers = [reply]
+        monkeypatch.setenv("https_proxy", refusing.url)
+        assert expected in failure("https://localhost:1/a")
+    assert refusing.requests[0][0] == "CONNECT localhost:1"

@@ -17,7 +17,8 @@ from services.etcd.v2.client.errors import (
     NoEndpointsError,
     TransportError,
 )
-from services.etcd.v2.client.transport import Body, Request, Transport, basic_authorization
+from services.etcd.v2.client.transport import Body, Request, Transport
+from services.lib.http import http1
 from services.lib.http.http1 import Response
 
 _MAX_REDIRECTS = 10
@@ -50,7 +51,7 @@ class FailoverClient:
         self.endpoints: list[str] = []
         self.transport = transport or Transport()
         self.trace: Callable[[str, Request], None] = lambda url, request: None
-        self._authorization = basic_authorization(*credentials) if credentials else ""
+        self._authorization = http1.basic(credentials) if credentials else ""
         self._header_timeout, self._total_timeout = header_timeout, total_timeout
         self._pinned = 0
         self.set_endpoints(endpoints)

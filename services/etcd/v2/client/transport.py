@@ -6,6 +6,7 @@ import os
 import socket
 import time
 from collections.abc import Generator, Iterator, Mapping
+from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import SplitResult, unquote, urlsplit
 
@@ -37,14 +38,6 @@ class Request(NamedTuple):
     target: str
     body: bytes | None = None
     content_type: str = ""
-
-
-def basic_authorization(user: str, password: str) -> str:
-    """Return the value of an Authorization header (RFC 7617)."""
-    from binascii import b2a_base64
-
-    pair = f"{user}:{password}".encode(errors="surrogateescape")
-    return f"Basic {b2a_base64(pair, newline=False).decode()}"
 
 
 class Transport:
@@ -223,20 +216,18 @@ def _split(url: str) -> SplitResult:
 def _proxy_headers(proxy: SplitResult) -> dict[str, str]:
     if proxy.username is None:
         return {}
-    user, password = unquote(proxy.username), unquote(proxy.password or "")
-    return {"Proxy-Authorization": basic_authorization(user, password)}
+    login = unquote(proxy.username), unquote(proxy.password or "")
+    return {"Proxy-Authorization": http1.basic(login)}
 
 
 def _open_tunnel(
     sock: socket.socket, url: SplitResult, proxy: SplitResult, deadline: float
 ) -> None:
     target = sockets.authority(url) if url.port else f"{sockets.authority(url)}:443"
-    sock.sendall(http1.encode_request("CONNECT", target, {"Host": target, **_proxy_headers(proxy)}))
-    parser = http1.ResponseParser()
-    while parser.response is None:
-        parser.feed(sockets.receive(sock, deadline))
-    if parser.response.status != 200:
-        raise TransportError(f"proxyconnect tcp: {parser.response.reason}", sent=False)
+    receive = partial(sockets.receive, sock, deadline)
+    response = http1.request_tunnel(sock, target, _proxy_headers(proxy), receive)
+    if response.status != 200:
+        raise TransportError(f"proxyconnect tcp: {response.reason}", sent=False)
 
 
 def _exchange(
