@@ -22,7 +22,7 @@ from services.lib.text.controls import blank_controls
 
 DIRECTORY = "release-notes"
 SINGLE_FILE = "release-notes.md"
-"""Where the releases up to base 2027-01-05 have their text. What a cut adds to it is one note."""
+"""Where the releases up to base 2027-01-04 have their text. What a cut adds to it is one note."""
 MAX_BYTES = 1 << 20
 
 _COLOUR = re.compile(r"\x1b\[[0-?]*[ -/]*[@-~]")

@@ -152,7 +152,7 @@ def live_files(state: State) -> Iterator[str]:
 
 
 def _upgrade_record(store: Store) -> None:
-    """Replace the directory in which the tools up to base 2027-01-05 kept the record by a file.
+    """Replace the directory in which the tools up to base 2027-01-04 kept the record by a file.
 
     If this is interrupted, the record may be lost, which only restarts the grace periods.
     """

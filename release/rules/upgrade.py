@@ -46,7 +46,7 @@ def _with_history(channel: ChannelState) -> ChannelState:
 
 
 def _with_breaches(channel: ChannelState, stored_releases: Mapping[str, Any]) -> ChannelState:
-    """Up to base 2027-01-05, `bypassed` listed the rules that a release's publication broke."""
+    """Up to base 2027-01-04, `bypassed` listed the rules that a release's publication broke."""
     for offer in channel.offers:
         if bypassed := stored_releases.get(str(offer.version), {}).get("bypassed"):
             what = f"published {offer.version} despite {', '.join(bypassed)}"

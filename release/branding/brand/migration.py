@@ -1,4 +1,4 @@
-"""Move the settings of a brand from base 2027-01-05 or earlier to where they are now.
+"""Move the settings of a brand from base 2027-01-04 or earlier to where they are now.
 
 Such a brand repeats its settings in a call of `brand_image` in its BUILD file, and has its flavors
 in two keys. It builds as it is, unless its owner has put into that call what brand.toml lacks:

@@ -106,7 +106,7 @@ groups = sa.Table(
     *_optional(sa.Text, "followed"),
     *_default(sa.JSON, {}, "halts", "last_plan", "outdated_since"),
     *_default(sa.JSON, [], "earlier", "alarms"),
-    # Unused. Replicas of base 2027-01-05 still select this column.
+    # Last used by base 2027-01-04. Replicas up to base 2027-01-05 still select this column.
     *_default(sa.JSON, {}, "proven"),
     _of_application(),
 )
@@ -143,7 +143,7 @@ rollouts = sa.Table(
     *_required(sa.JSON, "variants", "evidence", "unmatched", "vacancies", "barriers"),
     # The variants that have left their first stage.
     *_optional(sa.JSON(none_as_null=True), "cleared"),
-    # Unused. Replicas of base 2027-01-05 still select these columns.
+    # Last used by base 2027-01-04. Replicas up to base 2027-01-05 still select these columns.
     *_optional(sa.Double, "soaked_at"),
     *_default(sa.JSON, {}, "pilots"),
     *_default(sa.Boolean, False, "was_paused"),
