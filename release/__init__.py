@@ -32,7 +32,6 @@ The parts, from top to bottom:
     manifest, canonical
                  the release manifest, and its canonical JSON encoding
     markdown     escapes plain text for Markdown
-    trust        re-exports the TUF client, `services.lib.trust`, under its public name
     aws_login    the advice for a session of `aws login`, for buckets and for KMS
     errors       the base exceptions
 """
