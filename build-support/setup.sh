@@ -17,25 +17,20 @@ require_programs() {
 }
 require_programs
 
-# export_snapshot_setting: read the user's file into STRAKE_DEBIAN_SNAPSHOT, unless that is set.
-# Must match tools/debian/settings.py.
+# export_snapshot_setting: check STRAKE_DEBIAN_SNAPSHOT. Without it, refuse the file that it has
+# replaced, which may turn the archive off. Must match tools/debian/settings.py.
 export_snapshot_setting() {
-  local value=${STRAKE_DEBIAN_SNAPSHOT:-} origin=STRAKE_DEBIAN_SNAPSHOT base=${XDG_CONFIG_HOME:-}
-  local account file
-  [[ $base == /* ]] || base=$HOME/.config
-  account="$(unset HOME && echo ~)"
-  for file in {"$base","$account/.config"}/strake/debian-snapshot; do
-    [[ -z $value && -r $file ]] || continue
-    origin=$file
-    value="$(<"$file")"
-    value=${value#$'\xef\xbb\xbf'}
-    value=${value//[[:space:]]/}
-  done
+  local value=${STRAKE_DEBIAN_SNAPSHOT:-} base=${XDG_CONFIG_HOME:-} file
   case $value in
     "") ;;
-    off | http://* | https://*) export STRAKE_DEBIAN_SNAPSHOT=$value ;;
-    *) die "$origin is '$value'" "set it to off, or to the archive's URL" ;;
+    off | http://* | https://*) export STRAKE_DEBIAN_SNAPSHOT && return ;;
+    *) die "STRAKE_DEBIAN_SNAPSHOT is '$value'" "set it to off, or to the archive's URL" ;;
   esac
+  [[ $base == /* ]] || base=$HOME/.config
+  for file in {"$base","$(unset HOME && echo ~)/.config"}/strake/debian-snapshot; do
+    [[ ! -r $file ]] ||
+      die "$file is no longer read" "set STRAKE_DEBIAN_SNAPSHOT to its content, and delete it"
+  done
 }
 
 # clean_environment: unset variables that could change the build. Settings for package sources and

@@ -266,14 +266,17 @@ def test_a_host_without_the_basic_programs_is_told_what_it_needs(system, hint, t
 
 
 @pytest.mark.parametrize(
-    ("text", "expected"), [("\ufeffoff\r\n", (0, "off\n")), ("false\n", (1, ""))]
+    ("value", "expected", "error"),
+    [("off", (0, "off\n"), ""), ("false", (1, ""), "is 'false'"), ("", (1, ""), "no longer read")],
 )
-def test_the_users_file_turns_the_snapshot_archive_off(text, expected, tmp_path):
+def test_the_former_snapshot_file_is_refused_without_the_variable(value, expected, error, tmp_path):
     (tmp_path / "strake").mkdir()
-    (tmp_path / "strake/debian-snapshot").write_bytes(text.encode())
+    (tmp_path / "strake/debian-snapshot").write_text("off\n")
     script = 'source "$0"; export_snapshot_setting; printenv STRAKE_DEBIAN_SNAPSHOT'
-    env = {"XDG_CONFIG_HOME": str(tmp_path), "LC_ALL": "C.UTF-8"}
-    assert run("bash", "-euc", script, SETUP, env=env, cwd=tmp_path)[:2] == expected
+    env = {"XDG_CONFIG_HOME": str(tmp_path), "STRAKE_DEBIAN_SNAPSHOT": value}
+    status, output, errors = run("bash", "-euc", script, SETUP, env=env, cwd=tmp_path)
+    assert (status, output) == expected
+    assert error in errors
 
 
 def test_python_trusts_the_bundle_of_a_host_that_is_not_debian(tmp_path):

@@ -1,15 +1,13 @@
-"""Mirror, proxy and CA settings from the environment, the user's config and the store.
+"""The build's settings for mirrors, proxies and CA certificates.
 
-All three sources are converted to environment variable names: `STRAKE_MIRROR`,
-`STRAKE_DEBIAN_MIRROR`, `http_proxy`, `https_proxy`, `all_proxy`, `no_proxy`, `SSL_CERT_FILE` and
-`SSL_CERT_DIR`.
+They come from three places. The first has the highest precedence:
 
-The user's `config.toml` has the keys `content` and `debian` in the table `[mirror]`. ./pants
-records its own environment in the store's `mirror.json`, because sandboxed steps start with an
-empty environment.
+1. The environment.
+2. The user's `config.toml`, which can name only mirrors.
+3. The store's `mirror.json`, in which ./pants records its environment for the build steps. A step
+   starts with an empty one.
 
-`STRAKE_DEBIAN_SNAPSHOT` has a file of its own beside `config.toml`. All checkouts of a user share
-that config, and base 2027-01-04 refuses a key that it does not know.
+Whatever its origin, a setting has the name of its environment variable, such as `STRAKE_MIRROR`.
 """
 
 from __future__ import annotations
@@ -26,7 +24,6 @@ from tools.debian import aptsources, source_order
 from tools.debian.errors import MirrorError
 from tools.debian.source_order import CONTENT, DEBIAN, OFF, SNAPSHOT
 
-SNAPSHOT_FILE = "debian-snapshot"
 RECORD = "mirror.json"
 ETC_APT = Path("/etc/apt")
 
@@ -49,26 +46,32 @@ def layers(store: Path, env: Mapping[str, str]) -> list[tuple[str, Mapping[str, 
 def snapshot_archive(store: Path, env: Mapping[str, str]) -> str:
     """Return the setting for the snapshot archive: its URL, `OFF`, or "" for the default.
 
-    The process's own variable and the account's file also count, so that a caller who passes other
-    variables or another HOME does not turn the archive on. The record counts only in a build step,
-    which has no HOME, because a test's nested build may have written it.
+    The process's own variable counts too, so that a caller who passes another `env` does not turn
+    the archive on.
 
     Raises:
-        MirrorError: the setting is malformed.
+        MirrorError: the setting is malformed, or is in a file that is no longer read.
     """
-    values = [(SNAPSHOT, env.get(SNAPSHOT)), (SNAPSHOT, os.environ.get(SNAPSHOT))]
-    if "HOME" not in env:
-        values.append((SNAPSHOT, _recorded(store / RECORD).get(SNAPSHOT)))
+    value = env.get(SNAPSHOT) or os.environ.get(SNAPSHOT)
+    is_build_step = "HOME" not in env
+    # Elsewhere, the record may be that of a test's nested build.
+    if not value and is_build_step:
+        value = _recorded(store / RECORD).get(SNAPSHOT)
+    if not value:
+        _refuse_former_snapshot_file(env)
+        return ""
+    if value != OFF and not value.startswith(("http://", "https://")):
+        raise MirrorError(f"{SNAPSHOT} is {value!r}", "set it to off, or to the archive's URL")
+    return value.rstrip("/")
+
+
+def _refuse_former_snapshot_file(env: Mapping[str, str]) -> None:
+    """Stop a build that would otherwise use an archive that its user has turned off."""
     for config in (config_path(env), config_path({})):
-        if os.access(file := config.with_name(SNAPSHOT_FILE), os.R_OK):
-            values.append((str(file), textfile.read(file, MirrorError).strip()))
-    for origin, value in values:
-        if not value:
-            continue
-        if value != OFF and not value.startswith(("http://", "https://")):
-            raise MirrorError(f"{origin} is {value!r}", "set it to off, or to the archive's URL")
-        return value.rstrip("/")
-    return ""
+        file = config.with_name("debian-snapshot")
+        if os.access(file, os.R_OK):
+            hint = f"set {SNAPSHOT} to its content, and delete it"
+            raise MirrorError(f"{file} is no longer read", hint)
 
 
 @dataclass(frozen=True, slots=True)

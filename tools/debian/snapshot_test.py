@@ -84,8 +84,10 @@ def test_the_setting_reaches_steps_and_is_validated(unconfigured, tmp_path):
     (tmp_path / settings.RECORD).write_text(json.dumps({source_order.SNAPSHOT: "off"}))
     assert settings.snapshot_archive(tmp_path, {}) == "off"
     assert settings.snapshot_archive(tmp_path, unconfigured) == ""
-    (tmp_path / "debian-snapshot").write_bytes(b"\xef\xbb\xbfoff\r\n")
-    assert settings.snapshot_archive(tmp_path, unconfigured) == "off"
+    (tmp_path / "debian-snapshot").write_text("off\n")
+    with pytest.raises(MirrorError, match="debian-snapshot is no longer read"):
+        settings.snapshot_archive(tmp_path, unconfigured)
+    assert settings.snapshot_archive(tmp_path, unconfigured | {source_order.SNAPSHOT: "off"}) == "off"
     with pytest.raises(MirrorError, match="STRAKE_DEBIAN_SNAPSHOT is 'false'"):
         settings.snapshot_archive(tmp_path, {source_order.SNAPSHOT: "false"})
 
