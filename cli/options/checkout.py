@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import datetime
-from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar
 
 import click
 
@@ -15,8 +13,6 @@ from release.source_tree.git import WorkTree
 from release.workflows.hotfix.checkout import Checkout
 from tools.brand import Brand
 from tools.workspace import cache_dir
-
-_Command = TypeVar("_Command", bound=Callable[..., object])
 
 
 def open_checkout(root: Path, brand: str) -> Checkout:
@@ -28,15 +24,6 @@ def open_checkout(root: Path, brand: str) -> Checkout:
     """
     product = assembled_product()
     return Checkout(WorkTree(root), brand, MergedTree.of(product, cache_dir()) if product else None)
-
-
-def regressions_option(function: _Command) -> _Command:
-    """Add `--allow-regressions`, which lets a release lack fixes that its channel already has."""
-    return click.option(
-        "--allow-regressions",
-        is_flag=True,
-        help="Waive every lost commit, older package and reopened vulnerability.",
-    )(function)
 
 
 def warn_if_unsupported(brand: Brand, channel: str, now: datetime.datetime) -> None:

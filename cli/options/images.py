@@ -9,7 +9,6 @@ import click
 from cli.options.architectures import FLAVOR
 from release.branding.brand.new import USUAL_IMAGES, ImageChoice
 from release.contents.artifacts import FORMATS_FILE, chosen_formats
-from services.lib.release import flavors
 from tools.formats import table
 from tools.workspace import repo_root
 
@@ -20,7 +19,6 @@ _flavors = click.option(
     multiple=True,
     help="Build this flavor. Repeatable. lean compiles a kernel.  [default: metal]",
 )
-_metal_only = click.option("--metal-only", is_flag=True, help="The same as --flavor metal.")
 _formats = click.option(
     "--format",
     "formats",
@@ -31,16 +29,12 @@ _formats = click.option(
 
 
 def image_options(function: Callable[..., None]) -> Callable[..., None]:
-    """Add `--flavor`, `--metal-only` and `--format`."""
-    return _flavors(_metal_only(_formats(function)))
+    """Add `--flavor` and `--format`."""
+    return _flavors(_formats(function))
 
 
-def image_choice(
-    listed_flavors: Sequence[str], formats: Sequence[str], *, metal_only: bool
-) -> ImageChoice:
+def image_choice(listed_flavors: Sequence[str], formats: Sequence[str]) -> ImageChoice:
     """Return what the options choose. Raises ReleaseError for an unknown format."""
-    if metal_only and flavors.LEAN in listed_flavors:
-        raise click.UsageError("--metal-only and --flavor lean exclude each other")
     chosen = tuple(dict.fromkeys(listed_flavors)) or USUAL_IMAGES.flavors
     if not formats:
         return ImageChoice(chosen)

@@ -33,7 +33,7 @@ from services.lib.release.version import Version, parse_version
 from services.lib.text.controls import printable
 
 NO_REASON = "no reason was given"
-"""The published reason for an option such as `--allow-regressions` without `--why`."""
+"""The published reason for `--move-line` without `--why`."""
 
 # Reads `AcceptedLoss.what`, such as `402.0.0 takes away package:podman (2 -> 1)`.
 _EXEMPTION = re.compile(r"(\d+\.\d\.\d+) takes away (\w+:\S+)(?: \((\S+) -> (\S+)\))?")

@@ -9,6 +9,7 @@ import pytest
 from release.errors import RefusedError
 from release.manifest import Policy
 from release.rules.checks import Waiver
+from release.rules.losses import with_losses_accepted
 from release.rules.decide import decide
 from release.rules.model import ChannelState, PublishedState
 from release.rules.requests import AddRelease, Loss, Proposal, ReleaseFacts, SetRollout
@@ -135,3 +136,13 @@ def test_a_second_alpha_of_one_day_is_no_hotfix():
         team.add(channel, second, {}, source=source)
         offer = team.state.channel(channel).require(second)
         assert (offer.rollout, offer.cohort) == (100, None)
+
+
+def test_a_loss_that_is_waived_without_a_reason_is_published_as_such():
+    state = Team().state
+    loss = Loss(name="line:1", summary="leaves the line")
+    channel, notes = with_losses_accepted(
+        state, state.channel("stable"), Version(2, 0, 0), [loss], Waiver(("line:*",), ""), NOW
+    )
+    assert notes == ["warning: 2.0.0 takes away line:1 from stable: no reason was given"]
+    assert [exemption.why for exemption in channel.exemptions] == ["no reason was given"]

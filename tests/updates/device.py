@@ -152,7 +152,7 @@ def _create(vendor: Vendor) -> None:
     base.mkdir(exist_ok=True)
     vendor.git("clone", "--quiet", "--no-checkout", repo_root(), ".")
     vendor.git("checkout", "--quiet", EARLIER_BASE)
-    options = ("--sources", base, "--metal-only", "--format", "iso")
+    options = ("--sources", base, "--flavor", "metal", "--format", "iso")
     vendor.strake("product", "new", vendor.product, *options, place=base)
     vendor.strake("keys", "init", "--generate")
     vendor.strake("keys", "sign", "--all")

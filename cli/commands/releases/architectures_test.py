@@ -43,7 +43,8 @@ def test_a_channel_gains_compares_and_drops_an_architecture(tree, tmp_path):
 
     tree.set_architectures()
     assert "lacks arm64" in str(call("cut", "alpha").exception)
-    third = json.loads(succeed("cut", "alpha", "--drop-architecture", "arm64", "--json"))["version"]
+    waiver = ("--waive", "architecture:arm64", "--why", "No machine has it")
+    third = json.loads(succeed("cut", "alpha", *waiver, "--json"))["version"]
     releases = json.loads(succeed("channels", "--json"))["channels"]["alpha"]["releases"]
     assert [len(each["architectures"]) for each in releases] == [1, 2, 2]
     refused = call("diff", second, third, "--arch", "arm64").exception

@@ -26,7 +26,6 @@ from cli.commands.releases.effects import (
     verbose_option,
 )
 from cli.commands.releases.gate import (
-    flagged_losses,
     parse_waiver,
     print_admission,
     staged_qualifier,
@@ -35,9 +34,8 @@ from cli.commands.releases.gate import (
 from cli.commands.releases.package import make_packages
 from cli.hints import suggest
 from cli.option_sections import SectionedCommand
-from cli.options.architectures import drop_option
 from cli.options.channel_name import require_channel
-from cli.options.checkout import open_checkout, regressions_option, warn_if_unsupported
+from cli.options.checkout import open_checkout, warn_if_unsupported
 from cli.options.quantities import Percentage
 from cli.options.rebuilders import independent_tally, rebuilders, rebuilders_option
 from cli.options.release_options import (
@@ -94,7 +92,7 @@ _HELP_SECTIONS = {
         "--trust-config",
         "--rebuilders",
     ),
-    "Waivers": ("--waive", "--why", "--allow-regressions", "--drop-flavor", "--drop-architecture"),
+    "Waivers": ("--waive", "--why"),
 }
 
 
@@ -114,9 +112,7 @@ _HELP_SECTIONS = {
     envvar="STRAKE_SIGSTORE_CONFIG",
     help="Trust config of a private Sigstore instance, for keyless signing.",
 )
-@drop_option
 @waiver_options
-@regressions_option
 @repository_option
 @keys_option
 @rebuilders_option
@@ -134,11 +130,8 @@ def cut(
     barrier: str | None,
     rollout: int | None,
     trust_config: Path | None,
-    dropped: tuple[str, ...],
-    dropped_flavors: tuple[str, ...],
     waive: tuple[str, ...],
     why: str,
-    allow_regressions: bool,
     repository: Path | None,
     keys: Path | None,
     brand: str,
@@ -174,14 +167,9 @@ def cut(
     selected = load_brand(brand_dir(brand))
     repo = open_or_create_repository(repository, keys, brand)
     require_channel(channel, selected, repo.keys.keyring)
-    losses = flagged_losses(
-        regressions=allow_regressions,
-        dropped=dropped + dropped_flavors,
-        # A long-term channel normally stays on one first number, such as 400.x. An explicit
-        # --version allows it to change to another, such as 500.x.
-        move_line=bool(requested),
-    )
-    waiver = parse_waiver(waive, why, losses)
+    # A long-term channel normally stays on one first number, such as 400.x. An explicit --version
+    # allows it to change to another, such as 500.x.
+    waiver = parse_waiver(waive, why, move_line=bool(requested))
     say, detail = log_without_repeats(), detail_log(verbose)
     checkout = open_checkout(root, brand)
     if not (new_repository or repo.store.exists()):

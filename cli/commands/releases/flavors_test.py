@@ -118,7 +118,7 @@ def test_kernel_fragments_are_refused(new_brand):
 @pytest.mark.parametrize(
     ("options", "variants"),
     [
-        ("--metal-only", ["metal"]),
+        ("--flavor metal", ["metal"]),
         ("--flavor lean", ["default"]),
         ("--flavor default --flavor metal", ["default", "metal"]),
     ],

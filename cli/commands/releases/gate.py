@@ -27,7 +27,7 @@ from release.rules.gates import stricter
 from release.rules.policy import EXEMPT, QualificationPolicy
 from release.rules.reasons import published_reason
 from release.rules.record import Record
-from release.rules.requests import ANY, LINE, LOSS_KINDS, REGRESSIONS, variant_loss
+from release.rules.requests import ANY, LINE, LOSS_KINDS, variant_loss
 from release.workflows.qualify import runs, subjects
 from release.workflows.qualify.definitions import jobs_for, require_committed
 from release.workflows.qualify.plan import Job
@@ -52,19 +52,20 @@ def waiver_options(function: _Command) -> _Command:
     )(why(function))
 
 
-def parse_waiver(waive: Sequence[str], why: str, losses: Sequence[str] = ()) -> Waiver:
+def parse_waiver(waive: Sequence[str], why: str, *, move_line: bool = False) -> Waiver:
     """Return the waiver for the values of `--waive` and `--why`.
 
-    `losses` are waived too, and need no reason. See `flagged_losses`.
+    `move_line` also lets a long-term channel change its first version number, and needs no reason.
 
     Raises:
         click.UsageError, RefusedError: a loss is misspelled, or the reason is missing or needless.
     """
-    if why and not (waive or losses):
+    if why and not (waive or move_line):
         raise click.UsageError("--why is the reason for --waive")
     given = (name.strip() for listed in waive for name in listed.split(","))
     names = tuple(variant_loss(flavors.LEAN) if name == "flavor:lean" else name for name in given)
-    waiver = Waiver((*names, *losses), published_reason(why))
+    moves = [f"{LINE}:{ANY}"] if move_line else []
+    waiver = Waiver((*names, *moves), published_reason(why))
     for name in names:
         kind, colon, what = name.partition(":")
         if not colon:
@@ -75,18 +76,6 @@ def parse_waiver(waive: Sequence[str], why: str, losses: Sequence[str] = ()) -> 
         if not waiver.reason:
             raise RefusedError("a waiver needs a reason", "give one with --why")
     return waiver
-
-
-def flagged_losses(
-    *, regressions: bool, dropped: Sequence[str] = (), move_line: bool = False
-) -> list[str]:
-    """Translate `--allow-regressions`, the `--drop-` options and `--move-line` into losses."""
-    losses = [variant_loss(name) for name in dropped]
-    if regressions:
-        losses += (f"{kind}:{ANY}" for kind in REGRESSIONS)
-    if move_line:
-        losses.append(f"{LINE}:{ANY}")
-    return losses
 
 
 def staged_qualifier(

@@ -16,16 +16,14 @@ from cli.commands.releases.effects import (
     report_change,
 )
 from cli.commands.releases.gate import (
-    flagged_losses,
     parse_waiver,
     print_admission,
     qualify_published,
     waiver_options,
 )
 from cli.hints import suggest
-from cli.options.architectures import drop_option
 from cli.options.channel_name import refuse_channel_as_version, require_channel
-from cli.options.checkout import open_checkout, regressions_option, warn_if_unsupported
+from cli.options.checkout import open_checkout, warn_if_unsupported
 from cli.options.quantities import Percentage
 from cli.options.release_options import (
     CHANNEL,
@@ -61,9 +59,7 @@ from tools.workspace import repo_root
 @click.argument("names", nargs=-1, required=True, type=CHANNEL, metavar="[SOURCE] DESTINATION")
 @barrier_option
 @click.option("--rollout", type=Percentage(), help="Percentage of machines to offer it to.")
-@drop_option
 @waiver_options
-@regressions_option
 @click.option(
     "--move-line",
     is_flag=True,
@@ -77,11 +73,8 @@ def promote(
     names: tuple[str, ...],
     barrier: str | None,
     rollout: int | None,
-    dropped: tuple[str, ...],
-    dropped_flavors: tuple[str, ...],
     waive: tuple[str, ...],
     why: str,
-    allow_regressions: bool,
     move_line: bool,
     dry_run: bool,
     as_json: bool,
@@ -114,12 +107,7 @@ def promote(
     if len(sources) > 1:
         raise click.UsageError("a release is promoted to one channel at a time")
     policy = Policy(parse_version(barrier) if barrier else None, rollout)
-    losses = flagged_losses(
-        regressions=allow_regressions,
-        dropped=dropped + dropped_flavors,
-        move_line=move_line,
-    )
-    waiver = parse_waiver(waive, why, losses)
+    waiver = parse_waiver(waive, why, move_line=move_line)
     repo = open_repository(repository, keys, brand)
     selected_brand = load_brand(brand_dir(brand))
     require_channel(destination, selected_brand, repo.keys.keyring)
@@ -171,7 +159,6 @@ def promote(
 @click.argument("percent", type=Percentage(), metavar="PERCENT")
 @barrier_option
 @waiver_options
-@regressions_option
 @effect_options
 @repository_option
 @keys_option
@@ -182,7 +169,6 @@ def rollout(
     barrier: str | None,
     waive: tuple[str, ...],
     why: str,
-    allow_regressions: bool,
     dry_run: bool,
     as_json: bool,
     repository: Path | None,
@@ -218,7 +204,7 @@ def rollout(
         rollout=percent,
         barrier=parse_version(barrier) if barrier else None,
         examine=promotions.examiner(repo, wanted, channel, channel, guard),
-        waiver=parse_waiver(waive, why, flagged_losses(regressions=allow_regressions)),
+        waiver=parse_waiver(waive, why),
         correct=lambda state, notes: corrected_notes(guard, selected_brand, state, channel, notes),
     )
     summary = f"{channel} offers {wanted} to {percent} % of its machines"

@@ -570,7 +570,7 @@ def test_a_withdrawal_takes_no_fix_away(vendor):
     assert [route["steps"] for route in done["effect"]["stable"]] == [["324.2.0"], []]
     vendor.run("withdraw 324.2.0 --why slow")
     assert "openssl would go back" in vendor.refused("rollout 325.0.0 stable 50")
-    vendor.run("rollout 325.0.0 stable 50 --allow-regressions")
+    vendor.run("rollout 325.0.0 stable 50 --waive package:*,commit:*,vulnerability:* --why slow")
 
 
 def test_a_pause_that_is_a_side_effect_exposes_no_failed_release(vendor, failing):
@@ -616,9 +616,9 @@ def test_the_machines_of_a_withdrawn_release_keep_its_fixes(vendor):
     vendor.has_openssl("3.5-1")
     vendor.next_day()
     assert "openssl would go back" in vendor.refused("cut alpha")
-    vendor.run("cut alpha --allow-regressions")
+    vendor.run("cut alpha --waive package:openssl --why slow")
     promoted = vendor.run(f"promote 326.0.0 alpha stable --rollout 10 {URGENT}")
-    assert "takes away package:openssl from stable: no reason was given" in promoted
+    assert "takes away package:openssl from stable: slow" in promoted
     vendor.run("rollout 326.0.0 stable 100")
 
 

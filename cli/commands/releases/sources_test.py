@@ -166,7 +166,7 @@ def test_a_downgrade_is_refused_before_the_build(world):
     before = world.snapshot()
     assert "openssl would go back from 2 to 1" in call("cut", "alpha").exception.message
     assert (world.tree.built, world.snapshot()) == ([], before)
-    ok("cut", "alpha", "--allow-regressions", "--dry-run")
+    ok("cut", "alpha", "--waive", "package:*", "--why", "It is slow", "--dry-run")
 
 
 def test_the_sources_of_wheels_are_verified_and_outlive_the_index(world, tmp_path, monkeypatch):

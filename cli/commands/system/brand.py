@@ -75,7 +75,6 @@ def new(
     title: str,
     domain: str,
     listed_flavors: tuple[str, ...],
-    metal_only: bool,
     formats: tuple[str, ...],
 ) -> None:
     """Create a brand in os/brands/NAME.
@@ -88,7 +87,7 @@ def new(
     if assembled_product():
         raise click.UsageError("a product has exactly one brand; create a new product instead")
     root = repo_root()
-    images = image_choice(listed_flavors, formats, metal_only=metal_only)
+    images = image_choice(listed_flavors, formats)
     created = create(root, name, title, domain, images)
     path = created.directory.relative_to(root)
     click.echo(f"created {created.name} in {path}")

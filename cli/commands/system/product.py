@@ -77,7 +77,6 @@ def new(
     brand: str | None,
     sources: str | None,
     listed_flavors: tuple[str, ...],
-    metal_only: bool,
     formats: tuple[str, ...],
 ) -> None:
     """Create a product: a new git repository that contains only your own files.
@@ -92,9 +91,9 @@ def new(
     moved = _brand_directory(brand) if brand else None
     if moved and (title or domain):
         raise click.UsageError("--from takes the title and domain from the brand's brand.toml")
-    if moved and (listed_flavors or metal_only or formats):
+    if moved and (listed_flavors or formats):
         raise click.UsageError("--from takes the flavors and formats from the brand's brand.toml")
-    images = image_choice(listed_flavors, formats, metal_only=metal_only)
+    images = image_choice(listed_flavors, formats)
     if directory is None:
         # With `--from CLONE/os/brands/acme`, the default is the directory acme next to CLONE.
         if moved is None or moved.parent.parts[-2:] != BRANDS.parts:

@@ -32,14 +32,11 @@ VERSION = Input("version", "The release. For qualify and hotfix, the default is 
 ONLY = Input("only", "Only these packages (bump) or checks (qualify), separated by commas.")
 ROLLOUT = Input("rollout", "The percentage of machines that are offered the release.")
 BARRIER = Input("barrier", "Older machines install this version before the release.")
-WAIVE = Input("waive", "For an urgent fix: the requirements to waive, separated by commas.")
+WAIVE = Input("waive", "The requirements or losses to waive, separated by commas.")
 WHY = Input("why", "The reason, which is published.")
 SOURCE = Input("source", "The channel to promote from. The default is the previous one.")
 COMMITS = Input("commits", "The default branch's commits for a hotfix, oldest first, with commas.")
 REMOVE_BARRIER = Input("remove_barrier", "Let machines skip this barrier.")
-DROP_ARCHITECTURE = Input("drop_architecture", "Publish although this architecture is missing.")
-DROP_FLAVOR = Input("drop_flavor", "Publish although this flavor is missing.")
-ALLOW_REGRESSIONS = Input("allow_regressions", "Go on even if that takes a fix away.", is_flag=True)
 ALLOW_STRANDING = Input(
     "allow_stranding", "Withdraw even if machines can then not update.", is_flag=True
 )

@@ -158,8 +158,8 @@ class Pipeline:
 TEST = "test"
 HOTFIX = "hotfix"
 ALL_CHANNELS = "all"
-_ROLLOUT_OPTIONS = (inputs.BARRIER, inputs.WAIVE, inputs.WHY, inputs.ALLOW_REGRESSIONS)
-_ADMISSION = (inputs.ROLLOUT, *_ROLLOUT_OPTIONS, inputs.DROP_ARCHITECTURE, inputs.DROP_FLAVOR)
+_ROLLOUT_OPTIONS = (inputs.BARRIER, inputs.WAIVE, inputs.WHY)
+_ADMISSION = (inputs.ROLLOUT, *_ROLLOUT_OPTIONS)
 _CUT = (*_ADMISSION, inputs.VERSION, inputs.NEW_REPOSITORY)
 _PROMOTE = (*_ADMISSION, inputs.MOVE_LINE)
 _QUALIFY = (inputs.ONLY, inputs.RETRY)

@@ -37,7 +37,8 @@ def test_a_hotfix_is_not_undone(vendor):
 
     vendor.run("cut alpha")
     assert vendor.json("channels")["lacking"] == []
-    assert vendor.run("promote 325.0.0 alpha stable --allow-regressions").count("takes away") == 1
+    waiver = "--waive package:*,vulnerability:*,commit:* --why urgent"
+    assert vendor.run(f"promote 325.0.0 alpha stable {waiver}").count("takes away") == 1
     vendor.run("promote 325.0.1 alpha stable")
     assert vendor.held("stable") == ["325.0.1", "325.0.0", "324.2.0", "324.0.0"]
 
