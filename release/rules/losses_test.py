@@ -114,8 +114,8 @@ def routes(change, channel="stable"):
 @pytest.mark.parametrize(
     ("rollout", "expected"),
     [
-        (None, "2.0.0 → 2.2.0, for 100 % (older agents: 50 %)"),
-        (10, "2.0.0 → 2.2.0, for 20 % (older agents: 10 %)"),
+        (None, "2.0.0 → 2.2.0, for 100 %"),
+        (10, "2.0.0 → 2.2.0, for 20 %"),
     ],
 )
 def test_the_effect_of_a_hotfix_on_the_machines_of_its_base(rollout, expected):

@@ -44,8 +44,6 @@ class UpdateRoute:
             and its hotfix is at 10 %. The machines on 400.0.0 are selected first, so more than 10 %
             of them update. How many more depends on how far 400.0.0 had got. If that is no longer
             known, 400.0.0 is listed here.
-        older_percent: the share among machines whose update agent is too old to know cohorts, or
-            None if it is the same as `percent`.
     """
 
     starts: tuple[Version, ...]
@@ -54,7 +52,6 @@ class UpdateRoute:
     is_stranded: bool = False
     variant: str = ""
     first_in_line: tuple[Version, ...] = ()
-    older_percent: float | None = None
 
     def __str__(self) -> str:
         start = " … ".join(map(str, sorted({self.starts[0], self.starts[-1]})))
@@ -66,8 +63,6 @@ class UpdateRoute:
         text += f", for {self.percent:g} %"
         if self.variant:
             text += f" of {self.variant}"
-        if self.older_percent is not None:
-            text += f" (older agents: {self.older_percent:g} %)"
         if self.first_in_line:
             text += (
                 f" ({'more' if self.steps else 'fewer'} on {named_versions(self.first_in_line)})"
@@ -85,8 +80,6 @@ class UpdateRoute:
         }
         if self.first_in_line:
             fields["first_in_line"] = [str(version) for version in self.first_in_line]
-        if self.older_percent is not None:
-            fields["older_agents_percent"] = self.older_percent
         return fields
 
 
@@ -217,8 +210,7 @@ def _hotfix_routes(
     """Yield the routes of the machines that a rollout had reached before its hotfix came.
 
     The cohort's percentages are scaled to shares of those machines. If the rollout had reached
-    50 %, a hotfix at 10 % becomes one at 20 %. For agents that are too old to know cohorts, the
-    share stays 10 %, which becomes the route's `older_percent`.
+    50 %, a hotfix at 10 % becomes one at 20 %.
     """
     scaled = [
         replace(offer, rollout=min(100, round(100 * offer.rollout / rollout.reach)))
@@ -226,10 +218,7 @@ def _hotfix_routes(
         else offer
         for offer in offers
     ]
-    plain = {route.steps: route.percent for route in _routes_from(channel, variant, starts, offers)}
-    for route in _routes_from(channel, variant, starts, scaled):
-        share = plain.get(route.steps, 0)
-        yield route if share == route.percent else replace(route, older_percent=share)
+    return _routes_from(channel, variant, starts, scaled)
 
 
 def _routes_from(
