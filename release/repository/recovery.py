@@ -52,7 +52,7 @@ from release.rules.requests import (
     RenewChannels,
     WithdrawRelease,
 )
-from release.rules.routes import named_versions
+from release.rules.version_lists import named_versions
 from services.lib.release.version import parse_version
 from services.lib.trust.layout import CHANNELS, release_role
 

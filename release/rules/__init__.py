@@ -20,7 +20,10 @@ From top to bottom:
     admission    whether a release is qualified, and how many machines get it
     barriers     update barriers
     pruning      the releases that must keep their images
-    routes       the releases that machines install, computed with the update agent's code
+    routes       which share of the machines installs which releases
+    paths        the releases that a machine installs, computed with the update agent's code
+    version_lists
+                 lists of versions in messages
     exposure     the time for which a release was offered
     requests     what a command asks for, and what it has found out
     model        the published state

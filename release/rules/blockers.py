@@ -32,7 +32,7 @@ from release.rules.requests import (
     ReleaseFacts,
     SetRollout,
 )
-from release.rules.routes import named_versions
+from release.rules.version_lists import named_versions
 from services.lib.release.version import Version
 from services.lib.trust.layout import Offer
 

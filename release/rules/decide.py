@@ -43,7 +43,8 @@ from release.rules.requests import (
     SetRollout,
     WithdrawRelease,
 )
-from release.rules.routes import named_versions, stranded_versions
+from release.rules.paths import stranded_versions
+from release.rules.version_lists import named_versions
 from release.rules.violations import describe_stranding
 from services.lib.release.version import Version
 from services.lib.trust.layout import Withdrawal

@@ -15,7 +15,8 @@ from release.rules.blockers import describe_blocker, open_blockers
 from release.rules.exposure import installed_offers
 from release.rules.model import ChannelState, PublishedState
 from release.rules.requests import ReleaseFacts
-from release.rules.routes import named_versions, stranded_versions
+from release.rules.paths import stranded_versions
+from release.rules.version_lists import named_versions
 from services.lib.release.version import Version
 
 

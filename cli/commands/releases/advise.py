@@ -36,7 +36,7 @@ from release.assurance.audit.model import Basis, Contents, Report
 from release.errors import RefusedError
 from release.repository import Repository, RepositoryError
 from release.rules.requests import RecordDecisions
-from release.rules.routes import named_versions
+from release.rules.version_lists import named_versions
 from release.workflows.hotfix.checkout import Checkout
 from services.lib.cli.table import format_table
 from services.lib.errors import StrakeError

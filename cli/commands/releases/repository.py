@@ -38,7 +38,7 @@ from release.repository.settings import Settings
 from release.rules.decide import ApprovedChange
 from release.rules.pruning import kept_releases
 from release.rules.requests import Proposal, PruneReleases
-from release.rules.routes import named_versions
+from release.rules.version_lists import named_versions
 from services.lib.errors import StrakeError
 from services.lib.release.version import Version
 from services.lib.text.plural import counted
