@@ -8,7 +8,8 @@ web-1. A release step cannot be undone.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 
 from services.containers.api.errors import ApiError, Conflict
@@ -57,6 +58,7 @@ class Undo:
     deployed: Description
     """What ran before the rollout."""
     say: Progress
+    _errors: list[StrakeError] = field(default_factory=list, init=False)
 
     def run(self) -> list[StrakeError]:
         """Restore every host as far as possible, and return what failed.
@@ -67,46 +69,72 @@ class Undo:
         An old container is not restored if its volume could not be copied back, or if a new
         container that could not be stopped still writes to its data.
         """
-        errors: list[StrakeError] = []
+        still_running = self._clear_new_containers()
+        self._delete_prepared_containers()
+        outdated_volumes = self._bring_volumes_back(still_running)
+        self._restore_old_containers(still_running, outdated_volumes)
+        for step in self.journal.changed:
+            self._warn_of_writes_to_copies(step)
+        if self.journal.release_steps_begun:
+            self.say("undo: what a release step has done to the data stays")
+        return self._errors
 
-        def attempt(function: Callable[..., None], *arguments: object) -> bool:
+    def _clear_new_containers(self) -> list[Step]:
+        """Delete or stop the new containers that are in the way. Return those that still run.
+
+        Any other needs nothing, because `_restore` replaces it with its old version.
+        """
+        still_running = []
+        for step in reversed(self.journal.changed):
             try:
-                function(*arguments)
+                if step in self.journal.created or self._has_taken_endpoint(step):
+                    self._remove(step)
+                elif self._has_taken_data(step):
+                    self.hosts.call(step.machine, "PUT", f"{step.name}/stopped")
             except StrakeError as error:
-                errors.append(error)
-                return False
-            return True
+                self._errors.append(error)
+                still_running.append(step)
+        return still_running
 
-        # This deletes or stops the new containers, and keeps the steps for which that has failed.
-        still_running = [
-            step
-            for step in reversed(self.journal.changed)
-            if (clear := self._undo_action(step)) and not attempt(clear, step)
-        ]
+    def _delete_prepared_containers(self) -> None:
         for step in self.journal.prepared:
             if step not in self.journal.created:
-                attempt(self.hosts.call, step.machine, "DELETE", step.name)
-        # This copies the moved volumes back, and keeps those for which that has failed.
-        stranded_volumes = {
-            (transfer.source, volume)
-            for (target, volume), transfer in self.journal.copied_volumes.items()
-            if transfer.is_written
-            and not attempt(self._bring_back, transfer, target, still_running)
-        }
+                with self._noting_errors():
+                    self.hosts.call(step.machine, "DELETE", step.name)
+
+    def _bring_volumes_back(self, still_running: Sequence[Step]) -> set[Place]:
+        """Copy the moved volumes back. Return the old places that lack the current data."""
+        outdated = set()
+        for (target, volume), transfer in self.journal.copied_volumes.items():
+            if not transfer.is_written:
+                continue
+            try:
+                self._bring_back(transfer, target, still_running)
+            except StrakeError as error:
+                self._errors.append(error)
+                outdated.add((transfer.source, volume))
+        return outdated
+
+    def _restore_old_containers(
+        self, still_running: Sequence[Step], outdated_volumes: Collection[Place]
+    ) -> None:
         for machine, name in self._touched_in_start_order():
             old = machine.containers[name].container
-            lacks_data = any((machine, volume) in stranded_volumes for volume in old.named_volumes)
+            lacks_data = any((machine, volume) in outdated_volumes for volume in old.named_volumes)
             is_data_in_use = any(
                 shares_data(step, machine, old) and (step.machine, step.name) != (machine, name)
                 for step in still_running
             )
             if not (lacks_data or is_data_in_use):
-                attempt(self._restore, machine, name)
-        for step in self.journal.changed:
-            self._warn_of_writes_to_copies(step)
-        if self.journal.release_steps_begun:
-            self.say("undo: what a release step has done to the data stays")
-        return errors
+                with self._noting_errors():
+                    self._restore(machine, name)
+
+    @contextmanager
+    def _noting_errors(self) -> Iterator[None]:
+        try:
+            yield
+        except StrakeError as error:
+            self._errors.append(error)
 
     def _touched_in_start_order(self) -> list[Place]:
         """Return the existing containers that may have changed, dependencies first."""
@@ -118,20 +146,13 @@ class Undo:
         order = {name: number for number, name in enumerate(names)}
         return sorted(self.journal.touched, key=lambda place: order.get(place[1], len(order)))
 
-    def _undo_action(self, step: Step) -> Callable[[Step], None] | None:
-        """Return the function that gets a step's new container out of the way, or None.
-
-        The container is deleted if this run has created it, or if it has a port, an address or a
-        name that another old container needs back. It is stopped if it uses data that must go back.
-        Otherwise, nothing is needed, because `_restore` replaces it with its old version.
-        """
-        if step in self.journal.created or any(
+    def _has_taken_endpoint(self, step: Step) -> bool:
+        """Return whether a new container has a port, an address or a name of another old one."""
+        return any(
             takes_endpoint(step, machine, machine.containers[name].container)
             for machine, name in self.journal.touched
             if name != step.name
-        ):
-            return self._remove
-        return self._stop_new if self._has_taken_data(step) else None
+        )
 
     def _has_taken_data(self, step: Step) -> bool:
         """Return whether a changed container uses data that must go back to another one.
@@ -147,9 +168,12 @@ class Undo:
             for volume in step.new_container.named_volumes
         ):
             return True
-        had = step.installed.container.mounts if step.installed and step.installed.running else ()
+        installed = step.installed
+        old_mounts = installed.container.mounts if installed and installed.running else ()
         gained = [
-            mount for mount in step.new_container.mounts if not any(map(mount.shares_writes, had))
+            mount
+            for mount in step.new_container.mounts
+            if not any(mount.shares_writes(old_mount) for old_mount in old_mounts)
         ]
         return any(
             mount.shares_writes(other_mount)
@@ -164,14 +188,12 @@ class Undo:
         self.say(f"undo: delete {step.name} on {step.host}")
         self.hosts.call(step.machine, "DELETE", step.name)
 
-    def _stop_new(self, step: Step) -> None:
-        self.hosts.call(step.machine, "PUT", f"{step.name}/stopped")
-
     def _bring_back(
         self, transfer: Transfer, target: SurveyedHost, running: Sequence[Step]
     ) -> None:
         """Copy a moved volume back. `running` are the steps that could not be stopped."""
-        volume, source, _ = transfer
+        volume = transfer.volume
+        source = transfer.source
         self.say(f"undo: copy the volume {volume} back from {target.host} to {source.host}")
         try:
             if any(
@@ -189,8 +211,8 @@ class Undo:
 
     def _restore(self, machine: SurveyedHost, name: str) -> None:
         """Install a container again as it was before this run."""
-        # `running` says whether the container ran, and `container.started` whether it was meant to.
-        container, variables, running, history, _ = machine.containers[name]
+        old = machine.containers[name]
+        container = old.container
         self.say(f"undo: restore {name} on {machine.host}")
         unmounted = machine.unmounted.intersection(
             mount.source for mount in container.resolved_mounts
@@ -199,23 +221,23 @@ class Undo:
             reason = f"the disk of {min(unmounted)} is not mounted"
             self.say(f"warning: {name} stays stopped until `gear start {name}`: {reason}")
             container = replace(container, started=False)
-        if not (running and container.started) and not self._is_deleted(machine, name):
+        must_run = old.running and container.started
+        if not must_run and not self._is_deleted(machine, name):
             self.hosts.call(machine, "PUT", f"{name}/stopped")
-        body = plan.request(container, variables, exact=True)
-        body["Started"] = running and container.started
+        body = plan.request(container, old.variables, exact=True)
+        body["Started"] = must_run
         if unmounted:
             body["AllowEmpty"] = True
         # Suppose that version 2 had replaced version 1, and this run's version 3 has failed.
         # Installing version 2 again would make `gear rollback` return to 3. `History` makes it
         # return to 1, as before this run.
-        body |= {"History": history, "SkipRelease": True}
+        body |= {"History": old.history, "SkipRelease": True}
         self.hosts.client.request(machine.host, "PUT", f"/container/{name}", body, progress=quiet)
-        # The container was meant to run, but was down before this run. It is started again, and is
-        # not required to become healthy.
-        if container.started and not running:
-            self.hosts.call(machine, "PUT", f"{name}/started")
-        if running and container.started:
+        if must_run:
             self.hosts.verify(Affected=[Step(Action.KEEP, machine, container)])
+        elif container.started:
+            # It was meant to run, but was down before this run. So it need not become healthy.
+            self.hosts.call(machine, "PUT", f"{name}/started")
 
     def _is_deleted(self, machine: SurveyedHost, name: str) -> bool:
         listed = self.hosts.client.request(machine.host, "GET", "/deployments").data["Containers"]
