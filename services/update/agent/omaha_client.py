@@ -14,7 +14,8 @@ from services.lib.http.pacing import MinimumRate
 from services.lib.text.controls import excerpt
 from services.lib.text.redaction import without_secrets
 from services.update.errors import UpdateServerError
-from services.update.settings import Settings, SettingsError, model, update_conf
+from services.update.settings import Settings, SettingsError, update_conf, urls
+from services.update.settings.errors import UPDATE_CONF
 
 _TIMEOUT_S = 20.0
 _WAITS = "the machine waits, and tries again"
@@ -27,7 +28,7 @@ def exchange(settings: Settings, url: str, request: omaha.Request) -> omaha.AppR
         UpdateServerError: the server cannot be reached, or did not accept the request.
         SettingsError: `url` is invalid.
     """
-    if not model.is_http_url(url):
+    if not urls.is_http_url(url):
         raise SettingsError("UPDATE_SERVER is not a valid URL", "use https://HOST/v1/update/")
     server = f"the update server {without_secrets(url)}"
     try:
@@ -75,14 +76,14 @@ def _post(settings: Settings, url: str, body: bytes) -> bytes:
 
 def _repository_login(settings: Settings, url: str) -> tuple[str, str] | None:
     """Return the repository's login, unless the update server is on another host."""
-    repository = settings.server if model.is_http_url(settings.server) else url
+    repository = settings.server if urls.is_http_url(settings.server) else url
     login = settings.user, settings.password
     return login if any(login) and urlsplit(repository)[:2] == urlsplit(url)[:2] else None
 
 
 def _hint(error: StatusError) -> str:
     if error.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
-        return f"set {update_conf.TOKEN} in {model.UPDATE_CONF} to the group's machine credential"
+        return f"set {update_conf.TOKEN} in {UPDATE_CONF} to the group's machine credential"
     if location := error.headers.get("Location"):
         return f"redirects are not followed; this one leads to {excerpt(location)}"
     if error.status == HTTPStatus.TOO_MANY_REQUESTS or error.status >= 500:

@@ -11,7 +11,7 @@ from pathlib import Path
 from services.update.errors import UpdateError
 from services.update.repository import media
 from services.update.repository.origin import Origin
-from services.update.settings.model import local_directory
+from services.update.settings.urls import local_directory
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from services.lib.errors import StrakeError
 from services.lib.release.version import BRANCHES, Version, parse_version
 from services.update.errors import UpdateError
-from services.update.settings.model import UPDATE_CONF
+from services.update.settings.errors import UPDATE_CONF
 
 _HINT = f"if that does not go away, set GROUP in {UPDATE_CONF}"
 

@@ -17,7 +17,7 @@ from services.update.repository import media
 from services.update.repository import origin as origins
 from services.update.repository.origin import CONFIGURED, Acceptance, Origin
 from services.update.settings import Settings
-from services.update.settings.model import local_directory
+from services.update.settings.urls import local_directory
 
 _EXPIRED_HINT = (
     "check the clock first; if it is right, the server, mirror or medium is out of date. To use it"

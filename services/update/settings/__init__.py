@@ -17,11 +17,14 @@ The parts, from top to bottom:
     update_conf  the syntax and the keys of update.conf
     secrets      makes a file with a password or a token readable by root alone
     host         the files and the service manager of the machine
-    model        the merged settings, and the restrictions on automatic updates and reboots
+    model        the merged settings, and how they decide the channel and the server
+    urls         the kinds of URL that SERVER may name
+    errors       invalid settings, and the restrictions on automatic updates and reboots
 """
 
 from services.update.settings.merge import from_values, load
-from services.update.settings.model import Settings, SettingsError, Strategy
+from services.update.settings.model import Settings, Strategy
+from services.update.settings.errors import SettingsError
 from services.update.settings.update_conf import parse
 
 __all__ = ["Settings", "SettingsError", "Strategy", "from_values", "load", "parse"]

@@ -10,7 +10,7 @@ from pathlib import Path
 from services.lib import proc
 from services.lib.systemd import systemctl
 from services.lib.text import textfile
-from services.update.settings.model import SettingsError
+from services.update.settings.errors import SettingsError
 
 _TIMEOUT_S = 60
 _OEM_DEVICE = "/dev/disk/system/OEM"

@@ -31,14 +31,11 @@ from services.lib.machine import reboot_windows
 from services.lib.oci import reference
 from services.lib.release import development, flavors, rebuilders
 from services.lib.release.version import BRANCHES
-from services.update.settings import model, rebuilder_policy, units, update_conf, zincati
+from services.update.settings import model, rebuilder_policy, units, update_conf, zincati, urls
+from services.update.settings.errors import UPDATE_CONF
 from services.update.settings.host import SettingsHost
-from services.update.settings.model import (
-    RebootRestriction,
-    Settings,
-    SettingsError,
-    Strategy,
-)
+from services.update.settings.model import Settings, Strategy
+from services.update.settings.errors import RebootRestriction, SettingsError
 from services.update.settings.update_conf import (
     CHANNEL_SERVER,
     UPDATE_SERVER_KEYS,
@@ -52,7 +49,7 @@ _SECRET = re.compile("PASSWORD$|TOKEN$")
 _OEM_FILE = "/oem/update.conf"
 _OEM_HOOK = "/oem/bin/oem-postinst"
 _FLATCAR_FILE = "/etc/flatcar/update.conf"
-"""The same file as `model.UPDATE_CONF`, unless the owner has replaced the link /etc/flatcar."""
+"""The same file as `UPDATE_CONF`, unless the owner has replaced the link /etc/flatcar."""
 _CONFIG_FAILED = "/run/strake/config-failed"
 """Provisioning leaves this file if the user data was not applied."""
 _DECIDE_DOWNLOADS = ("GROUP", "SERVER", update_conf.RATE_LIMIT, rebuilders.KEY, *UPDATE_SERVER_KEYS)
@@ -180,7 +177,7 @@ def _files(host: SettingsHost, brand_channels: frozenset[str]) -> Iterator[Sourc
         yield Source(_OEM_FILE, {}, (RebootRestriction.of(error, stops_updates=True),))
     # /etc/flatcar is normally a link to /etc/coreos. The one file is then read once, under its name
     # in /etc/coreos. If there are two files, Flatcar's is yielded last, and so takes precedence.
-    names = {os.path.realpath(host.path(name)): name for name in (_FLATCAR_FILE, model.UPDATE_CONF)}
+    names = {os.path.realpath(host.path(name)): name for name in (_FLATCAR_FILE, UPDATE_CONF)}
     for name in reversed(names.values()):
         if (text := host.read(name)) is not None:
             yield update_conf.read(name, text, brand_channels=brand_channels)
@@ -314,7 +311,7 @@ def _restricted(settings: Settings, restrictions: Sequence[RebootRestriction]) -
 
 def _split_login(server: str) -> tuple[str, str, str]:
     """Split `https://user:password@host` into the URL without the login, user and password."""
-    if not model.is_http_url(server):
+    if not urls.is_http_url(server):
         return reference.split_login(server) if reference.is_registry(server) else (server, "", "")
     parts = urlsplit(server)
     plain = parts._replace(netloc=parts.netloc.rpartition("@")[2]).geturl()
@@ -331,7 +328,7 @@ def _server_restrictions(settings: Settings) -> Iterator[RebootRestriction]:
         if settings.disabled:
             yield RebootRestriction(f"SERVER={settings.server}", stops_updates=True)
         elif settings.server:
-            model.checked_server(settings.server)
+            urls.checked_server(settings.server)
         if settings.channel and not group_is_not_a_channel(settings):
             model.check_channel(settings.channel)
     except SettingsError as error:
@@ -345,7 +342,7 @@ def _update_server_restrictions(settings: Settings) -> Iterator[RebootRestrictio
     without it.
     """
     values, problems = settings.values, []
-    if settings.update_server and not model.is_http_url(settings.update_server):
+    if settings.update_server and not urls.is_http_url(settings.update_server):
         problems.append(("UPDATE_SERVER is not a valid URL", "use https://HOST/v1/update/"))
     # A token may have only visible ASCII characters.
     if not re.fullmatch(r"[!-~]*", values.get(update_conf.TOKEN, "")):
@@ -385,7 +382,7 @@ def _with_strategy(settings: Settings, fragments: Zincati) -> Settings:
     }
     for name, value in variables.items():
         url = url.replace(f"${{{name}}}", value)
-    if strategy is Strategy.FLEET_LOCK and ("${" in url or not model.is_http_url(url)):
+    if strategy is Strategy.FLEET_LOCK and ("${" in url or not urls.is_http_url(url)):
         raise SettingsError(
             f"{url!r} is not the URL of a FleetLock server", "set FLEET_LOCK_URL=https://…"
         )

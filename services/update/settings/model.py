@@ -1,22 +1,4 @@
-"""The merged update settings, and how they decide a machine's channel and server.
-
-A setting that is not understood is not ignored. It becomes a `RebootRestriction`, which turns
-automatic reboots off, and in some cases the periodic update check too.
-
-`BRANCHES` are the built-in channels: alpha, beta and stable. Suppose that a machine is installed
-from the alpha image of 400.0.0, and that 400.0.0 has since been promoted to stable. At its first
-update check, the machine chooses the most stable channel that has carried its release, and so
-follows stable. It does that only if its image names alpha or beta, and its owner has set neither a
-channel nor a group of the update server.
-
-The methods read these fields of the agent's stored `State`:
-
-- `channel`: the channel that was given with `--channel`, or "".
-- `followed`: the channel that the machine has followed since its first check, or "".
-- `chosen_for`: the release by which the first check chose that channel, such as 400.0.0 above. It
-  is not set if the check simply kept the image's channel.
-- `history`: the updates so far.
-"""
+"""The merged update settings, and how they decide a machine's channel and server."""
 
 from __future__ import annotations
 
@@ -27,32 +9,27 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from urllib.parse import unquote, urlsplit
 
-from services.lib.errors import StrakeError
 from services.lib.machine import reboot_windows
-from services.lib.oci import reference
-from services.lib.omaha.paths import REPOSITORY_PATH, UPDATE_PATH
 from services.lib.release.rebuilders import RebuilderPolicy
 from services.lib.release.version import BRANCHES
-from services.update.errors import UpdateError
 from services.update.machine.status import State
-
-UPDATE_CONF = "/etc/coreos/update.conf"
+from services.update.settings.errors import UPDATE_CONF, SettingsError
+from services.update.settings.urls import checked_server, is_http_url, is_update_server
 
 DEFAULT_KEEP_RELEASES = 3
 
 _BEFORE_STABLE = BRANCHES[:-1]
 _CHANNEL = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
-_FOREIGN_HOSTS = ("public.update.core-os.net", "public.update.flatcar-linux.net")
-"""The public update servers of CoreOS and Flatcar, which a migrated config may still name."""
 _OFF = frozenset({"disabled", "off", "none", "false"})
 
 
-class SettingsError(UpdateError):
-    """A setting is invalid or disables updates. The message names the key."""
-
-
 class ChannelSource(StrEnum):
-    """Where a machine's channel comes from."""
+    """Where a machine's channel comes from, in order of precedence.
+
+    Suppose that a machine is installed from the alpha image of 400.0.0, which has since been
+    promoted to stable. Its source is `UNDECIDED` until its first update check. That finds the
+    promotion, and the machine follows stable, with the source `RELEASE`.
+    """
 
     COMMAND = "command"
     """It was given with `--channel`."""
@@ -76,30 +53,6 @@ class Strategy(StrEnum):
     ETCD_LOCK = "etcd-lock"
     FLEET_LOCK = "fleet-lock"
     OFF = "off"
-
-
-@dataclass(frozen=True, slots=True)
-class RebootRestriction:
-    """A reason not to reboot automatically. With `stops_updates`, periodic checks stop as well.
-
-    An owner can require that independent rebuilders have reproduced each release that the machine
-    installs. `about_rebuilders` says that the faulty setting may have been meant as that policy.
-    """
-
-    cause: str
-    remedy: str = ""
-    stops_updates: bool = False
-    about_rebuilders: bool = False
-
-    @classmethod
-    def of(cls, error: StrakeError, *, stops_updates: bool = False) -> RebootRestriction:
-        """Return the restriction for a setting that is not understood."""
-        return cls(error.message, error.hint, stops_updates)
-
-    def __str__(self) -> str:
-        what = "updates and reboots" if self.stops_updates else "reboots"
-        note = f"{self.cause}: automatic {what} are off"
-        return f"{note}; {self.remedy}" if self.remedy else note
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,8 +115,11 @@ class Settings:
         In order of precedence: the channel given with `--channel`, GROUP in
         /etc/coreos/update.conf, the channel of the first update check, and the image's default.
         """
-        configured = self.channel if self.channel_is_explicit else state.followed or self.channel
-        return state.channel or configured
+        if state.channel:
+            return state.channel
+        if self.channel_is_explicit:
+            return self.channel
+        return state.followed or self.channel
 
     def channel_source(self, state: State) -> ChannelSource:
         """Return where the channel comes from."""
@@ -173,11 +129,11 @@ class Settings:
             return ChannelSource.SETTINGS
         if state.followed:
             return ChannelSource.RELEASE if state.chosen_for else ChannelSource.FIRST_CHECK
-        is_in_service = bool(state.last_check or state.history)
-        # Only a new machine without a group chooses, and only if its image names alpha or beta.
-        if is_in_service or self.group or self.channel not in _BEFORE_STABLE:
-            return ChannelSource.IMAGE
-        return ChannelSource.UNDECIDED
+        is_new = not (state.last_check or state.history)
+        may_be_promoted = self.channel in _BEFORE_STABLE
+        if is_new and may_be_promoted and not self.group:
+            return ChannelSource.UNDECIDED
+        return ChannelSource.IMAGE
 
     def is_channel_undecided(self, state: State) -> bool:
         """Return whether the next update check may still choose the machine's channel.
@@ -189,7 +145,8 @@ class Settings:
         """
         source = self.channel_source(state)
         if source is ChannelSource.RELEASE:
-            return state.followed in _BEFORE_STABLE and not (state.history or self.group)
+            is_final = bool(state.history or self.group)
+            return state.followed in _BEFORE_STABLE and not is_final
         return source is ChannelSource.UNDECIDED
 
     @property
@@ -212,7 +169,8 @@ class Settings:
         server = self.update_server_url(channel)
         if not (is_http_url(url) and is_http_url(server)):
             return ""
-        ours, other = urlsplit(server), urlsplit(url)
+        ours = urlsplit(server)
+        other = urlsplit(url)
         if (ours.scheme, ours.hostname, ours.port) != (other.scheme, other.hostname, other.port):
             return ""
         return self.values.get("UPDATE_SERVER_TOKEN") or unquote(ours.password or "")
@@ -249,55 +207,3 @@ def check_channel(channel: str) -> None:
         )
 
 
-def checked_server(server: str) -> str:
-    """Validate a value of SERVER, and return the repository's URL. Raises SettingsError.
-
-    The value may name an OCI registry, a directory as file://, or an HTTP server. For an update
-    server's Omaha endpoint, the result is the repository that this server serves.
-    """
-    if not is_http_url(server) and reference.is_registry(server):
-        try:
-            return str(reference.parse(server))
-        except StrakeError as error:
-            raise SettingsError(f"SERVER={error.message}", error.hint) from error
-    if local_directory(server):
-        return server
-    if not is_http_url(server):
-        raise SettingsError(f"SERVER={server} is not a valid URL", "set SERVER=https://…")
-    if urlsplit(server).hostname in _FOREIGN_HOSTS:
-        raise SettingsError(
-            f"SERVER={server} is the public Omaha server of another operating system",
-            f"remove that line from {UPDATE_CONF}, or name your own repository or update server",
-        )
-    return repository_of(server) if is_update_server(server) else server.rstrip("/")
-
-
-def is_update_server(url: str) -> bool:
-    """Return whether a value of SERVER is the Omaha endpoint of an update server."""
-    if not is_http_url(url):
-        return False
-    parts = urlsplit(url)
-    return parts.path.rstrip("/").endswith(UPDATE_PATH) and parts.hostname not in _FOREIGN_HOSTS
-
-
-def repository_of(update_server: str) -> str:
-    """Return the URL at which an update server serves its repository."""
-    parts = urlsplit(update_server)
-    path = parts.path.rstrip("/").removesuffix(UPDATE_PATH) + REPOSITORY_PATH
-    return parts._replace(path=path, query="", fragment="").geturl()
-
-
-def local_directory(url: str) -> str:
-    """Return the path in a file:// URL, or "" for any other text."""
-    match = re.fullmatch(r"file://(?:localhost)?(/[^\0]*)", url)
-    return unquote(match[1]) if match and "%00" not in url else ""
-
-
-def is_http_url(text: str) -> bool:
-    """Return whether `text` is an HTTP or HTTPS URL."""
-    try:
-        parts = urlsplit(text)
-        valid = parts.scheme in ("http", "https") and bool(parts.hostname) and parts.port != 0
-    except ValueError:
-        return False
-    return valid and not re.search(r"\s", text)

@@ -17,10 +17,11 @@ from pathlib import Path
 
 from services.lib import files
 from services.lib.text import textfile
-from services.update.settings import model, update_conf
+from services.update.settings import update_conf, urls
 from services.update.settings.host import SettingsHost
 from services.update.settings.merge import group_is_not_a_channel
-from services.update.settings.model import UPDATE_CONF, Settings, SettingsError
+from services.update.settings.model import Settings
+from services.update.settings.errors import UPDATE_CONF, SettingsError
 
 _COMMENT = "# The next two lines replace one that older releases cannot use."
 
@@ -48,9 +49,9 @@ def long_form(text: str, settings: Settings, channel: str) -> Iterator[str]:
     """Yield the lines of an update.conf with the same meaning, which older releases can use."""
     for line in text.split("\n"):
         key, value = next(iter(update_conf.parse(line).items()), ("", ""))
-        if key == "SERVER" and model.is_update_server(value):
+        if key == "SERVER" and urls.is_update_server(value):
             server = settings.update_server or value
-            yield from (_COMMENT, f"SERVER={model.repository_of(value)}", f"UPDATE_SERVER={server}")
+            yield from (_COMMENT, f"SERVER={urls.repository_of(value)}", f"UPDATE_SERVER={server}")
         elif key == "GROUP" and value == settings.group and group_is_not_a_channel(settings):
             yield from (_COMMENT, f"GROUP={channel}", f'UPDATE_GROUP="{value}"')
         else:

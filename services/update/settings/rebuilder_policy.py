@@ -13,7 +13,7 @@ from services.lib.errors import StrakeError
 from services.lib.release import rebuilders
 from services.lib.release.rebuilders import DIRECTORY, KEY, RebuilderPolicy, RebuilderPolicyError
 from services.update.settings.host import SettingsHost
-from services.update.settings.model import RebootRestriction
+from services.update.settings.errors import RebootRestriction
 
 
 def read(

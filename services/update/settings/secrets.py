@@ -7,7 +7,7 @@ import stat
 
 from services.lib.machine.secret_settings import has_secret
 from services.update.settings.host import SettingsHost
-from services.update.settings.model import UPDATE_CONF, SettingsError
+from services.update.settings.errors import UPDATE_CONF, SettingsError
 
 
 def protect(host: SettingsHost) -> None:

@@ -1,7 +1,7 @@
 import pytest
 
 from services.update.settings import load, secrets
-from services.update.settings.model import UPDATE_CONF
+from services.update.settings.errors import UPDATE_CONF
 from services.update.settings.testkit import FakeHost
 
 
