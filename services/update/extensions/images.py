@@ -22,7 +22,10 @@ from services.update.extensions.host import CONFEXT, SYSEXT, ExtensionHost, Kind
 from services.update.extensions.store import STORE, ExtensionStore
 
 SCAN_UNIT = "strake-extensions-scan.service"
-_INDEX = f"{STORE}/images.json"
+_INDEX_FILE = f"{STORE}/images.json"
+
+_Index = dict[str, mounting.ReleaseFile]
+"""The release files of disk images, by `_fingerprint`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,35 +65,44 @@ def find(host: ExtensionHost, *, scan: bool) -> tuple[Image, ...]:
     Raises:
         StrakeError: the scan service failed.
     """
-    entries = [image for kind in (SYSEXT, CONFEXT) for image in _entries(host, kind)]
+    images = [image for kind in (SYSEXT, CONFEXT) for image in _list(host, kind)]
+    disk_images = [image for image in images if not image.is_directory]
     index = _load_index(host)
-    unknown = [each for each in entries if not each.is_directory and _key(each) not in index]
-    if scan and unknown and mounting.may_mount(host):
-        index = _scan(host, entries, index)
-    elif scan and unknown:
-        host.systemctl("start", SCAN_UNIT)
-        index = _load_index(host)
-    return tuple(replace(image, release=_release(host, image, index)) for image in entries)
+    is_index_complete = all(_fingerprint(image) in index for image in disk_images)
+    if scan and not is_index_complete:
+        if mounting.may_mount(host):
+            index = _scan(host, disk_images, index)
+            _save_index(host, index)
+        else:
+            host.systemctl("start", SCAN_UNIT)
+            index = _load_index(host)
+    return tuple(replace(image, release=_release(host, image, index)) for image in images)
 
 
-def _entries(host: ExtensionHost, kind: Kind) -> Iterator[Image]:
-    store, seen = ExtensionStore(host), set()
+def _list(host: ExtensionHost, kind: Kind) -> Iterator[Image]:
+    """Yield the images of a kind, highest precedence first, without their release files."""
+    store = ExtensionStore(host)
+    seen = set()
     for directory in kind.directories:
         for path in sorted(host.path(directory).glob("[!.]*")):
-            file_name = path.name.removesuffix(".v")
-            name = file_name.removesuffix(".raw").removesuffix(f".{kind.name}")
             content = _pick(host, path) if path.suffix == ".v" else Path(os.path.realpath(path))
             if content is None or store.owns(path):
                 continue
+            file_name = path.name.removesuffix(".v")
+            name = file_name.removesuffix(".raw").removesuffix(f".{kind.name}")
             try:
-                mode = content.stat().st_mode
-                is_file = stat.S_ISREG(mode) and file_name.endswith(".raw")
-                is_image = is_file or stat.S_ISDIR(mode) or stat.S_ISBLK(mode)
+                is_image = _is_image(file_name, content.stat().st_mode)
             except OSError:  # The link may lead into a home directory, which the agent cannot see.
                 is_image = name in host.merged(kind)
             if is_image:
-                yield Image(kind, name, path, content, name in seen)
+                yield Image(kind, name, path, content, shadowed=name in seen)
                 seen.add(name)
+
+
+def _is_image(file_name: str, mode: int) -> bool:
+    if stat.S_ISREG(mode):
+        return file_name.endswith(".raw")
+    return stat.S_ISDIR(mode) or stat.S_ISBLK(mode)
 
 
 def _pick(host: ExtensionHost, directory: Path) -> Path | None:
@@ -100,44 +112,47 @@ def _pick(host: ExtensionHost, directory: Path) -> Path | None:
     return Path(os.path.realpath(picked)) if picked else None
 
 
-def _release(
-    host: ExtensionHost, image: Image, index: dict[str, mounting.ReleaseFile]
-) -> mounting.ReleaseFile | None:
+def _release(host: ExtensionHost, image: Image, index: _Index) -> mounting.ReleaseFile | None:
     """Return an image's release file. If it is out of reach, the merged hierarchy may have it."""
-    found = index.get(_key(image))
-    with suppress(OSError):
-        if image.is_directory:
-            found = mounting.read_directory(
-                image.content / image.kind.release_directory, image.name
-            )
-    with suppress(OSError):
-        if not (found and found.fields) and image.name in host.merged(image.kind):
-            merged = mounting.read_directory(host.path(image.kind.release_directory), image.name)
-            # Of the files of all merged images, only one that has this image's name is its own.
-            if merged.name and image.name.startswith(merged.name):
-                return replace(merged, any_name=False)
-    return found
+    release = index.get(_fingerprint(image))
+    if image.is_directory:
+        directory = image.content / image.kind.release_directory
+        with suppress(OSError):
+            release = mounting.read_directory(directory, image.name)
+    if release and release.fields:
+        return release
+    return _merged_release(host, image) or release
 
 
-def _scan(
-    host: ExtensionHost, entries: list[Image], old: dict[str, mounting.ReleaseFile]
-) -> dict[str, mounting.ReleaseFile]:
+def _merged_release(host: ExtensionHost, image: Image) -> mounting.ReleaseFile | None:
+    """Return an image's release file from the hierarchy into which systemd has merged it."""
+    try:
+        if image.name not in host.merged(image.kind):
+            return None
+        release = mounting.read_directory(host.path(image.kind.release_directory), image.name)
+    except OSError:
+        return None
+    # That directory has the files of all merged images, and only the name tells whose each is.
+    is_own = release.name and image.name.startswith(release.name)
+    return replace(release, any_name=False) if is_own else None
+
+
+def _scan(host: ExtensionHost, disk_images: list[Image], known: _Index) -> _Index:
+    """Return the index of `disk_images`. Only those that are not `known` are mounted."""
     index = {}
-    for image in (each for each in entries if not each.is_directory):
+    for image in disk_images:
+        key = _fingerprint(image)
+        if key in known:
+            index[key] = known[key]
+            continue
         # An image that cannot be mounted stays unknown, and is reported as unreadable.
         with suppress(StrakeError, OSError):
-            key = _key(image)
-            index[key] = old.get(key) or mounting.read_image(
-                host, image.content, image.name, image.kind
-            )
-    with suppress(OSError):  # With a full disk, the next caller scans again.
-        host.path(STORE).mkdir(parents=True, exist_ok=True)
-        document = {key: asdict(release) for key, release in index.items()}
-        files.write(host.path(_INDEX), json.dumps(document, indent=1).encode(), mode=0o644)
+            index[key] = mounting.read_image(host, image.content, image.name, image.kind)
     return index
 
 
-def _key(image: Image) -> str:
+def _fingerprint(image: Image) -> str:
+    """Return a text that changes when the image does, or "" if the image is out of reach."""
     try:
         status = image.content.stat()
     except OSError:
@@ -145,11 +160,16 @@ def _key(image: Image) -> str:
     return f"{image.path} {status.st_size} {status.st_mtime_ns} {status.st_ctime_ns}"
 
 
-def _load_index(host: ExtensionHost) -> dict[str, mounting.ReleaseFile]:
+def _save_index(host: ExtensionHost, index: _Index) -> None:
+    document = {key: asdict(release) for key, release in index.items()}
+    with suppress(OSError):  # With a full disk, the next caller scans again.
+        host.path(STORE).mkdir(parents=True, exist_ok=True)
+        files.write(host.path(_INDEX_FILE), json.dumps(document, indent=1).encode(), mode=0o644)
+
+
+def _load_index(host: ExtensionHost) -> _Index:
     try:
-        return {
-            key: mounting.ReleaseFile(**value)
-            for key, value in json.loads(host.text(_INDEX)).items()
-        }
+        document = json.loads(host.text(_INDEX_FILE))
+        return {key: mounting.ReleaseFile(**fields) for key, fields in document.items()}
     except (ValueError, TypeError, AttributeError):
         return {}
