@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import tempfile
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from ipaddress import ip_address
 from pathlib import Path
@@ -18,33 +18,44 @@ from services.lib import files, proc
 from services.lib.errors import StrakeError
 from services.lib.systemd import systemctl
 
-_SOCKET, _SERVICE = "gear-tls.socket", "gear-tls.service"
+_SOCKET = "gear-tls.socket"
+_SERVICE = "gear-tls.service"
 _FILES = {"CA": tls.CA, "Certificate": tls.SERVER_CERTIFICATE, "Key": tls.SERVER_KEY}
+"""The name of the file for each field of the request."""
+
+_Contents = dict[Path, bytes | None]
+"""What files contain. None stands for a file that does not exist."""
 
 
 def enable(request: Request) -> Response:
-    """Install certificates, and open the API's TCP port with mutual TLS."""
+    """Install certificates, and open the API's TCP port with mutual TLS.
+
+    If that fails, the earlier certificates and the earlier port are put back.
+    """
     fields = known_fields(request.json(), "the request", Listen=str, **dict.fromkeys(_FILES, str))
     pem = {name: fields.get(field, "").encode() for field, name in _FILES.items()}
     _check_certificates(pem)
-    drop_in = _drop_in_path()
-    wanted: dict[Path, bytes | None] = {tls.DIRECTORY / name: pem[name] for name in pem}
-    previous = {path: path.read_bytes() if path.exists() else None for path in (*wanted, drop_in)}
     listen = _parse_listen(fields["Listen"]) if "Listen" in fields else ""
+    wanted: _Contents = {tls.DIRECTORY / name: data for name, data in pem.items()}
+    drop_in = _drop_in_path()
     if listen:
         wanted[drop_in] = f"[Socket]\nListenStream=\nListenStream={listen}\n".encode()
+    previous = _read(wanted)
     was_active = systemctl.is_active(_SOCKET)
-    must_bind = not was_active or wanted.get(drop_in, previous[drop_in]) != previous[drop_in]
-    if must_bind and _serves_tls():
+    changes_port = wanted.get(drop_in) != previous.get(drop_in)
+    must_bind = changes_port or not was_active
+    if must_bind and _is_request_over_tls():
         raise Invalid("the port cannot be changed through itself", "use --transport ssh")
     host_files.provide("api-tls")
     try:
         _write(wanted)
-        if must_bind and not _bind():
-            raise Conflict(
-                f"cannot listen on {listen or TLS_PORT}: the port is in use, or not allowed",
-                "choose another with --listen",
-            )
+        if must_bind:
+            is_bound = _bind()
+            if not is_bound:
+                raise Conflict(
+                    f"cannot listen on {listen or TLS_PORT}: the port is in use, or not allowed",
+                    "choose another with --listen",
+                )
         systemctl.run("enable", _SOCKET)
     except (OSError, StrakeError):
         _write(previous)
@@ -60,10 +71,11 @@ def enable(request: Request) -> Response:
 def disable(request: Request) -> Response:
     """Close the API's TCP port, and delete its certificates."""
     # Without the CA's file, the connections that are still open get no further answers.
-    _write(dict.fromkeys(tls.DIRECTORY / name for name in _FILES.values()))
+    _write({tls.DIRECTORY / name: None for name in _FILES.values()})
     if host_files.has_unit(_SOCKET):
         # The service waits for its jobs when it stops, and this may be one of them.
-        systemctl.run("stop", *(["--no-block"] if _serves_tls() else []), _SOCKET, _SERVICE)
+        options = ["--no-block"] if _is_request_over_tls() else []
+        systemctl.run("stop", *options, _SOCKET, _SERVICE)
         _write({_drop_in_path(): None})
         systemctl.run("disable", _SOCKET)
     return Response()
@@ -85,16 +97,23 @@ def _check_certificates(pem: Mapping[str, bytes]) -> None:
 
 def _parse_listen(text: str) -> str:
     """Return the value of ListenStream= for `[ADDRESS:]PORT`."""
+    port = text.removeprefix(":")
     with suppress(Invalid, ValueError):
-        if text.removeprefix(":").isdecimal():
-            return str(parse_host(f"any:{text.removeprefix(':')}").port)
+        if port.isdecimal():
+            return str(parse_host(f"any:{port}").port)  # It checks the range.
         host = parse_host(text)
-        if host.port and not (host.user or host.scheme or "%" in text) and ip_address(host.name):
+        ip_address(host.name)  # It refuses a host name.
+        has_other_parts = host.user or host.scheme or "%" in text
+        if host.port and not has_other_parts:
             return str(host)
     raise Invalid(f"cannot listen on {text!r}", "write PORT, IPV4:PORT or [IPV6]:PORT")
 
 
-def _write(contents: Mapping[Path, bytes | None]) -> None:
+def _read(file_paths: Iterable[Path]) -> _Contents:
+    return {path: path.read_bytes() if path.exists() else None for path in file_paths}
+
+
+def _write(contents: _Contents) -> None:
     for path, data in contents.items():
         if data is None:
             path.unlink(missing_ok=True)
@@ -104,6 +123,7 @@ def _write(contents: Mapping[Path, bytes | None]) -> None:
 
 
 def _bind() -> bool:
+    """Start the socket again, with its current settings. Return whether it could listen."""
     systemd.stop([_SOCKET, _SERVICE])
     systemd.reload()
     try:
@@ -113,5 +133,6 @@ def _bind() -> bool:
     return True
 
 
-def _serves_tls() -> bool:
+def _is_request_over_tls() -> bool:
+    """Return whether this process is the one that serves the TCP port."""
     return f"/{_SERVICE}" in Path("/proc/self/cgroup").read_text()
