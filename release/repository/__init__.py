@@ -13,7 +13,7 @@ The parts, from top to bottom:
     recovery                         gets a lost or outdated repository back
     salvage                          completes damaged metadata from copies
     served                           the copies that machines read, which follow every change
-    mirror, shell_directory          copy a repository to a web server or a backup; run commands in
+    copying, shell_directory         copy a repository to a web server or a backup; run commands in
                                      such a directory, locally or over SSH
     integrity                        tells a damaged file from a good one
     resign                           replaces the signatures of a revoked key

@@ -34,7 +34,7 @@ from release.repository.edit import Edit
 from release.repository.garbage import live_files
 from release.repository.integrity import is_intact, named_digest
 from release.repository.last_seen import COPY, RESTORING, LastSeen, later_states
-from release.repository.mirror import (
+from release.repository.copying import (
     PACKAGE_ARCHIVE,
     TIMESTAMP_PATH,
     copy_repository,

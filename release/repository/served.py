@@ -28,7 +28,7 @@ from pathlib import Path
 from release import canonical
 from release.errors import RefusedError, RepositoryError
 from release.repository.last_seen import COPY, require_current
-from release.repository.mirror import TIMESTAMP_PATH, CopyReport
+from release.repository.copying import TIMESTAMP_PATH, CopyReport
 from release.repository.repository import Repository
 from release.repository.shell_directory import ShellDirectory
 from release.repository.state import State

@@ -9,7 +9,7 @@ import pytest
 
 from release.errors import RefusedError, RepositoryError
 from release.repository import Repository, refresh, roll_out, served
-from release.repository.mirror import copy_repository
+from release.repository.copying import copy_repository
 from release.repository.shell_directory import ShellDirectory
 from release.testkit import HOUR, NOW, ONE, channel_of, make_repository, publish
 

@@ -36,7 +36,7 @@ from services.update_server.health import Health
 from services.update_server.options import Options
 from services.update_server.repository import files
 from services.update_server.repository.location import Location
-from services.update_server.repository.mirror import Mirror
+from services.update_server.repository.importer import ReleaseImporter
 from services.update_server.store import machines, restore_history
 
 OMAHA_PATHS = (omaha.UPDATE_PATH, f"{omaha.UPDATE_PATH}/")
@@ -63,7 +63,7 @@ class App:
         place = options.repository
         location = Location(place, options.max_metadata_age) if place else None
         self._location = location
-        self._mirror = Mirror(server, location, options.root, cache) if location else None
+        self._importer = ReleaseImporter(server, location, options.root, cache) if location else None
         if location is None:
             server.files.served = frozenset()
             server.files.outage = "the update server was started without --repository"
@@ -100,10 +100,10 @@ class App:
             return await response(scope, receive, send)
         if scope["path"] in OMAHA_PATHS:
             return await self._omaha(scope, receive, send)
-        if self._mirror and scope["path"].startswith("/api/"):
+        if self._importer and scope["path"].startswith("/api/"):
             # A script may publish a release and start its rollout in the next line.
             with contextlib.suppress(StrakeError):
-                await self._mirror.catch_up()
+                await self._importer.catch_up()
         return await self._others(scope, receive, self._with_public_redirects(scope, send))
 
     @contextlib.asynccontextmanager
@@ -113,8 +113,8 @@ class App:
         Raises:
             StrakeError: the repository cannot be used.
         """
-        if self._mirror:
-            await self._mirror.start()
+        if self._importer:
+            await self._importer.start()
         async with self._server.db.write() as conn:
             await closed.end_needless_opening(conn, has_login=self._has_login)
         await self._tick()
@@ -130,8 +130,8 @@ class App:
                 lambda: sweep(db, retention, clock(), self._ticker.listening_since),
             ),
         ]
-        if self._mirror:
-            work.append(_repeat("store the repository's releases", _TICK, self._mirror.refresh))
+        if self._importer:
+            work.append(_repeat("store the repository's releases", _TICK, self._importer.refresh))
         async with tasks.running(*work):
             yield
 

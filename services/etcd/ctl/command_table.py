@@ -193,7 +193,7 @@ COMMANDS = (
             "Hold a lock until interrupted, or while a command runs.", "lock:lock",
             (_int("ttl", "seconds until the lock is released if its holder dies", "10"),)),
     Command(("make-mirror",), "DESTINATION", "Continuously mirror keys to another cluster.",
-            "mirror:make_mirror", (
+            "make_mirror:make_mirror", (
         _string("prefix", "mirror only the keys with this prefix"),
         _int("rev", "mirror only the changes from this revision on, without the existing keys"),
         _int("max-txn-ops", "most changes per transaction at the destination", "128", signed=False),

@@ -34,7 +34,7 @@ def refuse(calls: list[UnaryCall]) -> None:
         call.fail(Status.FAILED_PRECONDITION, "etcdserver: ünmöglich")
 
 
-def mirror(calls: list[UnaryCall]) -> None:
+def echo_metadata(calls: list[UnaryCall]) -> None:
     for call in calls:
         call.reply(repr([pair for pair in call.metadata if pair[0].startswith("x-")]).encode())
 
@@ -93,7 +93,7 @@ TABLE = MethodTable(
     (
         method("Echo", Kind.BATCH, echo),
         method("Refuse", Kind.BATCH, refuse),
-        method("Mirror", Kind.BATCH, mirror),
+        method("EchoMetadata", Kind.BATCH, echo_metadata),
         method("SlowEcho", Kind.UNARY, slow_echo),
         method("Count", Kind.SERVER_STREAM, count),
         method("Total", Kind.CLIENT_STREAM, total),

@@ -10,7 +10,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from release.testkit import Mirror
 
 
-class MirrorServer(ThreadingHTTPServer):
+class RepositoryServer(ThreadingHTTPServer):
     """An HTTP server for a mirror's files, with range requests. `redirects` maps paths to URLs."""
 
     def __init__(self) -> None:
@@ -28,7 +28,7 @@ class MirrorServer(ThreadingHTTPServer):
 
 
 class _Handler(BaseHTTPRequestHandler):
-    server: MirrorServer
+    server: RepositoryServer
 
     def do_GET(self) -> None:
         path = self.path[1:]
@@ -56,9 +56,9 @@ class _Handler(BaseHTTPRequestHandler):
 
 
 @contextmanager
-def serving() -> Iterator[MirrorServer]:
-    """Run a `MirrorServer` for the duration of the block."""
-    with MirrorServer() as server:
+def serving() -> Iterator[RepositoryServer]:
+    """Run a `RepositoryServer` for the duration of the block."""
+    with RepositoryServer() as server:
         thread = threading.Thread(target=server.serve_forever, args=(0.01,))
         thread.start()
         try:

@@ -38,7 +38,7 @@ from services.update.agent.installer import ThisMachine
 from services.update.agent.interface import CONTROL, REFUSED
 from services.update.agent.service import on_bus
 from services.update.agent.testkit_bus import on_test_bus
-from services.update.agent.testkit_server import MirrorServer, serving
+from services.update.agent.testkit_server import RepositoryServer, serving
 from services.update.ctl import show
 from services.update.delta import ReleaseFiles, apply, read_header, wire
 from services.update.install.attempt import Repository
@@ -89,7 +89,7 @@ def published(tmp_path_factory: pytest.TempPathFactory) -> Published:
 class World:
     """A machine with its D-Bus update service, and the server that it updates from."""
 
-    def __init__(self, directory: Path, published: Published, server: MirrorServer) -> None:
+    def __init__(self, directory: Path, published: Published, server: RepositoryServer) -> None:
         self.published = published
         self.server = server
         self.mirror = server.mirror

@@ -119,7 +119,7 @@ class _Host:
 
 @dataclass
 class _Memory:
-    """The part of the history's own record that mirrors the database, and so is restored too."""
+    """The part of the history's own record that matches the database, and so is restored too."""
 
     plan: Plan = Plan()
     paused: set[str] = field(default_factory=set)

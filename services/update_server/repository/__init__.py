@@ -4,7 +4,7 @@ Machines verify everything again with their own root, so they do not have to tru
 
 The parts, from top to bottom:
 
-    mirror      keeps the database equal to the repository
+    importer    keeps the database equal to the repository
     reader      verifies the repository and reads its releases, as a machine would
     files       serves the repository's files, with range requests, so that machines need no second
                 server

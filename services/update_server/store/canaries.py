@@ -1,4 +1,4 @@
-"""Match a plan's canaries, the machines that go first, in SQL. This mirrors `policy.shares`.
+"""Match a plan's canaries, the machines that go first, in SQL. This repeats `policy.shares`.
 
 An entry is a pattern for a machine's ID or alias, such as `web-*`, or for a label, such as
 `role=canary`.

@@ -5,7 +5,7 @@ rollout. It computes the facts that matter for a stage, such as the machine's st
 has run the version, and counts the machines with the same facts together as one `MachineCount`. So
 a group of any size gives few rows, which `policy.evidence` then judges.
 
-Each condition here mirrors a rule of `policy` in SQL.
+Each condition here repeats a rule of `policy` in SQL.
 """
 
 from __future__ import annotations

@@ -13,7 +13,7 @@ The parts, from top to bottom:
     lock          the `lock` and `elect` commands, which hold a lock or leadership until they exit
     maintenance   the `alarm`, `compaction`, `defrag` and `move-leader` commands
     member        the `member` commands: add, remove, update, promote and list
-    mirror        the `make-mirror` command, which continuously replicates keys to another cluster
+    make_mirror   continuously replicates keys to another cluster
     role          the `role` commands: add, delete, get, list, grant-permission and
                   revoke-permission
     user          the `user` commands: add, delete, get, list, passwd, grant-role and revoke-role

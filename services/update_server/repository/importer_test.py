@@ -16,7 +16,7 @@ from services.update_server.model.files import ServedFiles
 from services.update_server.policy.catalog import Catalog
 from services.update_server.repository import reader
 from services.update_server.repository.location import Location
-from services.update_server.repository.mirror import Mirror
+from services.update_server.repository.importer import ReleaseImporter
 from services.update_server.store import catalog, groups, restore_history, schema
 from services.update_server.store.database import Database
 from services.update_server.testkit import now, publish, signed_repository
@@ -30,16 +30,16 @@ def test_the_catalog_follows_the_repository(tmp_path):
         nonlocal later
         db = await Database.open(tmp_path / "server.db")
         server = Server(db, lambda: time.time() + later)
-        mirror = Mirror(server, Location(str(directory)), None, tmp_path / "cache")
+        importer = ReleaseImporter(server, Location(str(directory)), None, tmp_path / "cache")
 
-        async def refreshed(mirror=mirror):
-            await mirror.refresh()
+        async def refreshed(importer=importer):
+            await importer.refresh()
             async with db.read() as conn:
                 return await catalog.load(conn, OS_APP_ID)
 
         async with db.write() as conn:
             await restore_history.change(conn, pause_new_groups=True)
-        await mirror.start()
+        await importer.start()
         async with db.read() as conn:
             assert (await groups.get(conn, OS_APP_ID, "alpha")).paused_at
             assert not (await restore_history.load(conn)).pause_new_groups
@@ -56,7 +56,7 @@ def test_the_catalog_follows_the_repository(tmp_path):
 
         current = timestamp.read_bytes()
         timestamp.write_bytes(stale)
-        lagging = Mirror(server, Location(str(directory)), None, tmp_path / "replica")
+        lagging = ReleaseImporter(server, Location(str(directory)), None, tmp_path / "replica")
         assert (await refreshed(lagging)).head("alpha") == "2.0.0"
         assert server.files == ServedFiles(
             frozenset({("alpha", "1.0.0")}), problem="the repository's copy is behind"
@@ -81,7 +81,7 @@ def test_the_catalog_follows_the_repository(tmp_path):
         assert (await refreshed()).application.problem == ""
 
         move.retire(repository.store, tmp_path / "elsewhere")
-        await mirror.catch_up()
+        await importer.catch_up()
         assert server.files.moved and "has moved" in server.files.problem
         await db.close()
 

@@ -44,7 +44,7 @@ _OURS = applications.c.id == OS_APP_ID
 _log = logging.getLogger(__name__)
 
 
-class Mirror:
+class ReleaseImporter:
     """Reads the repository once a minute, and a directory also as soon as it has changed."""
 
     def __init__(self, server: Server, location: Location, root: Path | None, cache: Path) -> None:

@@ -22,8 +22,8 @@ PAGE_SIZE = 1000
 REPORT_EVERY_S = 30.0
 
 
-class Mirror:
-    """A one-way mirror of the keys under a prefix, optionally rewriting the prefix."""
+class Replica:
+    """A one-way replica of the keys under a prefix, optionally rewriting the prefix."""
 
     def __init__(
         self, source: Client, destination: Client, prefix: bytes, dest_prefix: bytes
@@ -81,7 +81,7 @@ def by_revision(events: Iterable[Event]) -> Iterator[list[Event]]:
 
 
 async def make_mirror(ctx: CommandContext) -> None:
-    """Mirror keys until an error or a signal stops the command."""
+    """Replicate keys until an error or a signal stops the command."""
     invocation = ctx.invocation
     ctx.arguments(1, "make-mirror takes one destination argument")
     prefix, dest_prefix = (
@@ -96,18 +96,18 @@ async def make_mirror(ctx: CommandContext) -> None:
         dest_prefix = dest_prefix or prefix
     destination = _destination(ctx)
     async with ctx.client_without_timeout() as source, ctx.client(destination) as target:
-        mirror = Mirror(source, target, prefix, dest_prefix)
-        async with tasks.running(_report(ctx, mirror)):
+        replica = Replica(source, target, prefix, dest_prefix)
+        async with tasks.running(_report(ctx, replica)):
             revision = invocation.get_int("rev")
             if revision <= 1:
-                revision = await mirror.copy() + 1
-            await mirror.follow(revision, invocation.get_int("max-txn-ops"))
+                revision = await replica.copy() + 1
+            await replica.follow(revision, invocation.get_int("max-txn-ops"))
 
 
-async def _report(ctx: CommandContext, mirror: Mirror) -> None:
+async def _report(ctx: CommandContext, replica: Replica) -> None:
     while True:
         await asyncio.sleep(REPORT_EVERY_S)
-        ctx.println(str(mirror.total))
+        ctx.println(str(replica.total))
 
 
 def _destination(ctx: CommandContext) -> ClientConfig:
