@@ -20,9 +20,9 @@ from release.publishing.frame import GENERATOR
 from release.publishing.site import security_txt
 from release.publishing.site.publish import FRONT
 from release.repository import Repository, RepositoryError, State, Store, public, served, settings
+from release.repository.copying import CopyReport, copy_repository
 from release.repository.edit import Edit
 from release.repository.last_seen import require_current
-from release.repository.copying import CopyReport, copy_repository
 from release.repository.repository import Publication
 from release.repository.retention import Pruning
 from release.repository.shell_directory import ShellDirectory

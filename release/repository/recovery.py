@@ -30,16 +30,16 @@ from release.errors import RefusedError, RepositoryError
 from release.repository import settings
 from release.repository.bucket import contents
 from release.repository.bucket.contents import Progress
-from release.repository.edit import Edit
-from release.repository.garbage import live_files
-from release.repository.integrity import is_intact, named_digest
-from release.repository.last_seen import COPY, RESTORING, LastSeen, later_states
 from release.repository.copying import (
     PACKAGE_ARCHIVE,
     TIMESTAMP_PATH,
     copy_repository,
     require_successor,
 )
+from release.repository.edit import Edit
+from release.repository.garbage import live_files
+from release.repository.integrity import is_intact, named_digest
+from release.repository.last_seen import COPY, RESTORING, LastSeen, later_states
 from release.repository.repository import Repository
 from release.repository.salvage import SalvagedStore
 from release.repository.shell_directory import ShellDirectory

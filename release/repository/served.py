@@ -27,8 +27,8 @@ from pathlib import Path
 
 from release import canonical
 from release.errors import RefusedError, RepositoryError
-from release.repository.last_seen import COPY, require_current
 from release.repository.copying import TIMESTAMP_PATH, CopyReport
+from release.repository.last_seen import COPY, require_current
 from release.repository.repository import Repository
 from release.repository.shell_directory import ShellDirectory
 from release.repository.state import State

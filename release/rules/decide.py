@@ -25,6 +25,7 @@ from release.rules.checks import Waiver, upgraded_from
 from release.rules.exposure import advanced, live_offers, reconciled
 from release.rules.gates import GateRules, loosenings, stricter
 from release.rules.model import ChannelState, OfferHistory, PublishedState
+from release.rules.paths import stranded_versions
 from release.rules.pruning import kept_releases
 from release.rules.reasons import published_reason
 from release.rules.record import Record
@@ -43,7 +44,6 @@ from release.rules.requests import (
     SetRollout,
     WithdrawRelease,
 )
-from release.rules.paths import stranded_versions
 from release.rules.version_lists import named_versions
 from release.rules.violations import describe_stranding
 from services.lib.release.version import Version

@@ -9,8 +9,8 @@ import pytest
 from release.errors import RefusedError
 from release.manifest import Policy
 from release.rules.checks import Waiver
-from release.rules.losses import with_losses_accepted
 from release.rules.decide import decide
+from release.rules.losses import with_losses_accepted
 from release.rules.model import ChannelState, PublishedState
 from release.rules.requests import AddRelease, Loss, Proposal, ReleaseFacts, SetRollout
 from release.rules.routes import update_routes

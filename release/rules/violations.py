@@ -14,8 +14,8 @@ from release.rules.barriers import (
 from release.rules.blockers import describe_blocker, open_blockers
 from release.rules.exposure import installed_offers
 from release.rules.model import ChannelState, PublishedState
-from release.rules.requests import ReleaseFacts
 from release.rules.paths import stranded_versions
+from release.rules.requests import ReleaseFacts
 from release.rules.version_lists import named_versions
 from services.lib.release.version import Version
 

@@ -35,8 +35,8 @@ from services.update_server.errors import UnavailableError
 from services.update_server.health import Health
 from services.update_server.options import Options
 from services.update_server.repository import files
-from services.update_server.repository.location import Location
 from services.update_server.repository.importer import ReleaseImporter
+from services.update_server.repository.location import Location
 from services.update_server.store import machines, restore_history
 
 OMAHA_PATHS = (omaha.UPDATE_PATH, f"{omaha.UPDATE_PATH}/")
@@ -63,7 +63,9 @@ class App:
         place = options.repository
         location = Location(place, options.max_metadata_age) if place else None
         self._location = location
-        self._importer = ReleaseImporter(server, location, options.root, cache) if location else None
+        self._importer = (
+            ReleaseImporter(server, location, options.root, cache) if location else None
+        )
         if location is None:
             server.files.served = frozenset()
             server.files.outage = "the update server was started without --repository"

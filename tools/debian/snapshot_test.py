@@ -87,7 +87,9 @@ def test_the_setting_reaches_steps_and_is_validated(unconfigured, tmp_path):
     (tmp_path / "debian-snapshot").write_text("off\n")
     with pytest.raises(MirrorError, match="debian-snapshot is no longer read"):
         settings.snapshot_archive(tmp_path, unconfigured)
-    assert settings.snapshot_archive(tmp_path, unconfigured | {source_order.SNAPSHOT: "off"}) == "off"
+    assert (
+        settings.snapshot_archive(tmp_path, unconfigured | {source_order.SNAPSHOT: "off"}) == "off"
+    )
     with pytest.raises(MirrorError, match="STRAKE_DEBIAN_SNAPSHOT is 'false'"):
         settings.snapshot_archive(tmp_path, {source_order.SNAPSHOT: "false"})
 

@@ -31,8 +31,8 @@ from release.assurance import rebuilds
 from release.assurance.qualification.evidence import RESULTS
 from release.repository import DamagedError, Repository, RepositoryError, recovery
 from release.repository import served as served_copies
-from release.repository.last_seen import COPY, require_restored
 from release.repository.copying import PACKAGE_ARCHIVE
+from release.repository.last_seen import COPY, require_restored
 from release.repository.resign import resign as resign_releases
 from release.repository.shell_directory import ShellDirectory
 from release.rules.exposure import live_offers

@@ -20,7 +20,6 @@ from pathlib import Path as File
 from typing import Any
 
 from services.config import ignition
-from services.lib.text import yamltext
 from services.config.apply import core_ids
 from services.config.butane import boot_device, document, schema
 from services.config.butane.document import Document
@@ -31,6 +30,7 @@ from services.config.ignition.fetcher import Fetch
 from services.config.ignition.report import Path, Report
 from services.config.ignition.schema import SchemaFilter, Version, ordered
 from services.config.limits import Budget, LimitError
+from services.lib.text import yamltext
 
 Tree = Mapping[str, Any]
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from typing import Any
 
-from services.lib.text import yamltext
 from services.config.ignition.jsontext import replace_surrogates
 from services.config.ignition.report import Path
 from services.config.limits import Budget
+from services.lib.text import yamltext
 
 _NUMBER = re.compile(r"([-+]?)(0x[0-9a-fA-F]+|0o?[0-7]+|0b[01]+|[1-9]\d*|0)", re.ASCII)
 _MAX_DIGITS = 40

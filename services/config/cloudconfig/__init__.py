@@ -24,7 +24,6 @@ import re
 from collections.abc import Iterator
 
 from services.config import addresses
-from services.lib.text import yamltext
 from services.config.cloudconfig import (
     checks,
     commands,
@@ -39,6 +38,7 @@ from services.config.cloudconfig import (
 from services.config.cloudconfig.values import Record, Report
 from services.config.desired import Context, DesiredState, Finding, Level, ParseResult
 from services.config.limits import Budget, LimitError
+from services.lib.text import yamltext
 
 _DECISIVE_UNIT_KEYS = frozenset({"content", "drop_ins", "mask", "runtime"})
 """Without one of these, a unit would run with the wrong settings, or replace another unit file."""

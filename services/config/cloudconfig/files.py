@@ -12,10 +12,10 @@ from dataclasses import replace
 from posixpath import normpath
 
 from services.config import compression, encodings, validators, writable_paths
-from services.lib.text import yamltext
 from services.config.cloudconfig.values import Record, Report
 from services.config.desired import File, Remote, Transport
 from services.config.downloads import LOCAL
+from services.lib.text import yamltext
 
 _PLAIN = frozenset(("", "text/plain", "plain", "utf-8", "utf8"))
 _BASE64 = frozenset(("b64", "base64"))

@@ -10,14 +10,14 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 
-from services.lib.text import yamltext
 from services.config.cloudconfig import keys
 from services.config.cloudconfig.keys import Key
 from services.config.cloudconfig.units import real_name
 from services.config.cloudconfig.values import Record, Report, Value
 from services.config.desired import DropIn, EnvFile, File, Unit
-from services.lib.text.yamltext import Scalar
 from services.lib.machine.secret_settings import has_secret
+from services.lib.text import yamltext
+from services.lib.text.yamltext import Scalar
 
 UPDATE_CONF = "/etc/coreos/update.conf"
 LOCKSMITH = "locksmithd.service"

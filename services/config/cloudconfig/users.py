@@ -18,12 +18,12 @@ from dataclasses import dataclass
 from datetime import date
 
 from services.config import ssh_keys
-from services.lib.text import yamltext
 from services.config.cloudconfig import keys as schema
 from services.config.cloudconfig import passwords, values
 from services.config.cloudconfig.values import Record, Report
 from services.config.desired import DEFAULT_USER, Finding, Group, Level, Password, User
 from services.config.validators import path_length_problem
+from services.lib.text import yamltext
 from services.lib.text.yamltext import Entry, Mapping, Node, Scalar
 
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]{0,30}\$?")

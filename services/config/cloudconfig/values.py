@@ -14,11 +14,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from services.config import spelling
-from services.lib.text import yamltext
 from services.config.cloudconfig.hints import hint, intended
 from services.config.cloudconfig.keys import Key
 from services.config.desired import Finding, Level
 from services.config.limits import Budget
+from services.lib.text import yamltext
 from services.lib.text.yamltext import Node, Scalar, Sequence
 
 _TRUE = frozenset("y yes true on".split())

@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 from services.config import writable_paths
-from services.lib.text import yamltext
 from services.config.desired import DesiredState, Finding, Level
 from services.config.group_config import store
 from services.config.limits import LimitError
@@ -15,6 +14,7 @@ from services.config.notice import Notice, about_file
 from services.config.predict.intent import Intent
 from services.config.userdata import Kind, UserData
 from services.lib.machine import identity
+from services.lib.text import yamltext
 
 DISKS = "is refused in a cluster's config, because it can erase disks"
 _STORAGE = ("disks", "filesystems", "luks", "raid")

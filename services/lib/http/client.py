@@ -20,9 +20,9 @@ from urllib.parse import SplitResult, quote, unquote, urljoin, urlsplit
 
 from services.lib.http import proxies as proxy_settings
 from services.lib.http.errors import HttpError, StatusError, proxy_refusal, translated
+from services.lib.http.http1 import basic
 from services.lib.http.pacing import Progress
 from services.lib.http.proxies import PORTS, authority
-from services.lib.http.http1 import basic
 from services.lib.http.route import Connect, Response, Route
 from services.lib.http.tls import client_context
 from services.lib.text.controls import excerpt

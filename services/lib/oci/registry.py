@@ -24,8 +24,8 @@ from urllib.parse import urlencode, urlsplit
 
 from services.lib.http.client import Body, Client, is_same_server
 from services.lib.http.errors import HttpError, StatusError
-from services.lib.http.pacing import Progress
 from services.lib.http.http1 import basic
+from services.lib.http.pacing import Progress
 from services.lib.http.route import Response
 from services.lib.oci import artifact, challenge, endpoints, logins
 from services.lib.oci.endpoints import Endpoint, Places

@@ -80,7 +80,10 @@ def test_errors_and_metadata(toy: ServerThread) -> None:
         assert error.code() is grpc.StatusCode.FAILED_PRECONDITION
         assert error.details() == "etcdserver: ünmöglich"
         pairs = [("x-a", "1"), ("x-a", "2"), ("x-b-bin", b"\xff\0")]
-        assert unary(opened, "EchoMetadata")(b"", metadata=pairs, timeout=TIMEOUT) == repr(pairs).encode()
+        assert (
+            unary(opened, "EchoMetadata")(b"", metadata=pairs, timeout=TIMEOUT)
+            == repr(pairs).encode()
+        )
         with pytest.raises(grpc.RpcError) as caught:
             unary(opened, "Nothing")(b"", timeout=TIMEOUT)
         error = caught.value

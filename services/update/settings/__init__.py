@@ -22,9 +22,9 @@ The parts, from top to bottom:
     errors       invalid settings, and the restrictions on automatic updates and reboots
 """
 
+from services.update.settings.errors import SettingsError
 from services.update.settings.merge import from_values, load
 from services.update.settings.model import Settings, Strategy
-from services.update.settings.errors import SettingsError
 from services.update.settings.update_conf import parse
 
 __all__ = ["Settings", "SettingsError", "Strategy", "from_values", "load", "parse"]

@@ -31,11 +31,10 @@ from services.lib.machine import reboot_windows
 from services.lib.oci import reference
 from services.lib.release import development, flavors, rebuilders
 from services.lib.release.version import BRANCHES
-from services.update.settings import model, rebuilder_policy, units, update_conf, zincati, urls
-from services.update.settings.errors import UPDATE_CONF
+from services.update.settings import model, rebuilder_policy, units, update_conf, urls, zincati
+from services.update.settings.errors import UPDATE_CONF, RebootRestriction, SettingsError
 from services.update.settings.host import SettingsHost
 from services.update.settings.model import Settings, Strategy
-from services.update.settings.errors import RebootRestriction, SettingsError
 from services.update.settings.update_conf import (
     CHANNEL_SERVER,
     UPDATE_SERVER_KEYS,

@@ -205,5 +205,3 @@ def check_channel(channel: str) -> None:
         raise SettingsError(
             f"GROUP={channel} is not a valid channel name", "set GROUP to a channel, such as stable"
         )
-
-

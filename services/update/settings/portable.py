@@ -18,10 +18,10 @@ from pathlib import Path
 from services.lib import files
 from services.lib.text import textfile
 from services.update.settings import update_conf, urls
+from services.update.settings.errors import UPDATE_CONF, SettingsError
 from services.update.settings.host import SettingsHost
 from services.update.settings.merge import group_is_not_a_channel
 from services.update.settings.model import Settings
-from services.update.settings.errors import UPDATE_CONF, SettingsError
 
 _COMMENT = "# The next two lines replace one that older releases cannot use."
 

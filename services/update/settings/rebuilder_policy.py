@@ -12,8 +12,8 @@ from collections.abc import Mapping, Sequence
 from services.lib.errors import StrakeError
 from services.lib.release import rebuilders
 from services.lib.release.rebuilders import DIRECTORY, KEY, RebuilderPolicy, RebuilderPolicyError
-from services.update.settings.host import SettingsHost
 from services.update.settings.errors import RebootRestriction
+from services.update.settings.host import SettingsHost
 
 
 def read(

@@ -6,8 +6,8 @@ import contextlib
 import stat
 
 from services.lib.machine.secret_settings import has_secret
-from services.update.settings.host import SettingsHost
 from services.update.settings.errors import UPDATE_CONF, SettingsError
+from services.update.settings.host import SettingsHost
 
 
 def protect(host: SettingsHost) -> None:

@@ -16,8 +16,8 @@ from dataclasses import dataclass, field
 
 from services.lib.systemd import unit_file, unit_path
 from services.update.settings import update_conf
-from services.update.settings.host import SettingsHost, is_set_aside
 from services.update.settings.errors import RebootRestriction
+from services.update.settings.host import SettingsHost, is_set_aside
 
 _PRESETS = tuple(f"{top}/systemd/system-preset" for top in ("/etc", "/run", "/usr/local/lib"))
 _MANAGER_DROP_INS = ("/etc/systemd/system.conf.d", "/run/systemd/system.conf.d")

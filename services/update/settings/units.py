@@ -18,8 +18,8 @@ from typing import NamedTuple
 
 from services.lib.errors import StrakeError
 from services.update.settings import unit_files, update_conf
-from services.update.settings.host import SettingsHost
 from services.update.settings.errors import RebootRestriction
+from services.update.settings.host import SettingsHost
 from services.update.settings.update_conf import Source
 
 TIMER = "update-engine.timer"

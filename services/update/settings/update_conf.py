@@ -21,8 +21,8 @@ from services.lib.cli import durations
 from services.lib.release import rebuilders
 from services.lib.text import textfile
 from services.lib.text.sizes import parse_size
-from services.update.settings.model import DEFAULT_KEEP_RELEASES
 from services.update.settings.errors import RebootRestriction, SettingsError
+from services.update.settings.model import DEFAULT_KEEP_RELEASES
 
 CHANNEL_SERVER = "SERVER_"
 """The prefix of the keys that give each channel its default server."""

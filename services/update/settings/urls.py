@@ -1,4 +1,4 @@
-"""The kinds of URL that SERVER may name: a repository, a registry, a directory or an update server."""
+"""The kinds of URL that SERVER may name: a web server, registry, directory or update server."""
 
 from __future__ import annotations
 

@@ -13,8 +13,8 @@ from typing import Any
 
 from services.lib.errors import StrakeError
 from services.lib.text import toml
-from services.update.settings.host import SettingsHost, is_set_aside
 from services.update.settings.errors import RebootRestriction, SettingsError
+from services.update.settings.host import SettingsHost, is_set_aside
 
 _DIRECTORIES = tuple(f"{top}/zincati/config.d" for top in ("/usr/lib", "/run", "/etc"))
 """In order of increasing precedence, for fragments of the same name."""

@@ -15,8 +15,8 @@ from services.update_server.model import OS_APP_ID, Application, Offer
 from services.update_server.model.files import ServedFiles
 from services.update_server.policy.catalog import Catalog
 from services.update_server.repository import reader
-from services.update_server.repository.location import Location
 from services.update_server.repository.importer import ReleaseImporter
+from services.update_server.repository.location import Location
 from services.update_server.store import catalog, groups, restore_history, schema
 from services.update_server.store.database import Database
 from services.update_server.testkit import now, publish, signed_repository
