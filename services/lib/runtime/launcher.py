@@ -7,10 +7,12 @@ Nearly all the time of a short command goes into imports. Four things shorten th
    libraries and protobuf's generated modules rely on such imports, and run at once.
 2. A module is found by its .pyc file, without listing directories. The image's .pyc files need no
    comparison with their sources.
-3. The methods that `dataclass` and `namedtuple` generate are not compiled, but read from
-   `GENERATED`, which the build fills. Each file is named after a hash of its source, so none is
-   ever out of date. A class that `./strake push` has changed is compiled as usual.
+3. The methods that `dataclass` generates are not compiled, but read from `GENERATED`, which the
+   build fills. Each file is named after a hash of its source, so none is ever out of date. A class
+   that `./strake push` has changed is compiled as usual.
 4. The garbage collector waits until the imports are over, and does not run at exit.
+
+docs/contribute/architecture.md says what each saves.
 
 This module imports only what `python -m` has loaded already.
 """
@@ -34,8 +36,6 @@ if TYPE_CHECKING:
 
 GENERATED = "services/lib/runtime/generated"
 """The directory of the generated code, relative to that of the packages."""
-GENERATORS = {"dataclasses": "exec", "collections": "eval"}
-"""The modules that generate code, and the built-in function with which each runs it."""
 
 _ROOT = __file__.rsplit("/", 4)[0]
 _STANDARD_LIBRARY = os.path.dirname(os.__file__)
@@ -50,10 +50,9 @@ def generated_path(source: str) -> str:
     return f"{GENERATED}/{source_hash(source.encode()).hex()}"
 
 
-def compile_generated(source: str, mode: str) -> CodeType:
-    """Compile what one of the `GENERATORS` passes to the built-in function `mode`."""
-    code: CodeType = compile(source, "<string>", mode, dont_inherit=True)
-    return code
+def compile_generated(source: str) -> CodeType:
+    """Compile what `dataclasses` passes to `exec`."""
+    return compile(source, "<string>", "exec", dont_inherit=True)
 
 
 def _read(path: str) -> bytes:
@@ -65,12 +64,10 @@ def _read(path: str) -> bytes:
         return b""
 
 
-def _use_generated_code(module: ModuleType, mode: str) -> None:
-    def run(source: str, *scopes: dict[str, object]) -> object:
-        data = _read(f"{_ROOT}/{generated_path(source)}")
-        return eval(marshal.loads(data) if data else compile_generated(source, mode), *scopes)
-
-    vars(module)[mode] = run
+def _exec_generated(source: str, *scopes: dict[str, object]) -> None:
+    """Take the place of `exec` in `dataclasses`."""
+    data = _read(f"{_ROOT}/{generated_path(source)}")
+    exec(marshal.loads(data) if data else compile_generated(source), *scopes)
 
 
 class _Loader(SourceFileLoader):
@@ -93,8 +90,8 @@ class _Loader(SourceFileLoader):
         return self._code
 
     def exec_module(self, module: ModuleType) -> None:
-        if self.name in GENERATORS:
-            _use_generated_code(module, GENERATORS[self.name])
+        if self.name == "dataclasses":
+            vars(module)["exec"] = _exec_generated
         package = self.name.partition(".")[0]
         is_ours = package == "services" and not self.name.endswith("_pb2")
         # `collections.abc` has no file. It exists only once its package has run.
@@ -180,8 +177,6 @@ def main() -> None:
     gc.set_threshold(_ALLOCATIONS_PER_COLLECTION)
     atexit.register(gc.freeze)
     sys.meta_path.insert(sys.meta_path.index(PathFinder), _Finder)
-    for name in GENERATORS.keys() & sys.modules.keys():
-        _use_generated_code(sys.modules[name], GENERATORS[name])
     del sys.argv[0]
     runpy.run_module(sys.argv[0], run_name="__main__", alter_sys=True)
 

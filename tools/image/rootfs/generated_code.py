@@ -1,4 +1,4 @@
-"""The compiled methods of dataclasses and named tuples, for `services.lib.runtime.launcher`.
+"""The compiled methods of dataclasses, for `services.lib.runtime.launcher`.
 
 Like `bytecode`, this module must run on the same Python version as the image.
 """
@@ -42,7 +42,7 @@ def nodes(tree: Mapping[str, Node], packages: str) -> list[Node]:
             Path(scratch, path).write_bytes(blob.read())
         done = run([sys.executable, "-IB", generated_probe.__file__, scratch, *modules])
     found = [directory(f"{packages}/{launcher.GENERATED}", "services")]
-    for source, mode in json.loads(done.text):
-        data = marshal.dumps(launcher.compile_generated(source, mode))
+    for source in json.loads(done.text):
+        data = marshal.dumps(launcher.compile_generated(source))
         found.append(file(f"{packages}/{launcher.generated_path(source)}", data, "services"))
     return found

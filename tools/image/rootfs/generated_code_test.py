@@ -8,7 +8,6 @@ from tools.image.tree.nodes import file
 
 MAIN = """
 import sys
-from collections import namedtuple
 from dataclasses import dataclass
 
 compiled = []
@@ -19,9 +18,8 @@ class Point:
     "A point."
     {0}: int = 1
 
-Pair = namedtuple("Pair", "{0} other")
 if __name__ == "__main__":
-    print(Point(), Pair(2, 3), any(b"{0}" in source for source in compiled))
+    print(Point(), any(b"{0}" in source for source in compiled))
 """
 SOURCES = {
     "services/__init__.py": "",
@@ -44,6 +42,6 @@ def test_the_launcher_compiles_only_the_classes_that_changed_since_the_build(tmp
         argv = [sys.executable, "-SBm", launcher.__name__, "services.main"]
         return subprocess.check_output(argv, cwd=tmp_path / "py", env={}, text=True)
 
-    assert launch() == "Point(built=1) Pair(built=2, other=3) False\n"
+    assert launch() == "Point(built=1) False\n"
     (tmp_path / "py/services/main.py").write_text(MAIN.format("pushed"))
-    assert launch() == "Point(pushed=1) Pair(pushed=2, other=3) True\n"
+    assert launch() == "Point(pushed=1) True\n"
