@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import os
 import posixpath
+import tempfile
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -147,8 +148,6 @@ def _download(
     remotes: Iterable[Remote], fetch: Fetch, max_bytes: int, *, all_or_nothing: bool
 ) -> dict[Remote, bytes | ConfigError]:
     """Download everything before anything is decompressed or kept in memory."""
-    from tempfile import SpooledTemporaryFile  # imported lazily: most configs download nothing
-
     total = RemainingLimit(
         max_bytes, f"the remote files are larger than {mebibytes(max_bytes)} in total"
     )
@@ -157,7 +156,7 @@ def _download(
     """The size of each download, as it was served and decompressed."""
     directory = _SPOOL if os.access(_SPOOL, os.W_OK) else None
     try:
-        with SpooledTemporaryFile(MAX_BYTES // 2, dir=directory) as spool:
+        with tempfile.SpooledTemporaryFile(MAX_BYTES // 2, dir=directory) as spool:
             for remote in remotes:
                 try:
                     if remote not in stored and remote not in results:

@@ -6,10 +6,12 @@ Each image or extension with such modules lists them in /usr/lib/strake/kernel-m
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Iterator
 from pathlib import Path
 
 from services.lib.machine.problems import Problem
+from services.lib.secureboot import firmware
 from services.lib.text.plural import noun_for
 
 KIND = "kernel-modules"
@@ -68,21 +70,17 @@ def _failed(root: Path, names: list[str]) -> Iterator[Problem]:
 
 def _why_untrusted(root: Path, fingerprint: str) -> tuple[str, str]:
     """Debian's kernel takes keys from `db`, and machine owner keys only with Secure Boot on."""
-    import hashlib
-
-    from services.lib.secureboot.firmware import Firmware
-
-    firmware = Firmware(root)
-    if firmware.state == "unsupported":
+    uefi = firmware.Firmware(root)
+    if uefi.state == "unsupported":
         return (
             "the kernel takes the vendor's key from UEFI Secure Boot, which this firmware lacks",
             "boot with UEFI firmware that has Secure Boot; then see: sudo strakectl secure-boot",
         )
     in_db, is_owner_key = (
         any(hashlib.sha256(each).hexdigest() == fingerprint for each in database.certificates)
-        for database in (firmware.db, firmware.owner_keys)
+        for database in (uefi.db, uefi.owner_keys)
     )
-    if is_owner_key and not in_db and firmware.state != "on":
+    if is_owner_key and not in_db and uefi.state != "on":
         return (
             "the vendor's key is a machine owner key, which counts only with Secure Boot on",
             "turn Secure Boot on in the firmware's settings; see: sudo strakectl secure-boot",
@@ -92,7 +90,7 @@ def _why_untrusted(root: Path, fingerprint: str) -> tuple[str, str]:
             "the vendor's key is enrolled, but the kernel did not take it at boot",
             "reboot; if that does not help, see: journalctl -b -k -g integrity",
         )
-    state = "" if firmware.state == "on" else ", and Secure Boot is off"
+    state = "" if uefi.state == "on" else ", and Secure Boot is off"
     return (
         f"the vendor's key is neither in the firmware's db nor a machine owner key{state}",
         _ENROL,

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from services.lib.machine import virtualization
 from services.lib.machine.problems import Problem
+from services.lib.secureboot import esp, firmware
 
 _ROOT = "usr/lib/strake/trust/root.json"
 _HINT = "install a release that its vendor has signed with keys of their own"
@@ -18,14 +19,10 @@ def is_needed(root: Path) -> bool:
 
 def collect(root: Path) -> Iterator[Problem]:
     """Name the test keys that can sign this machine's updates, or what its firmware boots."""
-    # These are slow to import, and only a physical machine needs them.
-    from services.lib.secureboot import esp
-    from services.lib.secureboot.firmware import Firmware
-
     if b'-test-key"' in (root / _ROOT).read_bytes():
         message = "anybody can sign updates for this machine, because its release trusts test keys"
         yield Problem("test-keys", message, _HINT, subject="updates")
     files = esp.running_boot_files(root)
-    if files and files.test_key and Firmware(root).where(files.certificate):
+    if files and files.test_key and firmware.Firmware(root).where(files.certificate):
         message = "anybody can sign for Secure Boot, because a test key is enrolled"
         yield Problem("test-keys", message, _HINT, subject="secure-boot")

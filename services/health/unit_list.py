@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import os
 import select
+import signal
 
 WORDS = ("list-units", "--plain", "--no-legend", "--full")
 
@@ -47,8 +48,6 @@ def take(timeout_s: float) -> str | None:
                 has_failed = os.waitpid(pid, 0)[1]
                 return None if has_failed else b"".join(chunks).decode(errors="replace")
             chunks.append(chunk)
-    import signal  # Only a timeout gets here, so the usual start saves this import.
-
     os.kill(pid, signal.SIGKILL)
     os.waitpid(pid, 0)
     raise TimeoutError

@@ -13,7 +13,7 @@ from contextlib import ExitStack, suppress
 from itertools import takewhile
 from pathlib import Path
 
-from services.config.apply import arrays, disks, scripts, wipes
+from services.config.apply import arrays, disks, scripts, shell, wipes
 from services.config.apply.record import APPLIED
 from services.config.apply.steps import (
     Commit,
@@ -149,8 +149,6 @@ def _commit(step: Commit, root: Path) -> None:
 
 def _run_script(step: RunScript, root: Path) -> list[str]:
     """Run a script. The result of one that runs only once is kept for later boots."""
-    from services.config.apply import shell  # imported lazily: most configs have no such script
-
     if step.marker is None:
         return shell.run(step, root)
     outcome = root / scripts.failure_path(step.marker.path).lstrip("/")

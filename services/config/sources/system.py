@@ -6,6 +6,7 @@ found before it starts init.
 
 from __future__ import annotations
 
+import ctypes
 import fcntl
 import os
 import re
@@ -15,7 +16,7 @@ from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass
 from functools import cached_property
 
-from services.config.sources import volume_labels
+from services.config.sources import vmware_rpc, volume_labels
 from services.config.sources.metadata import LIMIT, SourceError
 
 _DMI = "/sys/class/dmi/id"
@@ -68,8 +69,6 @@ def mounted(drive: Drive) -> Iterator[str]:
     Raises:
         OSError: the mount failed.
     """
-    import ctypes  # imported lazily: it is large, and most machines have no config drive
-
     libc = ctypes.CDLL(None, use_errno=True)
     # The drive's own permissions replace those of the mount point, so its parent keeps others out.
     os.makedirs(os.path.dirname(_MOUNT_POINT), mode=0o700, exist_ok=True)
@@ -122,16 +121,11 @@ class System:
 
     def guestinfo(self) -> Callable[[str], str] | None:
         """Return a lookup function for VMware's guestinfo, or None if it is unavailable."""
-        # Imported lazily: it loads ctypes, which is large, and only VMware needs it.
-        from services.config.sources import vmware_rpc
-
         port = vmware_rpc.port()
         return vmware_rpc.variables(port) if port else None
 
     def set_guestinfo(self, name: str, value: str) -> None:
         """Set a variable of VMware's guestinfo. Raises SourceError."""
-        from services.config.sources import vmware_rpc
-
         port = vmware_rpc.port()
         if port is None:
             raise SourceError("VMware's guest interface is not available")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import difflib
 import signal
 import sys
 from collections.abc import Sequence
@@ -63,12 +64,9 @@ def _find(name: str) -> Command:
     for command in COMMANDS:
         if command.name == name:
             return command
-    from difflib import get_close_matches
-
     names = [command.name for command in COMMANDS if command.summary]
-    close = [full for full in names if full.startswith(f"{name}-")] or get_close_matches(
-        name, names
-    )
+    longer = [full for full in names if full.startswith(f"{name}-")]
+    close = longer or difflib.get_close_matches(name, names)
     advice = f"did you mean {close[0]}? List the commands" if close else "list the commands"
     raise UsageError(f"unknown command {name!r}", advice, command="gear --help")
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import inspect
 from collections.abc import Sequence
 from typing import NoReturn
 
@@ -65,6 +66,4 @@ class _Help(argparse.RawDescriptionHelpFormatter):
         super().__init__(prog, max_help_position=34, width=100)
 
     def _fill_text(self, text: str, width: int, indent: str) -> str:
-        from inspect import cleandoc
-
-        return super()._fill_text(cleandoc(text), width, indent)
+        return super()._fill_text(inspect.cleandoc(text), width, indent)

@@ -11,6 +11,7 @@ from functools import cache, partial
 from pathlib import Path
 
 from services.containers.api.errors import Forbidden, Invalid, Unreachable
+from services.containers.client import ssh
 from services.containers.client.http_transport import HttpTransport
 from services.containers.client.locator import TLS_PORT, Host
 from services.lib.http.tls import client_context
@@ -27,8 +28,6 @@ def transport_to(host: Host, default: str, tls_directory: str) -> HttpTransport:
         return HttpTransport(connect_unix)
     if (host.scheme or ("https" if host.port == TLS_PORT else default)) == "https":
         return HttpTransport(partial(connect_tls, host, certificates(tls_directory)), f"{host}: ")
-    from services.containers.client import ssh
-
     settings = cache(partial(ssh.configuration, host))
 
     def connect() -> socket.socket:

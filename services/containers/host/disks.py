@@ -9,6 +9,7 @@ data.
 
 from __future__ import annotations
 
+import hashlib
 import json
 import os
 from contextlib import suppress
@@ -73,6 +74,4 @@ def _upgrade(document: dict[str, Any]) -> dict[str, Any]:
 
 
 def _file(place: str) -> Path:
-    from hashlib import sha256  # It is slow to load, and many containers have no directory.
-
-    return paths.real(paths.DIRECTORIES / f"{sha256(os.fsencode(place)).hexdigest()}.json")
+    return paths.real(paths.DIRECTORIES / f"{hashlib.sha256(os.fsencode(place)).hexdigest()}.json")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import tempfile
 import threading
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager
@@ -19,7 +20,7 @@ from services.containers.model.names import check_image, registry_path, with_tag
 from services.containers.trust import admission
 from services.lib import proc
 from services.lib.errors import StrakeError
-from services.lib.machine import podman
+from services.lib.machine import podman, unused_images
 
 PINNED = "localhost/gear-pinned"
 """Images that gear needs have a tag here, so that `podman image prune` leaves them alone."""
@@ -125,10 +126,9 @@ def obtain_image(name: str, progress: Progress, *, pull: bool = False, login: st
     """
     if not login:
         return _obtain(name, progress, (), pull=pull)
-    from tempfile import NamedTemporaryFile  # It is slow to load.
-
     registry = registry_path(name).partition("/")[0]
-    with NamedTemporaryFile("w", prefix="gear-login-", dir=paths.real(paths.LOCK.parent)) as file:
+    directory = paths.real(paths.LOCK.parent)
+    with tempfile.NamedTemporaryFile("w", prefix="gear-login-", dir=directory) as file:
         json.dump({"auths": {registry: {"auth": login}}}, file)
         file.flush()
         return _obtain(name, progress, (f"--authfile={file.name}",), pull=pull)
@@ -165,8 +165,6 @@ def remove_untagged(image_ids: Collection[str], progress: Progress) -> None:
     """Remove those of some images that have no tag left, and that nothing uses."""
     if not image_ids:
         return
-    from services.lib.machine import unused_images
-
     try:
         unused_images.remove(image_ids, only_untagged=True)
     except StrakeError as error:

@@ -31,7 +31,15 @@ from services.containers.host import (
     systemd,
 )
 from services.containers.host.files import provide
-from services.containers.lifecycle import allocation, guards, health, inventory, one_off, store
+from services.containers.lifecycle import (
+    allocation,
+    guards,
+    handover,
+    health,
+    inventory,
+    one_off,
+    store,
+)
 from services.containers.lifecycle.store import Record
 from services.containers.lifecycle.transaction import Transaction, read
 from services.containers.links import runtime as links
@@ -269,8 +277,6 @@ class Change:
         If the old version runs and the new one has no writable mount, a canary serves the
         connections. Otherwise, `address` stays empty, and the connections wait.
         """
-        from services.containers.lifecycle import handover
-
         new, address = self.new, ""
         if network.process_of(old.name) and all(mount.read_only for mount in new.mounts):
             self.progress(f"Checking the new {new.name} beside the running one")

@@ -11,6 +11,7 @@ from services.containers.model import environment
 from services.containers.model.documents import EnvironmentRequest
 from services.containers.model.environment import Variables
 from services.containers.model.names import check_name
+from services.lib.text import redaction, textfile
 
 
 def requested(request: EnvironmentRequest, progress: Progress) -> Variables | None:
@@ -66,14 +67,12 @@ def _download(url: str, progress: Progress) -> Variables:
     # Imported here, because these are slow to load and rarely needed.
     from services.lib.http.client import Client
     from services.lib.http.errors import HttpError
-    from services.lib.text import textfile
-    from services.lib.text.redaction import without_secrets
 
     try:
         data = Client().read(url, environment.MAX_TOTAL_BYTES)
     except HttpError as error:
         raise Invalid(f"cannot download {error.message}", error.hint) from None
-    where = without_secrets(url)
+    where = redaction.without_secrets(url)
     variables, warnings = environment.parse_file(textfile.decode(data, where, Invalid), where)
     for warning in warnings:
         progress(f"warning: {warning}")

@@ -11,6 +11,7 @@ localhost/gear-pinned, which keeps an image from losing its last name.
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 
@@ -61,14 +62,13 @@ def update(progress: Progress, *, without: Collection[str] = ()) -> None:
 
 
 def _update(without: Collection[str]) -> None:
-    from hashlib import sha256  # It is slow to load, and many changes need no hold.
-
     # podman would create a missing volume, and so hide that its data is gone.
     existing = set(inventory.all_volumes()).difference(without)
     holds = {(image, tuple(sorted(volumes & existing))) for image, volumes in _wanted().items()}
     # A hold is named after its image and volumes, so the name shows whether it is current.
     wanted = {
-        f"{POD}-{sha256(repr(hold).encode()).hexdigest()[:12]}": hold for hold in sorted(holds)
+        f"{POD}-{hashlib.sha256(repr(hold).encode()).hexdigest()[:12]}": hold
+        for hold in sorted(holds)
     }
     listed = podman.run("ps", "--all", f"--filter=name=^{POD}-", "--format={{.Names}}").text.split()
     # A hold cannot be created for an image that has been removed already.

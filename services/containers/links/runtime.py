@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import shutil
+import socket
 from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
@@ -135,8 +136,6 @@ def _running(container: str) -> tuple[str, str] | None:
 
 
 def _probe(pid: str, link: Link, address: str | None) -> LinkState:
-    import socket
-
     if address is None:
         return LinkState(link, "", "it is not set in the running container")
     if address == "-":

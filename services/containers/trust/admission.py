@@ -8,6 +8,7 @@ that the image with this ID has passed the current rules under this name.
 
 from __future__ import annotations
 
+import hashlib
 import json
 import re
 from collections.abc import Sequence
@@ -115,10 +116,8 @@ def _inspect(image: str) -> tuple[str, list[str]]:
 
 def _record(root: Path, image_id: str, name: str, requirements: object) -> Path:
     """Return the file whose existence says that this image has passed these rules by this name."""
-    from hashlib import sha256
-
     text = json.dumps([image_id, name, requirements], sort_keys=True)
-    return root / _VERIFIED / sha256(text.encode()).hexdigest()
+    return root / _VERIFIED / hashlib.sha256(text.encode()).hexdigest()
 
 
 def pull(name: str, flags: tuple[str, ...] = ()) -> str:

@@ -10,6 +10,7 @@ container that an older gear has installed has none.
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Iterator, Sequence
 from ipaddress import ip_address, ip_network
 
@@ -112,6 +113,4 @@ def _firewall(bridge: str, *, strict: bool = False) -> str:
 
 def _bridge(network: str) -> str:
     """Return an interface name, which starts as podman's own do, and has at most 15 characters."""
-    from hashlib import sha256  # It is slow to load, and most containers join no network.
-
-    return f"podman-{sha256(network.encode()).hexdigest()[:8]}"
+    return f"podman-{hashlib.sha256(network.encode()).hexdigest()[:8]}"

@@ -8,6 +8,7 @@ private files together with their container, and are removed with it.
 from __future__ import annotations
 
 import base64
+import hashlib
 from collections.abc import Iterator, Sequence
 from pathlib import PurePosixPath
 from typing import NamedTuple
@@ -55,10 +56,8 @@ def of(container: Container, variables: Variables) -> list[PodmanSecret]:
 
 def prefix(container: str) -> str:
     """Return the start of the names of a container's secrets."""
-    from hashlib import sha256  # It is slow to load, and most containers have no secrets.
-
     # podman 4 allows only 64 characters, which a container's name may nearly fill.
-    return f"gear-{container[:32]}-{sha256(container.encode()).hexdigest()[:16]}-"
+    return f"gear-{container[:32]}-{hashlib.sha256(container.encode()).hexdigest()[:16]}-"
 
 
 def commands(secrets: Sequence[PodmanSecret]) -> Iterator[str]:

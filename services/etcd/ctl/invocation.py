@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import difflib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from types import MappingProxyType
@@ -126,8 +127,6 @@ def _match_command(words: Mapping[str, Node], word: str) -> Node:
 
 
 def _unknown_command(word: str, words: Mapping[str, Node]) -> UsageError:
-    import difflib
-
     suggestions = difflib.get_close_matches(word, list(words), n=3)
     hint = f"did you mean {' or '.join(suggestions)}?" if suggestions else "see etcdctl --help"
     return UsageError(f'unknown command "{word}" for "etcdctl"', hint=hint)

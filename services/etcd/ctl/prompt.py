@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import getpass
 import os
 import signal
 import sys
@@ -16,8 +17,6 @@ def prompt_password(prompt: str) -> str:
     if not sys.stdin.isatty():
         print(prompt, flush=True)
         return os.fsdecode(sys.stdin.buffer.readline()).removesuffix("\n")
-    import getpass
-
     if signal.getsignal(signal.SIGINT) is signal.SIG_DFL:
         # Only an exception lets getpass turn the terminal's echo back on.
         signal.signal(signal.SIGINT, signal.default_int_handler)

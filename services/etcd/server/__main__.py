@@ -14,6 +14,7 @@ import sys
 from collections.abc import Sequence
 
 from services.etcd.client.errors import OptionError
+from services.etcd.client.options import legacy
 from services.etcd.client.options.sources import ParsedFlags, parse
 from services.etcd.client.options.table import OPTIONS, help_lines
 from services.etcd.state.backend import VERSION
@@ -68,8 +69,6 @@ def help_text() -> str:
 
 def _parse(arguments: Sequence[str]) -> ParsedFlags:
     if os.environ.get("ETCD_LEGACY_SETTINGS") == "true":  # set by the image's /usr/bin/etcd
-        from services.etcd.client.options import legacy
-
         return legacy.parse(arguments, os.environ)
     return parse(arguments, os.environ)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import textwrap
 from collections.abc import Iterable, Mapping
 
 from services.lib.cli.flags import Flag
@@ -26,8 +27,6 @@ def columns(rows: Iterable[tuple[str, str]], width: int = 0) -> list[str]:
     pairs = list(rows)
     if not (width and pairs):
         return table_lines(pairs)
-    import textwrap  # only help needs it
-
     free = max(width - 2 - max(len(name) for name, _ in pairs), 20)
     return table_lines(
         ("" if index else name, line)

@@ -8,6 +8,7 @@ this module, so it reads keys without a cryptographic library.
 from __future__ import annotations
 
 import binascii
+import difflib
 import re
 from collections.abc import Mapping
 from typing import NamedTuple
@@ -129,8 +130,6 @@ def parse_keys(text: str, where: str) -> tuple[bytes, ...]:
 
 def is_meant(text: str) -> bool:
     """Return whether an unknown key or a malformed line seems to be meant as `KEY`."""
-    import difflib
-
     name = re.split(r"[=:]", text.upper(), maxsplit=1)[0].strip()
     return bool(
         re.search("REBUIL|REPRODUC", name) or difflib.get_close_matches(name, [KEY], 1, 0.85)

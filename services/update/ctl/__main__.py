@@ -11,7 +11,17 @@ from contextlib import closing
 
 from services.lib.cli.exits import report_errors
 from services.lib.machine.workloads import WorkloadFiles
-from services.update.ctl import extension, installations, preview, show, update_from
+from services.update.ctl import (
+    diff,
+    extension,
+    installations,
+    log,
+    preview,
+    rollback,
+    show,
+    update_from,
+    vulnerabilities,
+)
 from services.update.ctl.progress import ProgressLine, call_agent
 from services.update.machine import status
 from services.update.repository.origin import Origin
@@ -118,22 +128,13 @@ def _update(args: argparse.Namespace, origin: Origin) -> None:
 
 def _history_command(args: argparse.Namespace) -> None:
     """Run `log`, `vulnerabilities`, `diff` or `rollback`."""
-    # These modules load TUF or the merge of /etc, which the other commands do not need.
     if args.command == "log":
-        from services.update.ctl import log
-
         log.run(as_json=args.json)
     elif args.command == "vulnerabilities":
-        from services.update.ctl import vulnerabilities
-
         vulnerabilities.run(args.id, everything=args.all, as_json=args.json)
     elif args.command == "diff":
-        from services.update.ctl import diff
-
         diff.run([text for text in (args.old, args.new) if text is not None], as_json=args.json)
     else:
-        from services.update.ctl import rollback
-
         staged, why, lines = rollback.roll_back(with_etc=args.etc)
         lines.append(
             f"{why}; reboot to roll back to {staged}: sudo systemctl reboot"

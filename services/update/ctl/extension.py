@@ -13,8 +13,10 @@ from functools import partial
 from services.lib.cli.table import table_lines
 from services.update.ctl import update_from
 from services.update.errors import UnsupportedError
-from services.update.extensions import report
+from services.update.extensions import manage, report
 from services.update.extensions.host import ExtensionError, ExtensionHost
+from services.update.machine import disk
+from services.update.repository import published
 
 _ACTIONS = {
     "list": "list the published extensions and your own, and show which are loaded",
@@ -70,17 +72,12 @@ def as_text(found: report.Report) -> str:
 def _change(
     host: ExtensionHost, args: argparse.Namespace, progress: Callable[[float], None]
 ) -> str:
-    # These modules load TUF and cryptography, which the other commands do not need.
-    from services.update.extensions import manage
-    from services.update.machine.disk import this_machine
-    from services.update.repository import published
-
     def other_slot() -> manage.OtherSlot:
         try:
-            disk = this_machine()
+            machine = disk.this_machine()
         except UnsupportedError:
             return manage.OtherSlot()
-        return manage.OtherSlot(disk.previous, disk.next_boot_version is not None)
+        return manage.OtherSlot(machine.previous, machine.next_boot_version is not None)
 
     os.umask(0o022)
     enabling = args.action == "enable"

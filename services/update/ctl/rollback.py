@@ -10,6 +10,8 @@ from contextlib import contextmanager
 from services.etcmerge import client as etc
 from services.update.ctl.progress import call_agent
 from services.update.errors import UpdateError
+from services.update.install import attempt
+from services.update.machine import disk
 
 
 def roll_back(*, with_etc: bool) -> tuple[str, str, list[str]]:
@@ -37,10 +39,6 @@ def _snapshotted() -> Iterator[list[str]]:
 
 @contextmanager
 def _reverted() -> Iterator[list[str]]:
-    # These modules load TUF and cryptography, which the other commands do not need.
-    from services.update.install import attempt
-    from services.update.machine import disk
-
     host = disk.this_machine()
     release = attempt.previous_release(host)
     if host.next_boot_version == release.version > host.version:

@@ -25,6 +25,7 @@ from services.lib.release import development, flavors
 from services.lib.release.running_version import booted_version
 from services.lib.release.version import Version, VersionError, parse_version
 from services.lib.secureboot.firmware import Firmware
+from services.lib.systemd import systemctl
 from services.update import delta
 from services.update.delta import uki
 from services.update.delta.hashtree import VerityParams
@@ -260,8 +261,6 @@ def this_machine(command_line: Path = Path("/proc/cmdline"), esp: Path = ESP) ->
 
 def _update_mirror() -> None:
     """The agent's sandbox cannot mount the other ESPs, so a unit does the work."""
-    from services.lib.systemd import systemctl  # Most machines never need it.
-
     if systemctl.run("start", _MIRROR_UNIT, check=False).returncode:
         raise UpdateError(
             "the change has not reached the other disks of the mirror",

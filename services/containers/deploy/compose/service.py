@@ -19,6 +19,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
+from services.containers.build import spec as build_spec
 from services.containers.deploy import file_format
 from services.containers.deploy.compose import networking, shell_words, variables
 from services.containers.deploy.compose.document import Value
@@ -255,11 +256,9 @@ def image_of(name: str, value: Value, fields: _Fields, project: Project) -> str:
         raise value.error("it needs an image or a build")
     if "build" not in fields:
         return given
-    from services.containers.build.spec import full_tag  # It is slow to load.
-
     with fields.get("image", value).located():
         own = re.sub(r"[^a-z0-9]+", "-", f"{project.name}-{name}".lower()).strip("-")
-        return full_tag(given or own)
+        return build_spec.full_tag(given or own)
 
 
 def component(

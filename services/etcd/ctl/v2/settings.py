@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from urllib.parse import urlsplit
 
+from services.etcd import srv
 from services.etcd.ctl.prompt import prompt_password
 from services.etcd.ctl.v2.command_table import DEFAULT_ENDPOINTS
 from services.etcd.ctl.v2.errors import CommandError, ExitCode, failure
@@ -128,11 +129,9 @@ def _discover(invocation: Invocation) -> list[str]:
     domain = _setting(invocation, "discovery-srv")
     if not domain:
         return []
-    from services.etcd.srv import find_urls
-
     urls = []
     suffix = invocation.env.get("ETCDCTL_DISCOVERY_SRV_NAME", "")
-    for url in find_urls(domain, "etcd-client", suffix):
+    for url in srv.find_urls(domain, "etcd-client", suffix):
         if url.startswith("https:") or _insecure_discovery(invocation):
             urls.append(url)
         else:
