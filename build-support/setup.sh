@@ -54,6 +54,8 @@ clean_environment() {
   unset GIT_DIR GIT_WORK_TREE GIT_INDEX_FILE GIT_COMMON_DIR GIT_OBJECT_DIRECTORY GIT_NAMESPACE \
     GIT_ALTERNATE_OBJECT_DIRECTORIES GIT_PREFIX
   unset BASH_ENV CDPATH LANGUAGE VIRTUAL_ENV PANTS_VERSION PANTS_SHA PANTS_BUILDROOT_OVERRIDE
+  # The official `pants` launcher sets these. Pants would take it for an outdated one.
+  unset "${!SCIE@}"
   export LC_ALL=C.UTF-8
   [[ ${HOME:-} == /* ]] || { unset HOME && HOME=~ && export HOME; }
 }

@@ -14,16 +14,18 @@ from urllib.parse import quote
 from release.canonical import Json
 from release.contents.artifacts import BRANDS
 from release.contents.provenance.statement import BuildInfo, Dependency
+from release.errors import ReleaseError
 from release.source_tree.git import WorkTree
 from services.lib.files import sha256
 from services.lib.release import architectures
-from services.lib.text import textfile, toml
+from services.lib.text import textfile
 from tools import module_settings as modules
 from tools.brand import Brand
 from tools.debian import lock
 
 LOCKS = ("os/packages/packages.lock", "3rdparty/python/*.lock", "build-support/*.lock")
 _PACKAGES = Path("os/packages/packages.lock")
+_PANTS_LOCK = Path("build-support/pants-requirements.lock")
 _SCP = re.compile(r"([^/:]+):(?!//)(.+)")
 BUILDER = "STRAKE_BUILDER"
 """The environment variable that sets the builder ID, a URI that verifiers recognize."""
@@ -112,5 +114,8 @@ def _packages(root: Path, others: Sequence[Path]) -> Iterator[Dependency]:
 
 
 def _pants(root: Path) -> str:
-    path = root / "pants.toml"
-    return toml.parse(textfile.read(path), str(path)).table("GLOBAL").string("pants_version")
+    """Return the version of Pants that a tree has locked. Raises StrakeError."""
+    found = re.search(r"(?m)^pantsbuild-pants==(\S+)", textfile.read(root / _PANTS_LOCK))
+    if found is None:
+        raise ReleaseError(f"{_PANTS_LOCK} has no version of Pants", "restore the file from git")
+    return found[1]
