@@ -455,18 +455,19 @@ def brand_targets(settings, *, has_containerfile):
         )
 
 
-def tree_step(name, base, outputs, inputs=(), params=None, brand=":brand"):
+def tree_step(name, base, outputs, inputs=(), params=None, brand=":brand", *, is_interpreted=False):
     """Define the two steps that build a brand's root tree, with further `inputs`.
 
     With the name `tree`, the step `tree-layer` builds only what the tree changes in the base. The
     step `tree` merges the base and that layer into root.tar. The disk image is made from the base
-    and the layer directly, so it does not wait for root.tar.
+    and the layer directly, so it does not wait for root.tar. A tree that `is_interpreted` lacks
+    etcd's compiled modules.
     """
     params = params or {}
     prefix = f"{params['architecture']}-" if "architecture" in params else ""
     without = params.get("without", ())
     # The compiled modules are needed only with etcd.
-    compiled = [] if "etcd" in without else [f"os/rootfs:{prefix}compiled"]
+    compiled = [] if is_interpreted or "etcd" in without else [f"os/rootfs:{prefix}compiled"]
     # A brand that removes a part with Python services has a `payload` target in its own directory.
     # All other brands share the one in os/rootfs.
     has_own_payload = any(part in without for part, _ in PART_SERVICES)

@@ -42,7 +42,7 @@ def baselines_dir() -> Path:
 
 def build_disk(brand: str, variant: Variant) -> Path:
     """Build a disk image, and return its directory. Raises BuildError or BrandError."""
-    target = image_target(brand, variant.flavor, variant.architecture)
+    target = _quickest(image_target(brand, variant.flavor, variant.architecture))
     sources, layer = Sources.of(repo_root(), brand, variant), _sibling(target, "tree-layer")
     before = sources.digests()
     directory = image_dir(run_build(target, unnamed=(layer,)).artifacts)
@@ -55,7 +55,8 @@ def build_disk(brand: str, variant: Variant) -> Path:
 
 def build_tree(brand: str, variant: Variant) -> Path:
     """Build only the root file system, and return its archive. Raises BuildError or BrandError."""
-    target = _sibling(image_target(brand, variant.flavor, variant.architecture), "tree")
+    disk = image_target(brand, variant.flavor, variant.architecture)
+    target = _sibling(_quickest(disk), "tree")
     run_build(target)
     return _outputs(target) / "root.tar"
 
@@ -68,7 +69,8 @@ def build_development(sources: Sources, extensions: Collection[str]) -> Developm
     """
     brand, variant = sources.brand, sources.variant
     disk = image_target(brand.directory.name, variant.flavor, variant.architecture)
-    target, layer = _sibling(disk, "development"), _sibling(disk, "tree-layer")
+    target = _sibling(_quickest(disk), "development")
+    layer = _sibling(_quickest(disk), "tree-layer")
     available = {*extension_names.STANDARD, *brand.extensions}.difference(brand.removed.parts)
     extension_targets = {
         name: _extension(sources, disk, name) for name in sorted(available.intersection(extensions))
@@ -84,6 +86,14 @@ def build_development(sources: Sources, extensions: Collection[str]) -> Developm
 def _record(image: Path, sources: Digests, layer: Path) -> None:
     root_hash = json.loads((image / "slot.json").read_text())["root_hash"]
     baseline.record(baselines_dir(), root_hash, sources, layer)
+
+
+def _quickest(disk: str) -> str:
+    """Return the disk image that does not wait for mypyc, if `disk` has one, or else `disk`.
+
+    A vendor's brand has none, so that a vendor tries the very image that a cut would release.
+    """
+    return "os/interpreted:metal" if disk == "os/image:metal" else disk
 
 
 def _sibling(disk: str, role: str) -> str:

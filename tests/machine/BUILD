@@ -42,6 +42,17 @@ machine_tests(
 machine_tests(name="start-metal", sources=["start_metal_test.py"], builds=["os/image:metal"])
 
 machine_tests(
+    name="interpreted",
+    sources=["interpreted_test.py"],
+    builds=[
+        "os/image:metal-tree-layer",
+        "os/interpreted:metal",
+        "os/interpreted:metal-development",
+        "os/interpreted:metal-tree",
+    ],
+)
+
+machine_tests(
     name="vagrant",
     sources=["vagrant_test.py"],
     builds=["os/image:strake", "os/image/formats:vagrant"],

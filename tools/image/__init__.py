@@ -17,6 +17,7 @@ The parts, from top to bottom:
                                         `cockpit`
     sysext_step                         packages → a system extension, as a discoverable disk image
                                         with dm-verity
+    boot_disk_step                      `slot_step`, `uki_step` and `disk_step` for `./strake boot`
     development_step                    `slot_step` and `uki_step` for `./strake push`
     slot_step                           base.tar + layer → root.slot, an EROFS image with its
                                         dm-verity hash tree appended

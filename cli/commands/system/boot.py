@@ -46,7 +46,7 @@ _MEMORY, _CHECK_MEMORY = 1024, 512
 
 _WITH_NAMESPACES = ("namespaces", "name", "brand", "flavor", "config", "keep")
 
-_TOOLS = ("pybuild", "mkimage", "vm")
+_TOOLS = ("mkimage", "bios", "vm")
 """The sets of build and VM programs that a first boot needs, in the order in which it needs them.
 
 They are unpacked in the background while the build starts, unless the build is remote.
