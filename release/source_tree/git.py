@@ -120,18 +120,54 @@ class WorkTree:
     def changed_since(self, revision: str) -> tuple[str, ...]:
         """Return the paths that changed since HEAD diverged from a revision, committed or not.
 
-        Raises:
-            GitError: the revision does not exist, or shares no history with HEAD.
+        Raises the errors of `merge_base`.
         """
-        try:
-            base = self._line("merge-base", "--end-of-options", revision, "HEAD")
-        except GitError as error:
-            raise GitError(
-                f"{revision} is not a commit that shares history with HEAD",
-                "name a branch, tag or commit, such as origin/main",
-            ) from error
+        base = self.merge_base(revision)
         listed = self._git("diff", "--name-only", "--no-renames", "-z", base, "HEAD").split(b"\0")
         return tuple(sorted({*map(os.fsdecode, listed), *self.uncommitted()} - {""}))
+
+    def merge_base(self, revision: str) -> str:
+        """Return the commit at which HEAD diverged from a revision.
+
+        Raises:
+            GitError: this is no clone, it lacks the revision, or that shares no history with HEAD.
+        """
+        if not (self.root / ".git").exists():  # Git would take a clone in a directory above.
+            raise GitError(
+                f"{self.root} is not a git clone, so nothing records what you have changed",
+                "work in a clone, or check the whole tree",
+                command="./pants lint check test ::",
+            )
+        try:
+            return self._line("merge-base", "--end-of-options", revision, "HEAD")
+        except GitError as error:
+            raise self._without_merge_base(revision) from error
+
+    def _without_merge_base(self, revision: str) -> GitError:
+        """Return the error that says why HEAD cannot be compared with a revision."""
+        is_shallow = self.is_shallow()  # This raises git's own error, if the clone is damaged.
+        if not self.resolve("HEAD"):
+            return GitError(
+                "the current branch has no commit to compare with",
+                "commit the sources as you got them, and then make your change",
+            )
+        # The revision may be older than the clone's history: `main~3`, or a commit's ID.
+        start = re.split(r"[~^]", revision)[0]
+        if is_shallow and (self.resolve(start) or re.fullmatch("[0-9a-f]{7,64}", start)):
+            return GitError(
+                f"this shallow clone lacks the history between {revision} and HEAD",
+                "fetch the history",
+                command="git fetch --unshallow",
+            )
+        if not self.resolve(revision):
+            return GitError(
+                f"this clone has no branch, tag or commit {revision}",
+                "fetch it, or name one from this list",
+                command="git branch --all",
+            )
+        return GitError(
+            f"{revision} shares no history with HEAD", "name the commit that you started from"
+        )
 
     def hints_for_hidden(self, paths: Sequence[str]) -> dict[str, str]:
         """Return a hint for each of the uncommitted `paths` that `git status` does not show.
