@@ -1,6 +1,7 @@
 """For every test: its CPU time is recorded, it may not be skipped, and it has a time limit.
 
-Every test depends on this file, so a change to it runs them all again.
+Every test depends on this file, so a change to it or to one of its plugins runs them all again. The
+plugins therefore import nothing else of the project.
 """
 
 import gc
@@ -9,9 +10,9 @@ import sys
 
 pytest_plugins = [
     "tests.plugins.cpu_time",
+    "tests.plugins.costly",
     "tests.plugins.no_skips",
     "tests.plugins.signals",
-    "tests.plugins.sizes",
     "tests.plugins.time_limit",
     "tests.plugins.unit_tests",
 ]

@@ -1,11 +1,13 @@
-"""Run Pants with changes that speed up its start, and that long builds on a busy host need."""
+"""Run Pants with changes that speed up its start, and that long builds and used clones need."""
 
 import contextlib
 import fcntl
 import functools
 import gc
 import os
+import re
 import sys
+import types
 
 del sys.path[0]  # this directory, which Pants would pass on to pantsd
 
@@ -20,6 +22,8 @@ SHRINK_INTERVAL_S = 900.0
 """By default, a daemon first shrinks the store after an hour, and many do not live that long."""
 GC_THRESHOLD = 100_000
 """Nearly all objects stay in the engine's graph, so frequent garbage collections free nothing."""
+ENVIRONMENT_MARKS = ("pyvenv.cfg", "conda-meta")
+NEVER_READ = ("__pycache__", "node_modules")
 STORE = os.path.abspath(os.environ["PANTS_LOCAL_STORE_DIR"])
 
 
@@ -86,6 +90,39 @@ def _resolve_plugins_on_demand():
     module.create_bootstrap_scheduler, module.PluginResolver = LazyEngine, Resolver
 
 
+def _skip_importing_the_daemon():
+    """A client imports the daemon's module, and so the whole engine, only to read its name."""
+    name = "pants.pantsd.pants_daemon"
+    sys.modules[name] = types.ModuleType(name)
+
+
+def _foreign_paths(directory):
+    """Yield the virtual environments below a directory, and the absolute links outside os/.
+
+    Pants stops at an absolute link, even while it only looks for BUILD files. One in os/ is meant
+    for the image, and so must not vanish from it in silence.
+    """
+    with contextlib.suppress(OSError), os.scandir(directory) as entries:
+        for entry in entries:
+            path = entry.path.removeprefix(".")
+            if entry.name.startswith(".") or entry.name in NEVER_READ or path in ("/dist", "/os"):
+                continue
+            if entry.is_symlink():
+                if os.path.isabs(os.readlink(entry)):
+                    yield path
+            elif entry.is_dir():
+                if any(os.path.exists(f"{entry.path}/{mark}") for mark in ENVIRONMENT_MARKS):
+                    yield path
+                else:
+                    yield from _foreign_paths(entry.path)
+
+
+def _ignore_foreign_paths():
+    patterns = [re.sub(r"([][*?\\ ])", r"\\\1", path) for path in sorted(_foreign_paths("."))]
+    if patterns:
+        os.environ.setdefault("PANTS_IGNORE", f"+{patterns}")
+
+
 def _runs_engine():
     without_daemon = "--no-pantsd" in sys.argv or os.environ.get("PANTS_PANTSD") == "false"
     return without_daemon or DAEMON_ENTRYPOINT in os.environ
@@ -101,4 +138,6 @@ if __name__ == "__main__":
         _adjust_store_collector()
     else:
         _use_store()
+        _ignore_foreign_paths()
+        _skip_importing_the_daemon()
     main()

@@ -74,7 +74,8 @@ cache_dir() {
 # any_python: print a Python interpreter that can run the scripts in build-support.
 any_python() {
   local name
-  for name in python3 /usr/bin/python3 /usr/libexec/platform-python "$STORE"/bin/python3.*; do
+  # Our own comes first, because python3 may be a version manager's script, which starts slowly.
+  for name in "${STORE:-}"/bin/python3.15 python3 /usr/bin/python3 /usr/libexec/platform-python; do
     "$name" -I -c 'import ctypes, lzma, sys; sys.exit(sys.version_info < (3, 6))' 2>/dev/null ||
       continue
     printf '%s\n' "$name"

@@ -37,29 +37,27 @@ def machine_tests(name, sources, builds=(_IMAGE_TARGET,), dependencies=(), varia
 def lab_tests(name, sources, privileged=False, dependencies=()):
     """Define tests that run labs. A `privileged` lab does not work in a user namespace.
 
-    A lab needs a disk image only if it runs in virtual machines. In the change tier, that is the
-    metal flavor's, which needs no compiled kernel.
+    A lab needs a disk image only if it runs in virtual machines. If the run names a directory, that
+    is the metal flavor's, which needs no compiled kernel.
     """
     mode = env("STRAKE_LAB", "")  # noqa: F821  `./pants test` sets it.
     in_namespaces = mode == "namespaces" if privileged else mode.endswith("namespaces")
     if in_namespaces:
         machine_tests(name, sources, [_TREE_TARGET], dependencies)
         return
-    is_change_tier = env("STRAKE_TIER", "") == "change"  # noqa: F821
-    image = _METAL_TARGET if is_change_tier else _IMAGE_TARGET
-    machine_tests(name, sources, [_TREE_TARGET, image], dependencies, ["STRAKE_TIER"])
+    is_metal = env("STRAKE_LAB_FLAVOR", "") == "metal"  # noqa: F821
+    image = _METAL_TARGET if is_metal else _IMAGE_TARGET
+    machine_tests(name, sources, [_TREE_TARGET, image], dependencies, ["STRAKE_LAB_FLAVOR"])
 
 
-def costly_tests(*files, variables=(), has_full_size=False):
+def costly_tests(*files):
     """Return the `overrides` of `python_tests` for files that take many seconds.
 
-    Each runs in a process of its own, so that a change to a neighbour does not run it again. If it
-    `has_full_size` tests, the change tier leaves those out. `variables` are the target's own
-    `extra_env_vars`.
+    Each runs in a process of its own, so that a change to a neighbour does not run it again. That
+    is not worth it in the change tier, which leaves the costly tests out.
     """
-    fields = {"extra_env_vars": [*variables, "STRAKE_TIER"]} if has_full_size else {}
     directory = build_file_dir()  # noqa: F821
     # Of two equal keys Pants drops one, so `./` leaves the bare name for a file's other overrides.
     return {
-        f"./{file}": {"batch_compatibility_tag": f"{directory}/{file}", **fields} for file in files
+        f"./{file}": {"batch_compatibility_tag": f"costly {directory}/{file}"} for file in files
     }

@@ -75,7 +75,7 @@ _SECTIONS = {
         ("reproduce", "releases.reproduce", "Check that a target or a release is reproducible."),
     ),
     "Testing": (
-        ("presubmit", "development.presubmit", "Run the tests that your change can affect."),
+        ("presubmit", "development.presubmit", "Format, lint and test your change."),
         ("try", "testing.try_", "Run an end-to-end scenario, such as an update."),
         ("bench", "testing.bench", "Run benchmarks."),
         ("torture", "testing.torture", "Run fault-injection tests against a service."),

@@ -222,6 +222,7 @@ def test_commands_in_error_text_are_detected() -> None:
     ]
 
 
+@pytest.mark.costly
 def test_no_error_has_a_command_in_its_message_or_hint() -> None:
     assert SOURCES.commands_in_error_text() == [], "pass these commands as command="
 
@@ -278,6 +279,7 @@ def _with_a_gate(directory: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, 
     return options
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("command", RUNNABLE, ids=lambda text: text[9:])
 def test_every_suggested_command_runs(
     command: str,

@@ -55,6 +55,7 @@ CALLS = {
 }
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("where", "typed", "expected"), CALLS.values(), ids=CALLS)
 def test_dispatch_between_package_and_tree(
     home: Path, where: str, typed: str, expected: str

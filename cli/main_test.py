@@ -58,6 +58,7 @@ def _strake(*words: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(argv, env=env, capture_output=True, text=True, timeout=60)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("words", "expected"),
     [
@@ -103,6 +104,7 @@ def test_fleetctl_answers_when_ssh_calls_back(tmp_path: Path) -> None:
         assert (done.returncode, done.stdout, done.stderr) == (0, "yes\n", prompt)
 
 
+@pytest.mark.costly
 def test_the_shell_completes_commands(tmp_path: Path) -> None:
     command = tmp_path / "strake"
     command.write_text(f'#!/bin/sh\nexec "{sys.executable}" -m cli "$@"\n')

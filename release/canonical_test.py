@@ -18,6 +18,7 @@ _values = st.recursive(
 )
 
 
+@pytest.mark.costly
 @given(_values)
 def test_encoding_is_json_and_stable(value: object) -> None:
     data = encode(value)  # type: ignore[arg-type]

@@ -56,6 +56,7 @@ def test_a_new_key_of_brand_toml_needs_a_description(monkeypatch):
         settings.brand_toml(ROOT)
 
 
+@pytest.mark.costly
 def test_a_new_route_needs_a_description(tmp_path):
     (tmp_path / "services/fleet").mkdir(parents=True)
     source = 'def show(): ...\nRoute("GET", "new", Role.VIEWER, show)'

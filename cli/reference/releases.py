@@ -18,7 +18,6 @@ _VERSION = Version(400, 0, 0)
 _TIERS = {
     qualification.Tier.BETA: "Before beta and stable",
     qualification.Tier.STABLE: "Before stable",
-    qualification.Tier.CHANGE: "On every change",
     qualification.Tier.MERGE: "Before a merge",
 }
 _CHECKS_INTRODUCTION = """\
@@ -32,8 +31,8 @@ list the checks that 401.0.0 needs for beta, with the state of each, and then ru
 ```"""
 _QUALIFICATION_INTRODUCTION = """\
 The tables below list the checks of [qualification](../release/qualification.md), by the point at
-which they must pass. The last two tables are for changes to Strake's source: `./pants test` runs
-those checks. The columns are these:
+which they must pass. The last table is for changes to Strake's source:
+`./pants test --tier=merge ::` runs those checks. The columns are these:
 
 - **Needs** is what the host must offer. `vm` is QEMU, which also works without KVM. `namespaces` is
   the right to run test systems in Linux namespaces, and `lab` is either of the two. `downloads` is

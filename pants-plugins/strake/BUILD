@@ -1,7 +1,7 @@
 # Modules that import Pants use its resolve and interpreter.
 python_sources(
     name="rules",
-    sources=["*.py", "!__init__.py", "!layout.py", "!*_test.py"],
+    sources=["*.py", "!__init__.py", "!batching.py", "!layout.py", "!*_test.py"],
     resolve="pants-plugins",
     interpreter_constraints=["CPython==3.9.*"],
 )
@@ -9,14 +9,14 @@ python_sources(
 # Modules that do not import Pants are in both resolves, so that they can be tested normally.
 python_sources(
     name="pure",
-    sources=["__init__.py", "layout.py"],
+    sources=["__init__.py", "batching.py", "layout.py"],
     # layout.py names this module in a string but does not import it.
     dependencies=["!tools/sandbox/step.py"],
 )
 
 python_sources(
     name="pure-rules",
-    sources=["__init__.py", "layout.py"],
+    sources=["__init__.py", "batching.py", "layout.py"],
     resolve="pants-plugins",
     interpreter_constraints=["CPython==3.9.*"],
     dependencies=["!tools/sandbox/step.py"],

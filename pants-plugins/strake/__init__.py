@@ -10,6 +10,8 @@ The rules only declare the inputs and outputs of sandboxes. The work is done in 
 - `protobuf`: Python code generation for `protobuf_source(s)`, with protoc from a locked wheel.
 - `compiled`: `compiled_modules`, a library built with mypyc.
 - `pytest_venv`: runs tests in the virtual environment of `./strake`.
+- `pytest_batches` and `batching`: group test files into batches, and report how far a run is.
+- `type_check`: runs mypy in that environment, for the check goal.
 - `ruff`: ruff for the lint, fix and fmt goals.
 - `script_lint`: ShellCheck and ESLint for the lint goal.
 - `container` and `container_target`: `container_image`, an image that is built as a step.

@@ -46,7 +46,6 @@ from pants.engine.fs import CreateDigest, Digest, DigestContents, Directory, Mer
 from pants.engine.process import Process, ProcessCacheScope
 from pants.engine.rules import Get, MultiGet, Rule, collect_rules, rule
 from pants.engine.target import Tags, Targets, TransitiveTargets, TransitiveTargetsRequest
-from pants.engine.unions import UnionRule
 from pants.option.global_options import GlobalOptions
 from pants.option.option_types import StrListOption, StrOption
 from pants.option.subsystem import Subsystem
@@ -55,9 +54,11 @@ from pants.util.logging import LogLevel
 
 from strake.layout import pinned_names
 
+REPLACED = (pytest_runner.setup_pytest_for_target,)
 _EXTRA_OUTPUT = "extra-output"
 """Pants copies what a test leaves in this directory to `dist/test`."""
 _ORDINARY_USER = "build-support/ordinary_user.py"
+_KEEP_BYTECODE = "build-support/keep_bytecode.py"
 _OTHER_THAN_UNIT = frozenset({"e2e", "slow"})
 """The tags of the tests that are in tests/checks.toml."""
 
@@ -76,6 +77,9 @@ class PytestVenv(Subsystem):
         default="",
         help="The tools tree that unit tests get as /usr. If it is empty, they run like all other "
         "tests: with the host's programs and the caller's privileges.",
+    )
+    tier = StrOption(
+        default="", help="The value of STRAKE_TIER for unit tests. See tests/plugins/costly.py."
     )
     build_first = StrListOption(
         help="Targets that are built before any batch of tests starts. Pants runs processes in the "
@@ -100,6 +104,7 @@ async def _for_kind(process: Process, request: TestSetupRequest, venv: PytestVen
     return _with(
         process,
         argv=(venv.python, "-I", _ORDINARY_USER, venv.programs, *process.argv),
+        env=FrozenDict({**process.env, "STRAKE_TIER": venv.tier}),
         input_digest=await Get(Digest, MergeDigests([process.input_digest, script])),
     )
 
@@ -144,19 +149,20 @@ async def _inputs(
     addresses = tuple(field_set.address for field_set in request.field_sets)
     # The targets of `build_first` are requested only to wait for them. Their result is discarded.
     builds = RuntimePackageDependenciesField(venv.build_first, Address(""))
-    targets, tests, plugins, output, _ = await MultiGet(
+    targets, tests, plugins, output, script, _ = await MultiGet(
         Get(TransitiveTargets, TransitiveTargetsRequest(addresses)),
         Get(SourceFiles, SourceFilesRequest(field_set.source for field_set in request.field_sets)),
         # This builds the `runtime_package_dependencies`.
         Get(AllPytestPluginSetups, AllPytestPluginSetupsRequest(addresses)),
         Get(Digest, CreateDigest([Directory(_EXTRA_OUTPUT)])),
+        Get(Digest, PathGlobs([_KEEP_BYTECODE])),
         Get(BuiltPackageDependencies, BuildPackageDependenciesRequest(builds)),
     )
     sources, config = await MultiGet(
         Get(PythonSourceFiles, PythonSourceFilesRequest(targets.closure, include_files=True)),
         Get(ConfigFiles, ConfigFilesRequest, pytest.config_request(tests.snapshot.dirs)),
     )
-    digests = [sources.source_files.snapshot.digest, config.snapshot.digest, output]
+    digests = [sources.source_files.snapshot.digest, config.snapshot.digest, output, script]
     digests += (plugin.digest for plugin in plugins)
     return tests.files, sources.source_roots, await Get(Digest, MergeDigests(digests))
 
@@ -202,7 +208,8 @@ async def set_up_pytest(
 
     files, roots, sandbox = await _inputs(request, pytest, venv)
     variables = await Get(EnvironmentVars, EnvironmentVarsRequest(request.metadata.extra_env_vars))
-    arguments = [*pytest.args, f"--color={'yes' if options.colors else 'no'}"]
+    # No option for colours is passed: a terminal and a pipe would then not share their results.
+    arguments = list(pytest.args)
     if pytest.config:
         arguments += ["-c", pytest.config]
     report = None if request.is_debug else _report_name(request)
@@ -213,7 +220,7 @@ async def set_up_pytest(
         for field_set in request.field_sets
     )
     process = Process(
-        (venv.python, "-m", "pytest", *arguments, *files),
+        (venv.python, "-I", _KEEP_BYTECODE, venv.python, "-m", "pytest", *arguments, *files),
         env={
             "PYTHONPATH": ":".join(os.path.normpath(f"{{chroot}}/{root}") for root in roots),
             **shared_variables.env,
@@ -235,7 +242,5 @@ async def set_up_pytest(
     return TestSetup(await _for_kind(process, request, venv), report)
 
 
-def replace_in(backend: Iterable[Rule | UnionRule]) -> list[Rule | UnionRule]:
-    """Return the rules of Pants' Python backend, with `set_up_pytest` in place of its own."""
-    kept = (item for item in backend if getattr(item, "output_type", None) is not TestSetup)
-    return [*kept, *collect_rules()]
+def rules() -> Iterable[Rule]:
+    return collect_rules()

@@ -1,6 +1,6 @@
 """Entry point of the `strake` backend, which pants.toml enables.
 
-It includes `pants.backend.python`, because `pytest_venv` replaces one of that backend's rules.
+It includes Pants' backends for Python and mypy, because it replaces some of their rules.
 """
 
 from __future__ import annotations
@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from pants.backend.python import register as python_backend
+from pants.backend.python.typecheck.mypy import register as mypy_backend
 from pants.engine.rules import Rule
 from pants.engine.target import Target
 from pants.engine.unions import UnionRule
@@ -18,11 +19,13 @@ from strake import (
     container,
     packages,
     protobuf,
+    pytest_batches,
     pytest_venv,
     ruff,
     script_lint,
     step,
     suite_inputs,
+    type_check,
     wheels,
 )
 from strake.container_target import ContainerImage
@@ -47,8 +50,13 @@ def target_types() -> Iterable[type[Target]]:
 
 
 def rules() -> Iterable[Rule | UnionRule]:
+    replaced = (*pytest_batches.REPLACED, *pytest_venv.REPLACED, *type_check.REPLACED)
+    backends = (*python_backend.rules(), *mypy_backend.rules())
     return [
-        *pytest_venv.replace_in(python_backend.rules()),
+        *(item for item in backends if getattr(item, "func", None) not in replaced),
+        *pytest_batches.rules(),
+        *pytest_venv.rules(),
+        *type_check.rules(),
         *brands.rules(),
         *compiled.rules(),
         *container.rules(),

@@ -75,6 +75,7 @@ class CountingClient:
         return sum(size for _, size in self.mirror.fetched)
 
 
+@pytest.mark.costly
 def test_bytes_fetched_by_an_update_check(repository: Repository, tmp_path: Path) -> None:
     machine = CountingClient(repository)
     assert machine.check(NOW, VERSIONS[-1]) < 50_000, "new release, empty cache"
@@ -89,6 +90,7 @@ def test_bytes_fetched_by_an_update_check(repository: Repository, tmp_path: Path
     assert machine.check(NOW + HOUR, ONE) < 50_000, "new release"
 
 
+@pytest.mark.costly
 def test_every_release_is_found(published: Repository, tmp_path: Path) -> None:
     source = trust.Source.at(str(published.store.directory))
     root = pinned_root(published.keys)
@@ -104,6 +106,7 @@ def test_every_release_is_found(published: Repository, tmp_path: Path) -> None:
         assert session.find("alpha/999.0.0/manifest.json") is None
 
 
+@pytest.mark.costly
 def test_other_tuf_clients_find_old_releases(published: Repository, tmp_path: Path) -> None:
     (tmp_path / "other").mkdir()
     source = trust.Source.at(str(published.store.directory))
@@ -139,6 +142,7 @@ def test_old_releases_are_promoted_and_withdrawn(tmp_path: Path) -> None:
     assert not any(path.startswith("targets/alpha/2.0.0/") for path in gone)
 
 
+@pytest.mark.costly
 def test_old_withdrawals_move_to_the_archive(tmp_path: Path) -> None:
     repository = make_repository(tmp_path)
     for day in range(1, MAX_RECENT_RELEASES + 4):

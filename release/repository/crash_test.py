@@ -86,6 +86,7 @@ def _steps_of_a_cut(repository: Repository, release: object) -> int:
     return count[0]
 
 
+@pytest.mark.costly
 def test_disk_full_at_any_step(repository: Repository, tmp_path: Path) -> None:
     release = make_release(tmp_path, TWO, repository.keys)
     pristine = tmp_path / "pristine"
@@ -108,6 +109,7 @@ def test_disk_full_at_any_step(repository: Repository, tmp_path: Path) -> None:
             assert after == TWO
 
 
+@pytest.mark.costly
 def test_power_cut_at_any_step(repository: Repository, tmp_path: Path) -> None:
     release = make_release(tmp_path, TWO, repository.keys)
     pristine = tmp_path / "pristine"
@@ -127,6 +129,7 @@ def test_power_cut_at_any_step(repository: Repository, tmp_path: Path) -> None:
         assert _seen(repository, tmp_path / "client") == TWO
 
 
+@pytest.mark.costly
 def test_disk_full_at_any_step_of_a_withdrawal(repository: Repository, tmp_path: Path) -> None:
     add(repository, make_release(tmp_path, TWO, repository.keys), "alpha", Policy(), NOW)
     pristine = tmp_path / "pristine"
@@ -171,6 +174,7 @@ def test_interrupted_at_the_moment_of_publishing(
     assert (_listing(repository) == before) == (when == "before")
 
 
+@pytest.mark.costly
 def test_power_cut_while_the_online_key_is_replaced(repository: Repository, tmp_path: Path) -> None:
     """This change takes two renames. The next refresh repairs a crash between them."""
     rotated = Repository(repository.store.directory, rotate_online_key(repository.keys, NOW))

@@ -140,6 +140,7 @@ def test_an_idle_beta_keeps_nothing_that_stable_has_passed(repository):
     assert whole(repository) == {1, 4}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", range(2))
 def test_whatever_a_machine_chooses_or_a_delta_starts_from_is_there(repository, seed):
     dice = random.Random(seed)

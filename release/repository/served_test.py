@@ -32,6 +32,7 @@ def fake_ssh(tmp_path, monkeypatch, script):
     monkeypatch.setenv("PATH", f"{tmp_path}/bin:/usr/bin:/bin")
 
 
+@pytest.mark.costly
 def test_a_copy_has_each_change_or_is_known_to_be_behind(repository, tmp_path, monkeypatch):
     # Each connection uses up a line of the host's file, so a host can also fail midway.
     fake_ssh(

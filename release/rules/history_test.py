@@ -20,6 +20,7 @@ def test_the_rules_hold_for_five_years():
     assert [name for name, count in counts.items() if not count] == []
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("function", FAULTS)
 def test_the_search_finds_a_known_fault(function, monkeypatch):
     fault, rule = FAULTS[function]

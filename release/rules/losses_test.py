@@ -63,6 +63,7 @@ class Team:
         return change
 
 
+@pytest.mark.costly
 def test_one_decision_is_enough_and_none_is_not():
     counts = Counter()
     for seed in range(60):

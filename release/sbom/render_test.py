@@ -86,6 +86,7 @@ def cyclonedx_problem(text: str) -> object:
     return JsonStrictValidator(SchemaVersion.V1_6).validate_str(text)
 
 
+@pytest.mark.costly
 def test_spdx_is_valid(tmp_path: Path) -> None:
     assert spdx_problems(spdx.render(BOM), tmp_path) == []
 
@@ -94,6 +95,7 @@ def test_cyclonedx_is_valid() -> None:
     assert cyclonedx_problem(cyclonedx.render(BOM)) is None
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("name", ["L'Atelier (EU)", 'A & <B> "x" \\ ü 😀', "Acme"])
 def test_special_characters_in_the_vendor_name(tmp_path: Path, name: str) -> None:
     bom = dataclasses.replace(BOM, vendor=name, name=f"{name} 1.0.0")
@@ -108,6 +110,7 @@ def test_special_characters_in_the_vendor_name(tmp_path: Path, name: str) -> Non
     assert json.loads(text)["metadata"]["component"]["supplier"]["name"] == name
 
 
+@pytest.mark.costly
 def test_validators_reject_invalid_documents(tmp_path: Path) -> None:
     bad = dataclasses.replace(BOM.components[-1], licence="no licence at all")
     wrong = dataclasses.replace(BOM, components=(bad,))

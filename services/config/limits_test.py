@@ -24,6 +24,7 @@ def parse(data, fetch=no_fetch):
     return result
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("make", "cause"), BOMBS.values(), ids=BOMBS)
 def test_a_total_beyond_a_limit_is_refused_in_one_line(make, cause):
     result = parse(make())
@@ -32,6 +33,7 @@ def test_a_total_beyond_a_limit_is_refused_in_one_line(make, cause):
     assert cause in finding.text
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "name", [name for name in BOMBS if any(w in name for w in ("gzip files", "alias", "text with"))]
 )

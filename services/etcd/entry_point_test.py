@@ -13,6 +13,8 @@ import pytest
 
 from tests.faults.processes import LocalCluster, Member, Program
 
+pytestmark = pytest.mark.costly
+
 OUTPUT_DIRS = (Path("services.etcd"), Path("dist/services.etcd"))
 """The output directories of Pants: in a test sandbox, and after `./pants package`."""
 

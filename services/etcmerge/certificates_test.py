@@ -28,6 +28,7 @@ def test_unchanged_store_is_not_written(machine, capsys):
     assert {path.lstat().st_mtime for path in machine.path(STORE).iterdir()} == {0}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("path", "content"),
     [
@@ -65,6 +66,7 @@ def test_invalid_file_is_named_and_harms_nothing(machine, capsys, content):
     assert machine.trusted() == [*"abcd", "own"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("way", ["selection", "deleted link", "masked link", "blocklist"])
 def test_distrust_stays(machine, way):
     link = machine.path(f"{STORE}/a.pem")

@@ -29,6 +29,7 @@ def contents(machine):
     return {path: machine.read(path) for path in found}
 
 
+@pytest.mark.costly
 def test_power_cut_at_any_write_is_made_up_for(tmp_path, monkeypatch):
     results = []
     for cut in itertools.count():

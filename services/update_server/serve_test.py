@@ -170,6 +170,7 @@ def test_only_new_machines_are_limited(http):
     assert status("flood0") == status("other", "192.0.2.2") == 200
 
 
+@pytest.mark.costly
 def test_tls_and_a_restart_after_sigkill(tmp_path, repository):
     with private_server(tmp_path) as certificates:
         context = client_context(ca_file=str(certificates.ca_file))

@@ -182,8 +182,9 @@ def _measure(
 
 def time_after_change(file: Path, action: Callable[[], None]) -> float:
     """Append a comment that no cache has seen to a file. Return the seconds that `action` takes."""
+    comment = f"changed at {time.time_ns()}"
     with file.open("a") as stream:
-        stream.write(f"# changed at {time.time_ns()}\n")
+        stream.write(f"<!-- {comment} -->\n" if file.suffix == ".md" else f"# {comment}\n")
     started = time.monotonic()
     action()
     return time.monotonic() - started

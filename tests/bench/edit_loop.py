@@ -11,7 +11,6 @@ import os
 import shutil
 import signal
 import subprocess
-import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import partial
@@ -29,6 +28,19 @@ from tools.workspace import cache_dir
 REBUILD_TARGET = 0.35
 """As a share of the time that mkosi, systemd's image builder, takes for a similar image."""
 PUSH_TARGET_S = 10.0
+PRESUBMIT_TARGET = 10.0
+"""As a multiple of the time that a plain pytest takes for the changed package."""
+PRESUBMIT_CHANGES = {
+    "fleet": ("services/fleet/unit/names.py", ["services/fleet/unit"]),
+    "the shared library": ("services/lib/text/sizes.py", ["services/lib/text"]),
+    "the manual": (
+        "docs/operate/README.md",
+        tuple(
+            f"tests/repository/docs/{name}_test.py" for name in ("configs", "flags", "structure")
+        ),
+    ),
+}
+"""The file to change and the tests of its package, by subject."""
 
 SERVICE = "gear.service"
 UNIT = f"{builds.UNITS}/{SERVICE}"
@@ -110,34 +122,39 @@ def push(root: Path, work: Path, rounds: int, log: Log) -> list[Row]:
         ]
 
 
-def presubmit(root: Path, earlier: Path | None, work: Path, log: Log) -> list[Row]:
-    """Time `./strake presubmit` for one changed line in gear, after a build of the labs' tree."""
+def presubmit(root: Path, earlier: Path | None, work: Path, rounds: int, log: Log) -> list[Row]:
+    """Time `./strake presubmit` after one changed line, beside a plain pytest of its package."""
     rows = []
     with _scratch(work):
         for name, source, env in _clones(root, earlier):
-            with builds.copied(source, work / name) as tree:
-                finding, total = _time_presubmit(tree, env, log)
             label = "presubmit" if name == "this" else "earlier presubmit"
-            rows += [Row(label, total / 60, "min"), Row(f"{label}, finding tests", finding, "s")]
+            with builds.copied(source, work / name) as tree:
+                _commit(tree)
+                _strake(tree, log, "venv", env=env)
+                for subject, (file, tests) in PRESUBMIT_CHANGES.items():
+                    ours, plain = _time_presubmit(tree, file, tests, rounds, env, log)
+                    row = f"{label}, {subject}"
+                    beside = ratio_row(f"{row}, beside pytest", ours, plain, PRESUBMIT_TARGET)
+                    rows += [median_row(row, ours, "s"), beside]
     return rows
 
 
-def _time_presubmit(tree: Path, env: Mapping[str, str], log: Log) -> tuple[float, float]:
-    """Return the seconds until the tests are known, and until they have passed."""
-    _commit(tree)
-    _strake(tree, log, "build", "os/rootfs:tree", env=env)
-    found = []
+def _time_presubmit(
+    tree: Path, file: str, tests: Sequence[str], rounds: int, env: Mapping[str, str], log: Log
+) -> tuple[list[float], list[float]]:
+    """Return the seconds of presubmit and of pytest. A first round of each fills their caches."""
 
-    def on_line(line: str) -> None:
-        log(line)
-        # Once it has chosen the tests, presubmit prints a line like "1 unit test file; labs: none".
-        if "; labs: " in line:
-            found.append(time.monotonic())
+    def pytest() -> None:
+        run([tree / "dist/venv/bin/python", "-m", "pytest", "-q", *tests], base=env, cwd=tree)
 
-    started = time.monotonic()
-    command = partial(_strake, tree, on_line, "presubmit", "--changed-since", "HEAD", env=env)
-    total = builds.time_after_change(tree / MODULE, command)
-    return found[0] - started, total
+    command = partial(_strake, tree, log, "presubmit", "--changed-since", "HEAD", env=env)
+    ours = []
+    plain = []
+    for _ in range(1 + rounds):
+        ours.append(builds.time_after_change(tree / file, command))
+        plain.append(builds.time_after_change(tree / file, pytest))
+    run(["git", "checkout", "--", "."], cwd=tree)
+    return ours[1:], plain[1:]
 
 
 class _Background:

@@ -1,5 +1,7 @@
 """The pages Health, Storage and SELinux in Chromium, with JSON from the real commands' code."""
 
+import pytest
+
 from services.health import report
 from services.lib.machine.problems import Problem
 from services.selinux import __main__ as denials
@@ -11,6 +13,7 @@ from tests.console.storage_test import CONSOLE, STATE
 browser, machine = pages_test.browser, pages_test.machine
 
 
+@pytest.mark.costly
 def test_each_problem_reaches_the_health_card_once(machine, browser):
     found = [
         Problem("disk-full", "STATE is full", "", "critical"),
@@ -34,6 +37,7 @@ def test_each_problem_reaches_the_health_card_once(machine, browser):
     assert browser.evaluate("mock.pageStatus") is None
 
 
+@pytest.mark.costly
 def test_denials_are_shown_as_text(machine, browser):
     denial = Denial("sh", ("write",), MARKUP, "u:r:container_t:s0", "u:r:etc_t:s0", "file")
     machine.answers["strakectl denials --json"] = [denials.report(Group(denial, 1, 0, 0), {})]

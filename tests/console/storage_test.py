@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from services.config.disks import devices
 from services.config.disks.__main__ import as_json
 from services.config.disks.rules import Layout
@@ -21,6 +23,7 @@ def disk(name: str, **columns: object) -> dict[str, object]:
     return {"path": f"/dev/{name}", "kname": name, "type": "disk", "size": 1 << 30} | columns
 
 
+@pytest.mark.costly
 def test_only_a_further_disk_is_formatted_and_only_on_request(
     machine: MockMachine, browser: Browser
 ) -> None:
@@ -59,6 +62,7 @@ def test_only_a_further_disk_is_formatted_and_only_on_request(
     browser.wait_for_text("#recovery-key", "0123abcd")
 
 
+@pytest.mark.costly
 def test_an_unused_image_can_be_left_out(machine: MockMachine, browser: Browser) -> None:
     images = [
         {"id": name, "names": [f"{name}:1"], "bytes": 1 << 20, "is_local": name == "built"}
@@ -81,6 +85,7 @@ def test_an_unused_image_can_be_left_out(machine: MockMachine, browser: Browser)
     assert f"{CONSOLE} storage remove-images old" in machine.commands
 
 
+@pytest.mark.costly
 def test_rates_start_again_after_a_reboot(machine: MockMachine, browser: Browser) -> None:
     def report(seconds: int, received: int) -> None:
         counters = f"\n\neth0: {received}{' 0' * 15}\n"

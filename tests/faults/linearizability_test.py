@@ -134,6 +134,7 @@ def operations(draw: st.DrawFn) -> Operation:
     return op(kind, start, start + length, draw(values), outcome, draw(values))
 
 
+@pytest.mark.costly
 @settings(max_examples=1500)
 @given(st.lists(operations(), max_size=5))
 def test_the_search_agrees_with_the_definition(history: list[Operation]) -> None:

@@ -1,6 +1,9 @@
+import pytest
+
 from tests.harness.postgres import postgres
 
 
+@pytest.mark.costly
 def test_committed_rows_survive_sigkill(tmp_path):
     with postgres(tmp_path) as server:
         url = server.create_database()

@@ -1,6 +1,6 @@
-"""The machine of the README's first command boots, is healthy, and runs a confined container.
+"""A machine of the metal flavor boots, is healthy, and runs a confined container.
 
-It has Debian's kernel, so the change tier compiles none. `start_test` covers the lean flavor.
+It has Debian's kernel, so this test compiles none. `start_test` covers the lean flavor.
 """
 
 import json

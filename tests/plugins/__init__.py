@@ -8,7 +8,7 @@ The parts, from top to bottom:
     machines       fixtures for the boot tests: the built image, and machines that run it
     no_skips       fails every skipped test, because Pants would cache a skip as a success
     signals        restores the signal handlers after each test
-    sizes          leaves the tests marked `full_size` to the merge tier
+    costly         keeps costly unit tests out of the change tier
     time_limit     gives every test a time limit
     unit_tests     runs unit tests without privileges, and with only locked programs
     cpu_time       records each test's CPU time in the JUnit report

@@ -11,7 +11,7 @@ from collections.abc import Generator
 
 import pytest
 
-from tests.runner.junit_summary import CPU_PROPERTY
+PROPERTY = "cpu-seconds"
 
 _AT_SETUP = pytest.StashKey[float]()
 
@@ -29,7 +29,12 @@ def pytest_runtest_teardown(item: pytest.Item) -> Generator[None]:
     try:
         return (yield)
     finally:
-        item.user_properties.append((CPU_PROPERTY, f"{_used() - item.stash[_AT_SETUP]:.2f}"))
+        item.user_properties.append((PROPERTY, f"{since_setup(item):.2f}"))
+
+
+def since_setup(item: pytest.Item) -> float:
+    """Return the CPU time that a test has used so far, in seconds."""
+    return _used() - item.stash[_AT_SETUP]
 
 
 def _used() -> float:

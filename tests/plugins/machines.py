@@ -3,7 +3,7 @@
 The image is read from `STRAKE_IMAGE_DIR`, or else from the output of `./pants package
 os/image:strake` or of the Pants dependency on that target. Machines use KVM if it is available. Set
 `STRAKE_ACCEL=tcg` to force emulation. Under `./strake qualify`, the image is a published one.
-In the change tier, it is the metal flavor's.
+With `STRAKE_LAB_FLAVOR=metal`, it is the metal flavor's.
 """
 
 from __future__ import annotations
@@ -21,7 +21,6 @@ import pytest
 from tests.harness.disks import RawDisk, sparse_copy
 from tests.harness.releases.derived import BootableRelease
 from tests.plugins.outputs import built
-from tests.plugins.sizes import is_change_tier
 from tools.lab import Backend, ContainerBackend, VmBackend, mode
 from tools.vm import Image, Options, Programs, VirtualMachine, launched, locate
 from tools.vm.image import raw_disk
@@ -52,7 +51,7 @@ Boot = Callable[..., AbstractContextManager[VirtualMachine]]
 
 @pytest.fixture(scope="session")
 def image_dir() -> Path:
-    if is_change_tier():
+    if os.environ.get("STRAKE_LAB_FLAVOR") == "metal":
         return built("os/image:metal", "image.json", "STRAKE_METAL_DIR")
     return built("os/image:strake", "image.json", "STRAKE_IMAGE_DIR")
 

@@ -1,6 +1,8 @@
 import subprocess
 import sys
 
+import pytest
+
 from tests.plugins import signals
 
 BATCH = """
@@ -17,6 +19,7 @@ def test_follows():
 """
 
 
+@pytest.mark.costly
 def test_a_handler_does_not_reach_the_next_test(tmp_path):
     batch = tmp_path / "batch_test.py"
     batch.write_text(BATCH)

@@ -49,6 +49,7 @@ def hanging(name, body):
     return f"@pytest.mark.time_limit(2)\ndef test_{name}():\n{lines}"
 
 
+@pytest.mark.costly
 def test_hung_tests_fail_with_their_names_and_stacks_and_the_others_still_run(tmp_path):
     source = "".join(hanging(*each) for each in HANGS.items()) + "def test_last(): pass"
     done = run_suite(tmp_path, source)
@@ -81,12 +82,14 @@ def test_a_thread_that_never_ends_does_not_hold_the_process(tmp_path):
     assert "in forever" in done.stderr
 
 
+@pytest.mark.costly
 def test_a_slow_cleanup_at_exit_is_no_hang(tmp_path):
     source = "import atexit\ndef test_it(): atexit.register(time.sleep, 11)"
     done = run_suite(tmp_path, source, grace=10)
     assert done.returncode == 0, done.stderr
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "source",
     [

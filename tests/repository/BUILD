@@ -22,12 +22,18 @@ test_suites(name="all-tests", directories=["cli", "release", "services", "tests"
 
 python_tests(
     name="tests",
+    batch_compatibility_tag="unit",
     overrides={
+        # Nearly every change runs these again.
+        ("idioms_test.py", "imports_test.py", "package_maps_test.py", "tiers_test.py"): {
+            "batch_compatibility_tag": "whole tree",
+        },
         ("imports_test.py", "package_maps_test.py"): {"dependencies": ["//:python-files"]},
         "idioms_test.py": {"dependencies": ["//:python-files"]},
         ("cpython_test.py", "debian_downloads_test.py", "unpack_wheels_test.py"): {
             "dependencies": ["build-support:files", "tools/debian/aptsources.py"],
         },
+        "keep_bytecode_test.py": {"dependencies": ["build-support:files"]},
         "setup_test.py": {
             "dependencies": ["//:build-tool", "//:strake", "build-support:files"],
         },
@@ -35,6 +41,7 @@ python_tests(
         "image_python_io_test.py": {"dependencies": [":io"]},
         ("image_python_test.py", "image_python_io_test.py"): {
             "extra_env_vars": ["HOME", "XDG_CACHE_HOME", *PIP_SETTINGS],
+            "batch_compatibility_tag": "image's Python",
             "timeout": 2400,
         },
         "shadowing_test.py": {

@@ -8,7 +8,7 @@ from tests.harness.programs import package_tree
 from tests.harness.python import image_python
 from tests.repository.image_python import assert_passes, run_python
 
-pytestmark = pytest.mark.time_limit(900)
+pytestmark = [pytest.mark.costly, pytest.mark.time_limit(900)]
 
 SUITES = ("services/config/sources", "services/containers/daemon", "services/lib")
 

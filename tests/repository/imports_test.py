@@ -9,9 +9,11 @@ Test files and test kits are exempt from the order, so those of any layer may us
 """
 
 import ast
+import re
 from collections import Counter, deque
 from graphlib import CycleError, TopologicalSorter
 from itertools import pairwise
+from pathlib import Path
 
 import pytest
 
@@ -161,6 +163,14 @@ def test_source_does_not_import_pytest_even_through_a_test_kit(graph):
     chains = paths_to_pytest(starts, import_graph.imports_of)
     hint = "./strake runs without pytest. Move what needs it to a conftest.py or to tests/plugins."
     assert not chains, "\n".join([*chains, hint])
+
+
+def test_the_plugins_that_every_test_depends_on_import_nothing_else_of_the_project():
+    plugins = re.findall(r'"(tests\.plugins\.\w+)"', Path("conftest.py").read_text())
+    imported = {name for plugin in plugins for name in import_graph.imports_of(plugin)}
+    assert len(plugins) > 3
+    # `unit_tests` imports this only when it runs without Pants.
+    assert imported & import_graph.all_files().keys() <= {*plugins, "tests.runner.unit_programs"}
 
 
 def test_no_folder_is_crowded():

@@ -8,6 +8,7 @@ import re
 import shutil
 import subprocess
 import sys
+import tomllib
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -50,10 +51,11 @@ def test_cache_dir(env: dict[str, str], expected: str, tmp_path: Path) -> None:
         ({"PIP_TARGET": "/x", "PIP_NO_BINARY": ":all:", "PIP_INDEX_URL": "i"}, ["PIP_INDEX_URL"]),
         ({"PEX_ROOT": "/x", "PEX_PYTHON": "/x", "VIRTUAL_ENV": "/x"}, []),
         ({"PANTS_VERSION": "1", "PANTS_LEVEL": "debug"}, ["PANTS_LEVEL"]),
+        ({"SCIE": "/x/pants", "SCIE_ARGV0": "pants"}, []),
         ({"GIT_DIR": "/x", "GIT_INDEX_FILE": "x", "GIT_AUTHOR_NAME": "A"}, ["GIT_AUTHOR_NAME"]),
         ({"LD_LIBRARY_PATH": "/x", "http_proxy": "p"}, ["LD_LIBRARY_PATH", "http_proxy"]),
     ],
-    ids=["python", "pip", "pex", "pants", "git", "others"],
+    ids=["python", "pip", "pex", "pants", "launcher", "git", "others"],
 )
 def test_unrelated_variables_are_unset(
     env: dict[str, str], kept: list[str], tmp_path: Path
@@ -75,6 +77,7 @@ def test_without_a_home(env: dict[str, str], tmp_path: Path) -> None:
 ODD = ["Anna's builds", 'a "b"', "$x`y`", "a:b", "100%(x)s {}", "[x]*?", "a\\b", "x" * 200]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("name", ODD)
 def test_unsafe_paths_are_bind_mounted(name: str, tmp_path: Path) -> None:
     clone, cache = tmp_path / name / "clone", tmp_path / name / "cache" / "strake"
@@ -147,6 +150,7 @@ def test_pantsd_is_stopped_after_a_large_checkout(files: int, ends: bool, tmp_pa
             daemon.kill()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("env", "config", "index", "written"),
     [
@@ -325,3 +329,16 @@ def test_boot_checks_the_sandbox_before_it_downloads_anything(tmp_path):
     assert (status, hint) == (1, f"hint: {hints.ALLOW_NAMESPACES}")
     assert "sandbox" in error
     assert list((tmp_path / ".cache/strake").iterdir()) == []
+
+
+def test_the_official_launcher_hands_over_to_our_script():
+    """These are the two conditions in scie-pants' `get_pants_process`."""
+    settings = tomllib.loads((ROOT / "pants.toml").read_text())
+    assert settings["DEFAULT"]["delegate_bootstrap"] is True
+    assert "pants_version" not in {*settings["GLOBAL"], *settings["DEFAULT"]}
+
+
+def test_the_script_names_the_locked_version_of_pants():
+    (version,) = re.findall(r"readonly PANTS_VERSION=(\S+)", (ROOT / "pants").read_text())
+    lock = (ROOT / "build-support/pants-requirements.lock").read_text()
+    assert f"pantsbuild-pants=={version} " in lock

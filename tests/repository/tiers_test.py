@@ -107,10 +107,29 @@ def test_brand_toml_gives_the_targets_that_a_release_needs(tmp_path, targets, fl
         if known[name]["kind"] == "strake_step":
             inputs = (*known[name].get("dependencies", ()), *known[name].get("debs", ()))
             todo += {address(spec, name) for spec in inputs} - needed
+    assert "os/rootfs:compiled" in needed
+    assert not [name for name in needed if name.startswith("os/interpreted:")]
     assert ("os/kernel:kernel" in needed) == brand.has_own_kernel
     assert ("os/brands/acme:modules" in needed) == bool(brand.kernel_modules)
     assert ("os/brands/acme:module-debs" in needed) == module_lock.is_needed(brand)
     assert "os/brands/acme:arm64-installed" in needed
+
+
+def test_only_boot_and_push_use_the_image_without_compiled_modules(targets):
+    sources = (
+        path for top in ("cli", "release", "tests/bench") for path in (ROOT / top).rglob("*")
+    )
+    texts = (
+        path for path in sources if path.suffix in (".py", ".toml") and "_test" not in path.stem
+    )
+    users = [
+        str(path.relative_to(ROOT)) for path in texts if b"os/interpreted" in path.read_bytes()
+    ]
+    assert users == ["cli/work_tree_images.py"]
+    for name in ("os/rootfs:tree-layer", "os/image:metal-tree-layer"):
+        assert "os/rootfs:compiled" in targets[name]["dependencies"]
+    assert "os/rootfs:compiled" not in targets["os/interpreted:metal-tree-layer"]["dependencies"]
+    assert "root.slot" not in targets["os/interpreted:metal"]["outputs"]
 
 
 def fields_by_test_file(targets):
@@ -153,6 +172,13 @@ def test_every_end_to_end_test_is_in_a_tier(targets):
     assert LISTED - files.keys() == set()
 
 
+def test_the_change_tier_builds_nothing(targets):
+    files = fields_by_test_file(targets)
+    building = {file for file, _, fields in files if fields.get("runtime_package_dependencies")}
+    assert len(building) > 30
+    assert building - LISTED == set(), "add these tests to tests/checks.toml"
+
+
 def test_every_test_file_has_a_target(targets):
     tops = ("cli", "pants-plugins", "release", "services", "tests", "tools")
     files = {str(f.relative_to(ROOT)) for top in tops for f in (ROOT / top).rglob("*_test.py")}
@@ -179,6 +205,7 @@ def test_every_build_step_is_in_a_tier(targets):
     assert {step for step in steps - built if not step.startswith("os/brands/")} == set()
 
 
+@pytest.mark.costly
 def test_every_test_file_of_the_table_can_be_collected():
     options = ("--collect-only", "-q", "--assert=plain", "-p", "no:cacheprovider")
     argv = [sys.executable, "-m", "pytest", "--import-mode=importlib", *options, *sorted(LISTED)]
@@ -244,7 +271,7 @@ def is_missing(name, targets):
     if re.fullmatch(rf"{top}(/[\w-]+)*:[\w-]*\w", name):
         return name not in targets
     if re.fullmatch(rf"{top}(/[\w.-]+)+", name):
-        return not (path_exists(name) or path_exists(f"docs/{name}"))
+        return not any(map(path_exists, (name, f"docs/{name}", f"docs/{name}.md")))
     if re.fullmatch(rf"{top}(\.\w+){{2,}}", name):
         path = name.replace(".", "/")
         return not any(map(path_exists, (path, f"{path}.py", path.replace("_pb2", ".proto"))))

@@ -18,6 +18,7 @@ from services.lib.errors import StrakeError
 
 REPORTS = Path("dist/test/reports")
 CPU_PROPERTY = "cpu-seconds"
+"""tests/plugins/cpu_time.py records it. Every test depends on that file, so it imports no other."""
 _SLOWEST = 5
 _COSTLIEST = 10
 
@@ -37,6 +38,8 @@ class Counts:
     retries: tuple[str, ...] = ()
     cpu_seconds: tuple[tuple[str, float], ...] = ()
     """The module and the CPU time of each test."""
+    failures: tuple[str, ...] = ()
+    """The IDs of the failed tests, as pytest accepts them."""
 
     def __add__(self, other: Counts) -> Counts:
         return Counts(
@@ -46,6 +49,7 @@ class Counts:
             self.seconds + other.seconds,
             self.retries + other.retries,
             self.cpu_seconds + other.cpu_seconds,
+            self.failures + other.failures,
         )
 
     def __str__(self) -> str:
@@ -77,7 +81,21 @@ def _suite(suite: ET.Element) -> Counts:
         (case.get("classname", ""), float(value))
         for case, value in _properties(suite, CPU_PROPERTY)
     )
-    return Counts(passed, failed, counts["skipped"], float(suite.get("time", "0")), retries, cpu)
+    failures = dict.fromkeys(
+        _test_id(case)
+        for case in suite.iter("testcase")
+        if any(child.tag in ("failure", "error") for child in case)
+    )
+    seconds = float(suite.get("time", "0"))
+    return Counts(passed, failed, counts["skipped"], seconds, retries, cpu, tuple(failures))
+
+
+def _test_id(case: ET.Element) -> str:
+    """Return an ID such as `a/b_test.py::TestC::test_d`, or a file that could not be imported."""
+    names = [name for name in (case.get("classname"), case.get("name")) if name]
+    module, suffix, classes = names[0].rpartition("_test")
+    file = f"{module.replace('.', '/')}{suffix}.py" if suffix else ""
+    return "::".join(filter(None, [file, *classes.split("."), *names[1:]]))
 
 
 def _properties(suite: ET.Element, name: str) -> list[tuple[ET.Element, str]]:

@@ -38,6 +38,7 @@ def test_retries_are_listed(tmp_path: Path, capsys: pytest.CaptureFixture[str]) 
     assert "retried: a.b.t: call: no prompt" in capsys.readouterr().out.splitlines()
 
 
+@pytest.mark.costly
 def test_cpu_time_is_added_up_by_module_and_includes_child_processes(tmp_path, capsys):
     burn = "import time\nwhile time.process_time() < 0.3: pass"
     (tmp_path / "busy_test.py").write_text(

@@ -1,4 +1,4 @@
-"""Download what the tests cannot, before `./pants test` starts them. `pants_tiers` calls this.
+"""Download what the tests cannot, before `./pants test` starts them. `pants_run` calls this.
 
 Mirrors drop old versions of packages, which then exist only in Debian's slow snapshot archive.
 Tests run with that archive turned off, so such packages must already be in the local store.
@@ -9,10 +9,12 @@ from __future__ import annotations
 import os
 import sys
 import time
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
 from services.lib.errors import StrakeError
+from tests.runner import unit_programs
 from tools.debian import commands, fetch, lock, mirrors, prefetch, settings
 from tools.debian.transport import Transport
 from tools.workspace import store_dir
@@ -21,7 +23,20 @@ _REPORT_INTERVAL_S = 10.0
 
 
 def prefetch_packages(root: Path) -> None:
-    """Fetch the packages for x86-64. A failure is only a warning: few tests need each package."""
+    """Fetch the packages of all locks for x86-64."""
+    files = map(commands.lock_file_of, commands.package_list_paths(root))
+    _prefetch(package for file in files for package in lock.load(file).packages)
+
+
+def prefetch_change_tier(root: Path) -> None:
+    """Fetch the packages that tests of the change tier may use."""
+    image = lock.load(commands.lock_path(root))
+    shared = (package for name in unit_programs.SHARED_SETS for package in image.subset(name))
+    _prefetch([*shared, *lock.load(root / unit_programs.LOCK).subset("tests")])
+
+
+def _prefetch(packages: Iterable[lock.LockedPackage]) -> None:
+    """A failure is only a warning, because few tests need each package."""
     last_report = time.monotonic()
 
     def report(progress: fetch.Progress) -> None:
@@ -31,9 +46,7 @@ def prefetch_packages(root: Path) -> None:
             print(f"fetched {progress.files_done} of {progress.files} packages", file=sys.stderr)
 
     try:
-        files = map(commands.lock_file_of, commands.package_list_paths(root))
-        packages = [package for file in files for package in lock.load(file).packages]
-        prefetch.from_snapshot(packages, store_dir(), report)
+        prefetch.from_snapshot(list(packages), store_dir(), report)
     except StrakeError as error:
         print(f"warning: some tests may lack their packages: {error.message}", file=sys.stderr)
 

@@ -9,6 +9,8 @@ from fnmatch import fnmatchcase
 from itertools import takewhile
 from pathlib import Path
 
+from services.lib.errors import StrakeError
+
 _CODE = ("cli", "pants-plugins", "release", "services", "tests", "tools")
 
 
@@ -40,12 +42,18 @@ class Specs:
             if target == ":":
                 trees.append(path)
             elif not (root / path).is_dir():
-                named.append(path)
+                if path.endswith(".py") or "*" in path:  # Otherwise it is a goal or a value.
+                    named.append(path)
             elif target:
                 named.append(f"{path}/*")
             else:
                 directories.append(path)
         return cls(tuple(trees), tuple(directories), tuple(named))
+
+    @property
+    def is_only_the_whole_tree(self) -> bool:
+        """Whether `::` is chosen, and no directory or file is named beside it."""
+        return set(self.trees) == {"."} and not (self.directories or self.named)
 
     def names(self, file: str) -> bool:
         """Return whether a file is asked for by name."""
@@ -56,9 +64,22 @@ class Specs:
         in_tree = any(tree == "." or file.startswith(f"{tree}/") for tree in self.trees)
         return in_tree or posixpath.dirname(file) in self.directories
 
-    def without_build_file(self, root: Path = Path()) -> list[str]:
-        """Return the chosen test files that Pants cannot see, because no BUILD is beside them."""
-        tests = (file for top in _CODE for file in (root / top).rglob("[!.]*_test.py"))
-        unseen = (file for file in tests if not file.with_name("BUILD").exists())
-        paths = (str(file.relative_to(root)) for file in unseen)
-        return sorted(path for path in paths if self.contains(path) or self.names(path))
+    def require_build_files(self, root: Path = Path()) -> None:
+        """Raise StrakeError if Pants cannot see a chosen test, because no BUILD is beside it."""
+        trees = _CODE if "." in self.trees else self.trees
+        globs = (
+            *(f"{tree}/**/[!.]*_test.py" for tree in trees),
+            *(f"{directory}/[!.]*_test.py" for directory in self.directories),
+            *(pattern for pattern in self.named if pattern.endswith(("_test.py", "*"))),
+        )
+        unseen = {
+            str(file.relative_to(root))
+            for glob in globs
+            for file in root.glob(glob)
+            if file.name.endswith("_test.py") and not file.with_name("BUILD").exists()
+        }
+        if unseen:
+            raise StrakeError(
+                f"Pants would not run {', '.join(sorted(unseen))}: the directory has no BUILD file",
+                'create one with the lines python_sources() and python_tests(name="tests")',
+            )

@@ -20,8 +20,8 @@ from services.lib.runtime import locks
 _RESULTS = (
     "bytecode",
     "compiled",
-    "named/mypy_cache",
     "named/strake/launchers",
+    "named/strake/mypy",
     "named/strake/tools",
     "named/strake/work",
     "pants/sandboxes",
@@ -31,6 +31,7 @@ _RESULTS = (
 _KERNELS_AND_DOWNLOADS = (
     "eslint",
     "kubernetes",
+    "linters",
     "mypyc",
     "named/pex_root",
     "named/strake/images",

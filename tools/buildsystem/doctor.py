@@ -168,7 +168,7 @@ def labs(dirs: BuildDirs) -> Finding:
     except StrakeError as error:
         return Finding(State.MISSING, error.message, error.hint)
     if choice.mode is mode.Mode.MACHINES:
-        slow = "labs run in virtual machines, which adds over an hour to the tests without KVM"
+        slow = "labs run in virtual machines, which adds an hour to the merge tier without KVM"
         return Finding(State.SLOW, f"{choice.reason}; {slow}", choice.hint)
     labs_at_once = len(os.sched_getaffinity(0))
     if (systems := inotify.capacity()) < labs_at_once * inotify.USUAL_LAB:

@@ -62,6 +62,7 @@ def without_conda_forge(patch: pytest.MonkeyPatch, where: Path) -> None:
     patch.setattr(conda, "_url", lambda package: (where / package).as_uri())
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("subject", "remove", "state", "detail", "hint"),
     [

@@ -46,6 +46,7 @@ def project(tmp_path: Path) -> Project:
     return Project(tmp_path)
 
 
+@pytest.mark.costly
 def test_stages_give_the_same_image_in_another_directory_at_another_time(tmp_path: Path) -> None:
     archives = []
     for number, project in enumerate((Project(tmp_path / "one"), Project(tmp_path / "other"))):
@@ -137,6 +138,7 @@ ENTRYPOINT exec app
     }
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("text", "message"),
     [
@@ -156,6 +158,7 @@ def test_errors_name_the_line(project: Project, text: str, message: str) -> None
     assert message in project.error(text)
 
 
+@pytest.mark.costly
 def test_a_pinned_image_is_downloaded_once_and_verified(project: Project) -> None:
     with serve_registry(package_tree("tests") / "bin/busybox") as registry:
         layer = project.folder / "layer.tar"
@@ -190,6 +193,7 @@ def test_the_systems_layer_has_changes_and_no_temporary_files(project: Project) 
     assert [node.path for node in layer] == paths
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("line", "problem", "remedy"),
     [

@@ -23,6 +23,7 @@ def test_stanza_round_trip(fields: dict[str, str]) -> None:
     assert deb822.parse(deb822.dump(fields)) == fields
 
 
+@pytest.mark.costly
 @given(st.lists(STANZAS, max_size=4))
 def test_file_round_trip(fields: list[dict[str, str]]) -> None:
     text = "\n".join(deb822.dump(stanza) for stanza in fields)

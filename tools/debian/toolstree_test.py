@@ -92,6 +92,7 @@ def test_a_tree_is_made_once(tmp_path: Path) -> None:
     assert seen == []
 
 
+@pytest.mark.costly
 def test_several_processes_at_once_make_one_tree(tmp_path: Path) -> None:
     packages = _fill(tmp_path)
     context = multiprocessing.get_context("spawn")

@@ -119,6 +119,7 @@ FORMATS = [
 ]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("write", "read"), FORMATS)
 def test_round_trip(
     write: Callable[[Disk, Path, int], None],
@@ -150,6 +151,7 @@ def test_empty_disks(
     assert size <= len(found) < size + 65536
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("write", "read"), FORMATS)
 def test_output_is_independent_of_thread_count(
     write: Callable[[Disk, Path, int], None],

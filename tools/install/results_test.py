@@ -1,8 +1,11 @@
 from pathlib import Path
 
+import pytest
+
 from tools.install import results, step
 
 
+@pytest.mark.costly
 def test_an_installation_is_made_once_for_the_same_inputs(tmp_path):
     (inputs := tmp_path / "inputs").mkdir()
     made = []

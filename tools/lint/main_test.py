@@ -19,6 +19,7 @@ def lint(tmp_path, monkeypatch, capsys):
     return run
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("name", "text", "finding"),
     [
@@ -38,6 +39,7 @@ def test_a_fault_in_a_new_script_fails(lint, name, text, finding):
     assert name in output and finding in output
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("name", "text"),
     [

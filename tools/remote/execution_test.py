@@ -170,6 +170,7 @@ def test_broken_stream_reattaches_to_the_action(
     assert lines.count("waiting") == 1 and not any(execution.RETRYING in one for one in lines)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("returns", [True, False])
 def test_killed_worker(tmp_path: Path, returns: bool) -> None:
     port, directory = ports.reserve_one(), tmp_path / "worker"

@@ -26,6 +26,7 @@ def sh(script: str) -> list[str]:
     return ["/bin/sh", "-c", script]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("script", "expected"),
     [

@@ -101,6 +101,7 @@ def test_outputs_progress_and_no_scratch_left(workspace: Path) -> None:
     assert _is_empty_soon(workspace / "store/work")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("params", "message", "hint"),
     [
@@ -149,6 +150,7 @@ def test_an_invalid_spec_is_an_error(text: str) -> None:
         StepSpec.parse(text)
 
 
+@pytest.mark.costly
 def test_a_step_with_key_sources_runs_again_only_if_its_key_changes(workspace):
     def runs(**changes):
         lines = []

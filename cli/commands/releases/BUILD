@@ -12,7 +12,7 @@ python_tests(
             "rules_test.py",
             "sources_test.py",
         ),
-        **costly_tests("routine_search_test.py", has_full_size=True),
+        **costly_tests("routine_search_test.py"),
         "audit_test.py": {
             "dependencies": ["os/brands/strake:brand", "release:data", "release:version"],
         },

@@ -22,6 +22,7 @@ from release.workflows.hotfix.checkout import Checkout
 from services.lib import trust
 
 
+@pytest.mark.costly
 def test_it_publishes_what_an_audit_finds(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     repository = make_repository(tmp_path, now())

@@ -29,6 +29,7 @@ def succeed(*arguments):
     return done.stdout
 
 
+@pytest.mark.costly
 def test_a_channel_gains_compares_and_drops_an_architecture(tree, tmp_path):
     succeed("cut", "alpha")
     assert "324.0.0 in alpha is for x86-64 and arm64" in succeed("channels")

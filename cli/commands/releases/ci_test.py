@@ -56,6 +56,7 @@ def set_keys(tree, template, **changes):
     tree.write("os/brands/acme/trust/keyring.toml", text)
 
 
+@pytest.mark.costly
 def test_the_files_are_valid_for_every_kind_of_key_and_repository(
     tree, actionlint, gitlab_schema, tmp_path
 ):
@@ -126,6 +127,7 @@ def aws_policies(script):
     return {name: (trust[0], statements) for name, (trust, statements) in found.items()}
 
 
+@pytest.mark.costly
 def test_an_edited_file_is_never_overwritten_silently(tree):
     generate = functools.partial(ok, "ci", "github", "--json")
     generate(*BUCKET, "--runner", "big")

@@ -90,6 +90,7 @@ def test_diff_shows_an_unreleased_driver(tree: FakeTree) -> None:
     assert "Kernel modules (1)\n  + fan: 2.1, " in done.stdout, done.exception
 
 
+@pytest.mark.costly
 def test_diff_of_two_cuts(tree: FakeTree, tmp_path: Path) -> None:
     for _ in range(2):
         assert call("cut", "alpha").exception is None
@@ -188,6 +189,7 @@ def _fragment(folder: Path, name: str, named: bool = True) -> None:
     path.write_text(text.replace(line, f'kernel_fragments = ["{name}"]') if named else text)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("change", "fault"),
     [
@@ -302,6 +304,7 @@ def test_statements_of_other_rebuilders_can_be_added(tree: FakeTree, tmp_path: P
     assert "did not reproduce" in call("reproduce", "324.0.0", "--add", str(path)).stderr
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("change", "message"),
     [

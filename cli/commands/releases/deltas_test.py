@@ -68,6 +68,7 @@ def call(*words: str) -> Result:
     return CliRunner().invoke(strake, words)
 
 
+@pytest.mark.costly
 def test_promote_publishes_a_delta(repository: Repository) -> None:
     done = call("promote", str(THREE), "alpha", "beta")
     assert done.exception is None, done.output
@@ -82,6 +83,7 @@ def test_promote_publishes_a_delta(repository: Repository) -> None:
     assert f"delta from {TWO}" in call("verify", "--channel", "beta", "--newest").stdout
 
 
+@pytest.mark.costly
 def test_nothing_is_published_if_a_delta_fails(repository: Repository) -> None:
     slot = next(repository.store.targets.glob(f"beta/{TWO}/*.strake.root.erofs"))
     slot.unlink()

@@ -78,6 +78,7 @@ def test_no_command_asks_for_the_compiled_kernel(new_brand, tmp_path):
         image_target("acme", "default")
 
 
+@pytest.mark.costly
 def test_releases_are_verified_offered_and_compared(new_brand, tmp_path):
     tree = new_brand()
     first = cut()["version"]
@@ -92,6 +93,7 @@ def test_releases_are_verified_offered_and_compared(new_brand, tmp_path):
     assert [path.name for path in tmp_path.glob("repository/targets/**/*.difference")] == []
 
 
+@pytest.mark.costly
 def test_the_lean_flavor_can_be_added_but_not_dropped_unawares(new_brand):
     tree = new_brand()
     cut()

@@ -50,6 +50,7 @@ def sign_and_commit(tree):
     tree.git("commit", "-q", "-m", "Change the keys")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("service", [MockVault, MockKms], indirect=True)
 def test_a_new_brand_releases_without_any_key_file(tree, service):
     ok("keys", "init", "--generate", "--service", service.PREFIX)
@@ -68,6 +69,7 @@ def test_a_new_brand_releases_without_any_key_file(tree, service):
     assert len(set(service.signed)) == len(service.keys) == 7
 
 
+@pytest.mark.costly
 def test_an_existing_repository_moves_and_its_releases_still_verify(tree, keyring, service):
     keyring.write_bytes(b"# Ours.\r\n" + keyring.read_bytes().replace(b"\n", b"\r\n"))
     sign_and_commit(tree)
@@ -100,6 +102,7 @@ def test_a_key_is_replaced_only_with_another_usable_key(tree, keyring, service):
     assert load_keyring(keyring.parent).keys[1].uri == "vault:transit/acme-root-4?version=1"
 
 
+@pytest.mark.costly
 def test_the_secure_boot_certificate_changes_only_on_request(tree, keyring, service):
     old = tree.brand.keys.secure_boot_certificate
     content = old.read_bytes()

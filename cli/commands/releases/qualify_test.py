@@ -98,6 +98,7 @@ def _record(channel):
     return releases[0]["qualification"]
 
 
+@pytest.mark.costly
 def test_cut_refusal_interruption_resumption_promotion(tree, checks, tmp_path):
     _ok("cut", "alpha")
     checks.ends["update"] = KeyboardInterrupt()
@@ -119,6 +120,7 @@ def test_cut_refusal_interruption_resumption_promotion(tree, checks, tmp_path):
     assert "Qualification for stable (passed: keys, boot, update)" in page
 
 
+@pytest.mark.costly
 def test_a_failure_is_reported_and_a_retry_is_shown_as_such(tree, checks):
     _ok("cut", "alpha")
     checks.ends["boot"] = Verdict(Outcome.FAILED, "a <hang>")
@@ -137,6 +139,7 @@ def test_a_failure_is_reported_and_a_retry_is_shown_as_such(tree, checks):
     assert _statuses(_record("beta")["checks"])["boot"] == "passed-after-retry"
 
 
+@pytest.mark.costly
 def test_the_last_shard_to_finish_reports_the_results_of_all(tree, checks, tmp_path, monkeypatch):
     def run_the_other_shard_first(*arguments):
         monkeypatch.setattr(runner, "execute", checks)
@@ -151,6 +154,7 @@ def test_the_last_shard_to_finish_reports_the_results_of_all(tree, checks, tmp_p
     assert "missing" not in last.stdout + (tmp_path / "one/junit.xml").read_text()
 
 
+@pytest.mark.costly
 def test_hosts_without_publishing_keys_share_the_work(tree, checks, tmp_path):
     _ok("cut", "alpha")
     keys = shutil.copytree(tmp_path / "keys", tmp_path / "public", ignore=lambda *_: ["private"])
@@ -172,6 +176,7 @@ def test_hosts_without_publishing_keys_share_the_work(tree, checks, tmp_path):
     _ok("promote", FIRST, "alpha", "beta")
 
 
+@pytest.mark.costly
 def test_a_brands_own_check_gets_the_published_files(tree, tmp_path):
     script = "cat {previous}/*[0-9].raw.zst {release}/*[0-9].raw.zst logo.svg >$0"
     command = json.dumps(["sh", "-c", script, f"{tmp_path}/seen"])
@@ -193,6 +198,7 @@ def _add_check(tree, name, script):
     _add_to_keyring(tree, f'[[qualification.check]]\nname = "{name}"\ncommand = {command}\n')
 
 
+@pytest.mark.costly
 def test_a_check_that_writes_to_the_release_misleads_no_other(tree):
     _add_check(tree, "write", "for file in {release}/*.efi; do echo scribble >>$file; done")
     _add_check(tree, "read", "grep scribble {release}/*.efi; [ $? = 1 ]")
@@ -201,6 +207,7 @@ def test_a_check_that_writes_to_the_release_misleads_no_other(tree):
     assert "later checks get new copies" in _ok("qualify", "--newest").stderr
 
 
+@pytest.mark.costly
 def test_a_changed_command_needs_a_new_pass_but_hides_no_failure(tree, tmp_path):
     def change(old, new):
         keyring = tmp_path / "keys/keyring.toml"
@@ -220,6 +227,7 @@ def test_a_changed_command_needs_a_new_pass_but_hides_no_failure(tree, tmp_path)
     assert "passed after a retry: till" in _ok("promote", FIRST, "alpha", "beta").stderr
 
 
+@pytest.mark.costly
 def test_an_empty_share_can_be_added(tree, tmp_path):
     _add_check(tree, "till", "exit 1")
     _ok("cut", "alpha")
@@ -244,10 +252,12 @@ def _linked_files(output):
     return re.findall(r'href="checks/(.*?)"', (output / "report.html").read_text())
 
 
+@pytest.mark.costly
 def test_the_output_of_a_failed_check_is_escaped_in_junit_xml(failed_share):
     assert "no <drawer>" in ET.parse(failed_share / "junit.xml").findtext(".//failure")
 
 
+@pytest.mark.costly
 def test_symbolic_links_in_an_added_share_are_not_followed(tree, failed_share, tmp_path):
     (failed_share / "checks/till/1/key").symlink_to(tmp_path / "keys/private/beta-1.pem")
     (failed_share / "checks/till/2").symlink_to(tmp_path / "keys/private")
@@ -256,6 +266,7 @@ def test_symbolic_links_in_an_added_share_are_not_followed(tree, failed_share, t
     assert _linked_files(output) == ["till/1/failure.txt", "till/1/output.log"]
 
 
+@pytest.mark.costly
 def test_a_failure_that_is_added_repeatedly_is_reported_once(tree, failed_share):
     output = tree.root / f"dist/qualification/strake_{FIRST}"
     for added in (failed_share, failed_share, output, *(failed_share / "results").glob("*")):
@@ -264,6 +275,7 @@ def test_a_failure_that_is_added_repeatedly_is_reported_once(tree, failed_share)
     assert _linked_files(output) == ["till/1/failure.txt", "till/1/output.log"]
 
 
+@pytest.mark.costly
 def test_a_failure_is_not_shown_with_the_output_of_a_host_that_passed(tree, tmp_path):
     _add_check(tree, "till", f"cat {tmp_path}/drawer")
     _ok("cut", "alpha")
@@ -277,6 +289,7 @@ def test_a_failure_is_not_shown_with_the_output_of_a_host_that_passed(tree, tmp_
     assert "No such file" in report.findtext(".//failure")
 
 
+@pytest.mark.costly
 def test_damage_to_the_results_hides_no_failure(tree, checks, tmp_path):
     _ok("cut", "alpha")
     copy = shutil.copytree(tmp_path / "repository", tmp_path / "copy")
@@ -304,6 +317,7 @@ def test_damage_to_the_results_hides_no_failure(tree, checks, tmp_path):
     assert "WAIVED: damaged results (urgent)" in _ok("channels").stdout
 
 
+@pytest.mark.costly
 def test_a_full_disk_is_named(tree, monkeypatch, tmp_path):
     _ok("cut", "alpha")
     monkeypatch.setattr(runner, "execute", lambda *_: Path("/dev/full").write_text("x"))
@@ -311,6 +325,7 @@ def test_a_full_disk_is_named(tree, monkeypatch, tmp_path):
     assert f"the disk of {output} " in _refused("qualify", FIRST, "--output", output)
 
 
+@pytest.mark.costly
 def test_a_damaged_file_is_not_tested(tree, checks, tmp_path):
     _ok("cut", "alpha")
     next(tmp_path.glob(f"repository/targets/alpha/*/*_{FIRST}.root")).write_bytes(b"other")
@@ -318,6 +333,7 @@ def test_a_damaged_file_is_not_tested(tree, checks, tmp_path):
     assert checks.ran == []
 
 
+@pytest.mark.costly
 def test_the_source_under_test_is_the_releases_commit(tree, monkeypatch):
     tree.write("marker", "released")
     tree.git("add", "-A")
@@ -334,6 +350,7 @@ def test_the_source_under_test_is_the_releases_commit(tree, monkeypatch):
     assert "passed: released" in _ok("qualify", FIRST, "--only", "reproduce").stdout
 
 
+@pytest.mark.costly
 def test_a_direct_cut_qualifies_its_staged_files(tree, checks):
     checks.ends["update"] = Verdict(Outcome.FAILED, "exit status 1")
     assert "update: failed" in _refused("cut", "stable")
@@ -346,6 +363,7 @@ def test_a_direct_cut_qualifies_its_staged_files(tree, checks):
     assert _ok("verify").stderr == ""
 
 
+@pytest.mark.costly
 def test_an_urgent_cut_needs_a_waiver_for_its_days(tree, checks, tmp_path):
     _add_to_keyring(tree, "[qualification.stable]\ndays = 7\n")
     assert "requires time in beta" in _refused("cut", "stable")
@@ -358,6 +376,7 @@ def test_an_urgent_cut_needs_a_waiver_for_its_days(tree, checks, tmp_path):
     assert "Fixes &lt;a&gt; crash" in (tmp_path / "repository/index.html").read_text()
 
 
+@pytest.mark.costly
 def test_no_waiver_lets_a_test_key_through(tree):
     tree.overrides["uki-facts"] = {"test_key": True}
     _ok("cut", "alpha")
@@ -365,6 +384,7 @@ def test_no_waiver_lets_a_test_key_through(tree):
     assert "publicly known test key" in refusal
 
 
+@pytest.mark.costly
 def test_an_older_keyring_warns_until_the_gate_is_on(ungated, tmp_path):
     _ok("cut", "alpha")
     assert "./strake keys gate" in _refused("qualify", FIRST)
@@ -384,6 +404,7 @@ def test_an_older_keyring_warns_until_the_gate_is_on(ungated, tmp_path):
     _ok("verify")
 
 
+@pytest.mark.costly
 def test_the_gate_can_be_turned_on_a_second_time(ungated, checks, tmp_path):
     keyring = tmp_path / "keys/keyring.toml"
     without_policy = keyring.read_text()
@@ -430,6 +451,7 @@ def test_a_change_can_pass_without_the_released_samples(tree, checks, monkeypatc
     assert checks.ran == ["update"]
 
 
+@pytest.mark.costly
 def test_a_timer_qualifies_the_newest_release(tree, tmp_path):
     _ok("cut", "alpha")
     script = _ok("qualify", "--channel", "beta", "--shard", "1/2", "--daily", "systemd").stdout
@@ -438,12 +460,14 @@ def test_a_timer_qualifies_the_newest_release(tree, tmp_path):
     assert "enable --now qualify-strake-beta.timer" in script
 
 
+@pytest.mark.costly
 def test_a_timer_gets_the_variable_of_its_key(tree):
     _ok("cut", "alpha")
     job = _ok("qualify", "--daily", "github", "--key", "pkcs11:id=%02?pin-source=env:PIN").stdout
     assert "PIN: ${{ secrets.PIN }}" in job
 
 
+@pytest.mark.costly
 def test_bad_input_is_named(tree, checks):
     _ok("cut", "alpha")
     for words, message in {
@@ -452,7 +476,7 @@ def test_bad_input_is_named(tree, checks):
         (FIRST, "--shard", "3/2"): "such as 1/3",
         (FIRST, "--channel", "alpha"): "is not one of",
         (FIRST, "--changed-since", "HEAD"): "only for the work tree",
-        ("--changed-since", "nowhere"): "nowhere is not a commit",
+        ("--changed-since", "nowhere"): "no branch, tag or commit nowhere",
     }.items():
         assert message in _refused("qualify", *words)
     assert checks.ran == []

@@ -119,6 +119,7 @@ def test_verify_detects_a_rollback(published: Repository, tmp_path: Path) -> Non
     assert "verified" in _run("verify", "repository", "--fresh")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("words", "message"),
     [
@@ -172,6 +173,7 @@ _BEGIN = {
 }
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("words", "place"),
     [

@@ -52,6 +52,7 @@ def bucket(monkeypatch):
         yield "s3://test/os", f"{url}/os"
 
 
+@pytest.mark.costly
 def test_a_repository_moves_and_every_command_follows(tree, bucket, tmp_path, monkeypatch):
     url, public = bucket
     tree.take_own_key()
@@ -124,6 +125,7 @@ def test_a_move_that_has_only_begun_is_not_an_empty_place(tree, bucket):
     assert "finish the move" in error.hint
 
 
+@pytest.mark.costly
 def test_a_check_finds_lost_files_and_ignored_ranges(tree, bucket, tmp_path, monkeypatch):
     (url, public), old = bucket, tmp_path / "repository"
     ok("cut", "alpha")
@@ -149,6 +151,7 @@ def test_a_check_finds_lost_files_and_ignored_ranges(tree, bucket, tmp_path, mon
     assert lost.read_bytes() == data
 
 
+@pytest.mark.costly
 def test_a_channel_that_is_left_without_images_says_so(tree):
     tree.take_own_key()
     ok("cut", "alpha")
@@ -160,6 +163,7 @@ def test_a_channel_that_is_left_without_images_says_so(tree):
     assert "removed the images" in ok("channels").stderr
 
 
+@pytest.mark.costly
 def test_a_signature_from_the_future_can_be_replaced(tree, monkeypatch):
     ok("cut", "alpha")
     before = json.loads(ok("channels", "--json").stdout)["expires"]

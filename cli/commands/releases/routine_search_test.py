@@ -30,12 +30,13 @@ FAULTS = {
 }
 
 
+@pytest.mark.costly
 def test_the_routine_holds(tmp_path):
     counts = search(tmp_path, SEED, histories=1)
     assert [name for name, count in counts.items() if not count] == []
 
 
-@pytest.mark.full_size
+@pytest.mark.costly
 @pytest.mark.parametrize("function", FAULTS)
 def test_the_search_finds_a_known_fault(function, tmp_path, monkeypatch):
     fault, rule = FAULTS[function]

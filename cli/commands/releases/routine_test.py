@@ -19,6 +19,8 @@ from release.testkit import channel_of
 from release.workflows.hotfix.testkit import CVE, Vendor
 from services.lib.trust import ExpiredError
 
+pytestmark = pytest.mark.costly
+
 NOTES = "os/brands/strake/release-notes/port.md"
 LOCK = "os/packages/packages.lock"
 PORT = "Open port 9100 first."

@@ -106,6 +106,7 @@ def put_keys_offline(directory):
         path.rename(directory / "acme-offline" / path.name)
 
 
+@pytest.mark.costly
 def test_a_colleague_who_has_not_pulled(vendor, failing, tmp_path):
     git = vendor.tree.git
     git("branch", "stale")
@@ -165,6 +166,7 @@ def test_time_without_a_valid_timestamp_and_old_passes_do_not_count(vendor):
     vendor.run("promote 324.0.0 alpha beta")
 
 
+@pytest.mark.costly
 def test_a_barrier_and_a_staged_rollout_outlast_a_hotfix(vendor, failing, tmp_path):
     release(vendor)
     release(vendor, "--rollout 10 --barrier 325.0.0")
@@ -197,6 +199,7 @@ def test_a_barrier_and_a_staged_rollout_outlast_a_hotfix(vendor, failing, tmp_pa
     assert vendor.json("channels")["violations"] == []
 
 
+@pytest.mark.costly
 def test_resuming_a_release_does_not_undo_a_hotfix(vendor):
     release(vendor, "--rollout 0")
     vendor.run("hotfix 324.0.0")
@@ -208,6 +211,7 @@ def test_resuming_a_release_does_not_undo_a_hotfix(vendor):
     assert len(json.loads((vendor.tree.brand.directory / "keys/secure-boot.json").read_text())) == 6
 
 
+@pytest.mark.costly
 def test_a_lost_workstation(vendor, tmp_path):
     follow(vendor, "Back up and recover")
     release(vendor)
@@ -231,6 +235,7 @@ def test_a_lost_workstation(vendor, tmp_path):
     assert (tmp_path / "repository/.packages").is_dir()
 
 
+@pytest.mark.costly
 def test_only_a_backup_is_left(vendor, tmp_path):
     put_keys_offline(tmp_path)
     release(vendor)
@@ -266,6 +271,7 @@ def test_a_stolen_key(vendor, tmp_path):
     assert "repository resign" in vendor.refused(f"promote 324.0.0 alpha beta {URGENT}")
 
 
+@pytest.mark.costly
 def test_merging_a_newer_strake(vendor, tmp_path):
     git, upstream = vendor.tree.git, tmp_path / "upstream"
     git("clone", "-q", ".", str(upstream))
@@ -279,6 +285,7 @@ def test_merging_a_newer_strake(vendor, tmp_path):
     assert vendor.held("alpha")[0] == "325.0.1"
 
 
+@pytest.mark.costly
 def test_a_release_whose_machines_cannot_choose_a_channel_is_marked(vendor, monkeypatch):
     monkeypatch.setattr(sys.modules["release.workflows.cut.cut"], "CHOOSES_CHANNEL", "unknown")
     vendor.run("cut alpha")
@@ -287,6 +294,7 @@ def test_a_release_whose_machines_cannot_choose_a_channel_is_marked(vendor, monk
     assert "follows alpha" in page.read_text()
 
 
+@pytest.mark.costly
 def test_a_release_whose_commands_know_no_rules_gets_no_hotfix(vendor):
     vendor.commit("Have the old commands", "release/cut/__init__.py")
     release(vendor)
@@ -311,6 +319,7 @@ def colleague(vendor, tmp_path):
     return option
 
 
+@pytest.mark.costly
 def test_descent_is_known_after_garbage_collection(vendor, colleague, tmp_path):
     vendor.run(f"repository copy {tmp_path}/ancestor")
     vendor.run("rollout 324.0.0 stable 0")
@@ -336,6 +345,7 @@ def test_no_number_of_restores_overtakes_the_web_server(vendor, tmp_path):
     assert "does not replace it" in vendor.refused(COPY)
 
 
+@pytest.mark.costly
 def test_a_copy_hides_no_failure(vendor, colleague, failing, tmp_path):
     failing.add("boot")
     vendor.refused("qualify 324.0.0 --only boot --again")
@@ -369,6 +379,7 @@ def test_a_backup_repairs_itself(vendor, tmp_path):
     assert [path.read_bytes() for path in paths] == before
 
 
+@pytest.mark.costly
 def test_a_failed_release_reaches_no_machine_by_a_detour(vendor, failing):
     release(vendor)
     release(vendor)
@@ -387,6 +398,7 @@ def test_a_failed_release_reaches_no_machine_by_a_detour(vendor, failing):
     assert "325.0.0 is offered although its check update" in vendor.run("channels")
 
 
+@pytest.mark.costly
 def test_a_late_barrier_reaches_later_channels(vendor):
     release(vendor)
     release(vendor)
@@ -410,6 +422,7 @@ def test_a_failure_outlives_its_key(vendor, failing):
     assert "passed after a retry: boot" in vendor.run("promote 324.0.0 alpha beta")
 
 
+@pytest.mark.costly
 def test_a_parked_release_needs_fresh_results(vendor):
     vendor.tree.write(SCRIPT, "exit 0\n")
     add_rules(vendor, f"{TILL}max_age_days = 1\n")
@@ -425,6 +438,7 @@ def test_a_parked_release_needs_fresh_results(vendor):
     vendor.run("rollout 324.0.0 beta 50 --waive till --why urgent")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("ahead", [80, 120])
 def test_days_count_again_after_a_wrong_clock(vendor, ahead):
     add_rules(vendor, "\n[qualification.beta]\ndays = 3\n")
@@ -440,6 +454,7 @@ def test_days_count_again_after_a_wrong_clock(vendor, ahead):
     vendor.run("promote 324.0.0 alpha beta")
 
 
+@pytest.mark.costly
 def test_a_hotfix_is_remembered_behind_a_rollout_and_after_a_withdrawal(vendor):
     release(vendor, "--rollout 50")
     vendor.run("hotfix 324.0.0")
@@ -467,6 +482,7 @@ def hotfix(vendor, channel, name):
     return commit
 
 
+@pytest.mark.costly
 def test_damage_does_not_spread_or_stop_a_pause(vendor, tmp_path):
     own = tmp_path / "repository"
     for words in (
@@ -505,6 +521,7 @@ def test_a_restore_takes_good_files_from_each_copy_but_no_retention(vendor, tmp_
     vendor.run("verify")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("is_same_host", [True, False])
 def test_a_restore_remembers_lost_releases(vendor, tmp_path, is_same_host):
     put_keys_offline(tmp_path)
@@ -540,6 +557,7 @@ def test_a_damaged_result_stops_a_wider_rollout(vendor, tmp_path):
     assert [found["channel"] for found in vendor.json("channels")["violations"]] == ["stable"]
 
 
+@pytest.mark.costly
 def test_another_hotfix_stands_in_for_a_barrier_only_on_request(vendor):
     vendor.run(f"promote 324.0.0 alpha beta {URGENT}")
     for commit in (hotfix(vendor, "beta", "migration"), hotfix(vendor, "stable", "fix")):
@@ -558,6 +576,7 @@ def test_a_detached_hotfix_publishes_no_rules(vendor):
     assert "are not published" in vendor.run("refresh")
 
 
+@pytest.mark.costly
 def test_a_withdrawal_takes_no_fix_away(vendor):
     release(vendor, "--rollout 50")
     vendor.run("hotfix 324.0.0")
@@ -573,6 +592,7 @@ def test_a_withdrawal_takes_no_fix_away(vendor):
     vendor.run("rollout 325.0.0 stable 50 --allow-regressions")
 
 
+@pytest.mark.costly
 def test_a_pause_that_is_a_side_effect_exposes_no_failed_release(vendor, failing):
     release(vendor)
     release(vendor)
@@ -587,6 +607,7 @@ def test_a_pause_that_is_a_side_effect_exposes_no_failed_release(vendor, failing
     assert "also pauses 326.0.0" in vendor.run(f"cut stable --rollout 5 {URGENT}")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("cause", ["revoked key", "changed check"])
 def test_a_failure_stands_again_when_its_retry_is_void(vendor, failing, cause):
     vendor.tree.write(SCRIPT, "exit 0\n")
@@ -609,6 +630,7 @@ def test_a_failure_stands_again_when_its_retry_is_void(vendor, failing, cause):
     vendor.run("rollout 324.0.0 beta 100")
 
 
+@pytest.mark.costly
 def test_the_machines_of_a_withdrawn_release_keep_its_fixes(vendor):
     vendor.has_openssl("3.5-2")
     release(vendor)
@@ -667,6 +689,7 @@ def test_no_archived_package_is_lost_silently(vendor, tmp_path):
     vendor.run("verify")
 
 
+@pytest.mark.costly
 def test_damaged_metadata_is_repaired_from_any_copy(vendor, tmp_path):
     own = tmp_path / "repository"
     served = tmp_path / "srv/releases"
@@ -691,6 +714,7 @@ def test_damaged_metadata_is_repaired_from_any_copy(vendor, tmp_path):
     vendor.run(f"verify {served}")
 
 
+@pytest.mark.costly
 def test_withdrawing_a_damaged_release_frees_the_copy(vendor, tmp_path):
     vendor.run("cut alpha")
     truncate(tmp_path / "repository", "targets/alpha/324.0.1/*.root")

@@ -55,6 +55,7 @@ def world(template, tmp_path, monkeypatch):
     return made
 
 
+@pytest.mark.costly
 def test_a_release_can_be_rebuilt_after_debian_deleted_its_packages(world, tmp_path, monkeypatch):
     locked = lock.load(commands.lock_path(world.tree.root)).packages
     packages = [each for each in locked if each.sets != ("vm",)]
@@ -72,6 +73,7 @@ def test_a_release_can_be_rebuilt_after_debian_deleted_its_packages(world, tmp_p
     assert "cannot be rebuilt from the archive" in ok("cut", "alpha").stderr
 
 
+@pytest.mark.costly
 def test_the_sources_are_complete_stored_once_and_published(world, tmp_path):
     world.tree.write("os/brands/other/plans.txt", "secret")
     world.tree.write("os/brands/strake/keys/own.pem", "-----BEGIN EC PRIVATE KEY-----")
@@ -102,6 +104,7 @@ def test_the_sources_are_complete_stored_once_and_published(world, tmp_path):
     assert signed.read_bytes() == (first / "sources.json").read_bytes()
 
 
+@pytest.mark.costly
 def test_gaps_are_listed_and_fail_the_command_until_accepted_or_filled(world, tmp_path):
     ok("cut", "alpha")
     pool, out = world.old.root / "debian/pool/main", tmp_path / "out"
@@ -123,6 +126,7 @@ def test_gaps_are_listed_and_fail_the_command_until_accepted_or_filled(world, tm
     assert "does not hold the sources" in call("sources", VERSION, str(out)).exception.message
 
 
+@pytest.mark.costly
 def test_a_release_without_a_source_lock_is_resolved_late(world, tmp_path):
     world.tree.git("rm", "-q", "os/packages/sources.lock")
     world.tree.git("commit", "-qm", "Be an older release")
@@ -134,6 +138,7 @@ def test_a_release_without_a_source_lock_is_resolved_late(world, tmp_path):
     assert done.stdout == "missing: golang 1: the mirror does not list this version\n"
 
 
+@pytest.mark.costly
 def test_bump_builds_boots_and_reports(world, monkeypatch):
     built, problems = [], ["sshd failed"]
     monkeypatch.setenv("STRAKE_DEBIAN_MIRROR", str(world.new.root))
@@ -158,6 +163,7 @@ def test_bump_builds_boots_and_reports(world, monkeypatch):
     assert line.endswith(" --only kernel\n")
 
 
+@pytest.mark.costly
 def test_a_downgrade_is_refused_before_the_build(world):
     update = world.bump("openssl").commit
     ok("cut", "alpha")
@@ -169,6 +175,7 @@ def test_a_downgrade_is_refused_before_the_build(world):
     ok("cut", "alpha", "--allow-regressions", "--dry-run")
 
 
+@pytest.mark.costly
 def test_the_sources_of_wheels_are_verified_and_outlive_the_index(world, tmp_path, monkeypatch):
     world.tree.overrides["sbom-cyclonedx"] = with_wheel(b'{"components": []}', "tuf", "6.0")
     ok("cut", "alpha")
@@ -185,6 +192,7 @@ def test_the_sources_of_wheels_are_verified_and_outlive_the_index(world, tmp_pat
     assert (out / VERSION / "python/tuf_6.0/tuf-6.0.tar.gz").read_bytes() == b"source"
 
 
+@pytest.mark.costly
 def test_a_withdrawn_release_still_has_its_sources(world, tmp_path):
     ok("cut", "alpha")
     repository = world.tree.request().repository
@@ -225,6 +233,7 @@ def test_an_update_does_not_get_past_a_hold(world, tmp_path):
         assert "has openssl 2, but openssl is held at 1" in str(call(*command).exception)
 
 
+@pytest.mark.costly
 def test_a_hotfix_needs_the_newer_holds_of_every_brand(world):
     shutil.copytree(world.tree.brand.directory, world.tree.brand.directory.with_name("other"))
     commit_holds(world, hold_text("openssl"), "other")
@@ -249,6 +258,7 @@ def test_commands_say_that_a_release_was_withdrawn(world):
     assert "was withdrawn" in str(call("reproduce", VERSION, "--status").exception)
 
 
+@pytest.mark.costly
 def test_a_hotfix_keeps_its_own_holds_and_decisions(world):
     ok("cut", "alpha")
     ok("hotfix", "alpha")
@@ -267,6 +277,7 @@ def test_a_hotfix_keeps_its_own_holds_and_decisions(world):
         assert (directory / "audit.toml").read_text() == decision
 
 
+@pytest.mark.costly
 def test_a_hold_that_arrives_during_a_cut_stops_it(world, tmp_path, monkeypatch):
     git, origin = world.tree.git, str(tmp_path / "origin.git")
     world.bump()

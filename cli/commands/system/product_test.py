@@ -156,6 +156,7 @@ def test_base_targets_map_to_product_targets(assembled: FakeTree) -> None:
     assert {address: product_target(address) for address in right} == right
 
 
+@pytest.mark.costly
 def test_messages_refer_to_the_product_instead_of_the_cache(
     assembled: FakeTree, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -72,6 +72,7 @@ def test_usage_errors(words: str) -> None:
     [
         ("os/image:strake", "os/rootfs:tree-layer"),
         ("os/image:metal", "os/image:metal-tree-layer"),
+        ("os/interpreted:metal", "os/interpreted:metal-tree-layer"),
         ("os/brands/acme:image", "os/brands/acme:tree-layer"),
         ("os/brands/acme:arm64", "os/brands/acme:arm64-tree-layer"),
     ],

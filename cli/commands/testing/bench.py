@@ -110,8 +110,13 @@ def image(
     is_default = flavor == flavors.LEAN
     if cold and not is_default:
         raise click.UsageError(f"--cold compiles a kernel; for {flavor}, use `bench first-boot`")
-    if baseline is not None:
-        Image.load(baseline)  # Reject a directory without an image before the slow builds.
+    # Reject a directory without a release's image before the slow builds.
+    if baseline is not None and Image.load(baseline).slot is None:
+        raise builds.BenchError(
+            f"{baseline} has no root.slot, and so is not an image as a release would have it",
+            "build one in that clone",
+            command="./strake build",
+        )
     root, work = repo_root(), cache_dir() / "bench"
     rows: list[Row] = []
     target = image_target(DEFAULT_BRAND, flavor)
@@ -180,17 +185,20 @@ def push(rounds: int, as_json: bool) -> None:
 
 @bench.command()
 @_earlier_clone_option
+@click.option(
+    "--rounds", default=3, show_default=True, type=click.IntRange(1), help="Changes of each file."
+)
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @_record_option
-def presubmit(earlier: Path | None, as_json: bool) -> None:
-    """Measure one run of `./strake presubmit` for a changed line in gear.
+def presubmit(earlier: Path | None, rounds: int, as_json: bool) -> None:
+    """Compare `./strake presubmit` after one changed line with a plain pytest of that package.
 
-    The labs' root file system is built before the change, as it would be after your first tests.
+    The line is in fleet, in the shared library, and in a page of the manual.
     """
     from tests.bench import edit_loop
 
     work = cache_dir() / "bench" / "presubmit"
-    _finish(edit_loop.presubmit(repo_root(), earlier, work, log), as_json)
+    _finish(edit_loop.presubmit(repo_root(), earlier, work, rounds, log), as_json)
 
 
 @bench.command()

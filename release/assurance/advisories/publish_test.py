@@ -81,6 +81,7 @@ def rotated(repository, channel, number, now):
     return Repository(repository.store.directory, new)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", range(2))
 def test_clients_read_what_was_last_published_whatever_else_happens(repository, tmp_path, seed):
     rng, now = random.Random(seed), NOW

@@ -78,6 +78,7 @@ REFUSALS = {
 }
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("case", REFUSALS)
 def test_only_a_trusted_pass_for_this_release_admits_it(gated, case):
     manifest, (make, message) = gated.cut(ONE), REFUSALS[case]

@@ -56,6 +56,7 @@ def tree(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeTree:
     return made
 
 
+@pytest.mark.costly
 def test_everything_is_reproduced(
     tree: FakeTree, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -73,6 +74,7 @@ def test_everything_is_reproduced(
     assert "strake package" in output
 
 
+@pytest.mark.costly
 def test_an_irreproducible_artifact_is_detected(tree: FakeTree, tmp_path: Path) -> None:
     tree.overrides["loader"] = b"made elsewhere"
     result = cut(tree.request(), tree.effects())

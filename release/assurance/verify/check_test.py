@@ -172,6 +172,7 @@ def _lengthen(path: Path) -> None:
         file.write(bytes(3 << 20))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("name", "damage", "message"),
     [
@@ -205,6 +206,7 @@ def test_damage_on_the_server(
     assert not any(each.message.startswith(each.path) for each in report.problems)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("damage", [_truncate, _flip, Path.unlink], ids=["cut", "flip", "lost"])
 @pytest.mark.parametrize("role", ["alpha", f"alpha-{ONE}", "targets", "snapshot", "root"])
 def test_damaged_metadata_is_detected_despite_a_cached_copy(

@@ -190,6 +190,7 @@ def test_the_password_of_an_archive_comes_from_netrc(vendor, key, tmp_path, monk
     assert fetch.ensure([agent], tmp_path / "empty")["agent"].is_file()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("is_binary", [True, False])
 def test_an_archive_with_a_detached_signature_and_only_sha512(vendor, key, is_binary):
     wanted = vendor.own.add("agent")

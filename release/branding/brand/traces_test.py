@@ -4,6 +4,8 @@ import random
 import re
 import tarfile
 
+import pytest
+
 from release.branding.brand import find_traces
 from tools.brand import ScanRules
 
@@ -12,6 +14,7 @@ def spans(part, text):
     return [match.span(1) for match in re.finditer(f"(?=({re.escape(part)}))", text)]
 
 
+@pytest.mark.costly
 def test_a_word_is_a_trace_unless_an_allowed_phrase_contains_it(tmp_path):
     tree, file, rng, seen = tmp_path / "root.tar", tmp_path / "f", random.Random(1), set()
     tarfile.open(tree, "w").close()

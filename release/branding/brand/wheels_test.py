@@ -41,6 +41,7 @@ def update(tmp_path, monkeypatch):
     return run
 
 
+@pytest.mark.costly
 def test_a_wheel_gets_the_dependencies_that_it_has_on_the_images_python(update, tmp_path):
     requires = 'Requires-Dist: modern; python_version >= "3.13"\n'
     requires += 'Requires-Dist: backport; python_version < "3.13"\n'

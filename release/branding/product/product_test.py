@@ -240,6 +240,7 @@ def test_partly_cleared_cache_deletes_no_product_file(tmp_path: Path, base: Fake
     assert WorkTree(root).uncommitted() == ()
 
 
+@pytest.mark.costly
 def test_a_commit_during_a_command_is_merged_as_the_hint_says(
     tmp_path: Path, base: FakeTree
 ) -> None:

@@ -12,5 +12,5 @@ VARIABLES = ["HOME", "XDG_CACHE_HOME"]
 python_tests(
     name="tests",
     extra_env_vars=VARIABLES,
-    overrides=costly_tests("round_trip_test.py", variables=VARIABLES, has_full_size=True),
+    overrides=costly_tests("round_trip_test.py"),
 )

@@ -89,7 +89,7 @@ QUICK_CHANGES = ("a few words", "a program", "new files", "a truncated file")
 @pytest.mark.parametrize(
     "name",
     [
-        name if name in QUICK_CHANGES else pytest.param(name, marks=pytest.mark.full_size)
+        name if name in QUICK_CHANGES else pytest.param(name, marks=pytest.mark.costly)
         for name in CHANGES
     ],
 )
@@ -103,7 +103,7 @@ def test_round_trip_in_both_directions(tmp_path: Path, name: str) -> None:
     assert reproduces(tmp_path / "back", other, one, library)
 
 
-@pytest.mark.full_size
+@pytest.mark.costly
 def test_kernel_with_several_lz4_blocks(tmp_path: Path) -> None:
     """Content that moved to the next LZ4 block is still matched."""
     kernel = random.Random(4).randbytes(9 << 20)
@@ -140,6 +140,7 @@ def test_branch_filter_shrinks_new_machine_code(tmp_path: Path) -> None:
     assert size_of_adding(tmp_path, {"usr/bin/code": code}) < 0.5 * len(lzma.compress(code))
 
 
+@pytest.mark.costly
 def test_many_similar_tails_are_deduplicated(tmp_path: Path) -> None:
     """The tails exceed the search range, and are similar only before they are compressed."""
     words = text(4, 9000)
@@ -153,6 +154,7 @@ def test_duplicate_new_file_is_encoded_once(tmp_path: Path) -> None:
     assert size_of_adding(tmp_path / "twice", {"opt/a": data, "opt/b": data}) < 1.05 * once
 
 
+@pytest.mark.costly
 def test_deleted_large_file_is_not_in_the_patch_base(tmp_path: Path) -> None:
     large = {"usr/share/large": random.Random(6).randbytes(9 << 20)}
     one = release(tmp_path / "one", FILES | large, KERNEL, SMALL)
@@ -173,6 +175,7 @@ def late(tmp_path: Path) -> tuple[Path, ReleaseFiles, ReleaseFiles]:
     return tmp_path / "delta", one, other
 
 
+@pytest.mark.costly
 def test_files_are_rebuilt_concurrently_with_copies(
     late: tuple[Path, ReleaseFiles, ReleaseFiles],
 ) -> None:
@@ -195,6 +198,7 @@ def test_files_are_rebuilt_concurrently_with_copies(
     assert fractions[-1] == 1
 
 
+@pytest.mark.costly
 def test_unsynced_copies_are_bounded(
     late: tuple[Path, ReleaseFiles, ReleaseFiles], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -215,6 +219,7 @@ def test_unsynced_copies_are_bounded(
     assert max(waiting) == 2 << 20
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("place", [0, 2 << 20, 13 << 19], ids=["inodes", "copies", "a file"])
 def test_write_error_stops_all_threads(
     late: tuple[Path, ReleaseFiles, ReleaseFiles], place: int
@@ -232,6 +237,7 @@ def test_write_error_stops_all_threads(
     assert set(threading.enumerate()) <= threads
 
 
+@pytest.mark.costly
 def test_error_in_the_last_copy_is_raised(late: tuple[Path, ReleaseFiles, ReleaseFiles]) -> None:
     """The error occurs after the caller's thread has rebuilt all of its blocks."""
     delta_path, old, _ = late
@@ -264,6 +270,7 @@ def test_delta_is_small(tmp_path: Path) -> None:
     assert (tmp_path / "delta").stat().st_size < 8000
 
 
+@pytest.mark.costly
 def test_delta_is_reproducible(tmp_path: Path) -> None:
     found = []
     for name in ("first", "second"):

@@ -56,6 +56,7 @@ def test_cluster_options_match_the_image_build() -> None:
     assert ClusterOptions().cluster == slot_step.CLUSTER_SIZE
 
 
+@pytest.mark.costly
 def test_generate_and_apply(tmp_path: Path) -> None:
     old = published(tmp_path / "old", PROGRAM, ("liblz4.so.1", "libxxhash.so.0"))
     new = published(tmp_path / "new", b"moved" + PROGRAM, ("liblz4.so.1", "libxxhash.so.0"))
@@ -76,6 +77,7 @@ def test_generate_and_apply(tmp_path: Path) -> None:
         sandboxed.generate_delta(old, new, path)
 
 
+@pytest.mark.costly
 def test_a_release_without_liblz4(tmp_path: Path) -> None:
     old = published(tmp_path / "old", PROGRAM, ())
     new = published(tmp_path / "new", PROGRAM, ("liblz4.so.1",))
@@ -83,12 +85,14 @@ def test_a_release_without_liblz4(tmp_path: Path) -> None:
     assert not (tmp_path / "delta").exists()
 
 
+@pytest.mark.costly
 def test_there_is_no_delta_to_the_next_debian(tmp_path: Path) -> None:
     old = published(tmp_path / "old", PROGRAM, ("liblz4.so.1", "libxxhash.so.0"))
     new = published(tmp_path / "new", PROGRAM, ("liblz4.so.1", "libxxhash.so.0"), "3.14")
     assert sandboxed.generate_delta(old, new, tmp_path / "delta") is None
 
 
+@pytest.mark.costly
 def test_an_agent_with_too_little_memory_gets_no_delta(tmp_path: Path) -> None:
     old = published(tmp_path / "old", PROGRAM, ("liblz4.so.1", "libxxhash.so.0"), memory="64M")
     new = published(tmp_path / "new", PROGRAM, ("liblz4.so.1", "libxxhash.so.0"))

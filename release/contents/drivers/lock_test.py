@@ -61,6 +61,7 @@ def test_an_update_of_one_package_keeps_the_others(world):
     assert not module_lock.is_stale(world.tree.brand)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("name", ["curl", "libfan"])
 def test_packages_move_with_those_of_the_base_that_they_are_tied_to(world, name):
     world.bump(name)

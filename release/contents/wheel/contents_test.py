@@ -100,6 +100,7 @@ def python(wheel_path: Path, program: str, *argv: str | Path) -> subprocess.Comp
     )
 
 
+@pytest.mark.costly
 def test_every_module_can_be_imported(site: Path) -> None:
     done = python(site, _ALL)
     assert done.returncode == 0, done.stderr
@@ -107,6 +108,7 @@ def test_every_module_can_be_imported(site: Path) -> None:
     assert expected <= set(done.stdout.split())
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("name", PROGRAMS)
 def test_programs_print_help(name: str, site: Path) -> None:
     done = python(site, _MAIN, "run", name, "--help")
@@ -114,22 +116,26 @@ def test_programs_print_help(name: str, site: Path) -> None:
     assert name in done.stdout and not done.stderr
 
 
+@pytest.mark.costly
 def test_the_version(wheel_path: Path) -> None:
     version = wheel_path.name.split("-")[1]
     assert python(wheel_path, _MAIN, "--version").stdout == f"strake {version}\n"
 
 
+@pytest.mark.costly
 def test_usage_hint_names_the_installed_command(wheel_path: Path) -> None:
     done = python(wheel_path, _MAIN, "run", "ectd")
     assert done.returncode == 2
     assert done.stderr.splitlines()[-1] == "hint: strake run --help"
 
 
+@pytest.mark.costly
 def test_coexists_with_other_etcd_protobuf_messages(wheel_path: Path) -> None:
     done = python(wheel_path, _BESIDE_OTHERS)
     assert done.stdout.strip() == 'key: "a"', done.stderr
 
 
+@pytest.mark.costly
 def test_wheel_contains_no_tests(wheel_path: Path) -> None:
     done = python(
         wheel_path, "import zipfile; print(*zipfile.ZipFile(sys.argv[1]).namelist())", wheel_path
@@ -137,6 +143,7 @@ def test_wheel_contains_no_tests(wheel_path: Path) -> None:
     assert not [name for name in done.stdout.split() if "_test.py" in name or "testkit" in name]
 
 
+@pytest.mark.costly
 def test_the_update_server_has_its_migrations_pages_and_drivers(site: Path) -> None:
     done = python(site, _UPDATE_SERVER)
     assert done.stdout.split() == ["200", "200", "401"], done.stderr

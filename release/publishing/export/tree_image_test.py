@@ -33,6 +33,7 @@ def push(publisher, url):
         return list(tree_image.to_registry(session, releases, url, places, lambda _: None))
 
 
+@pytest.mark.costly
 def test_a_registry_gets_each_release_once(tmp_path):
     publisher = Publisher(tmp_path)
     publisher.publish(ONE)
@@ -77,6 +78,7 @@ def test_a_slot_that_differs_from_its_file_list_is_refused(tmp_path):
     assert not (tmp_path / "a").exists()
 
 
+@pytest.mark.costly
 def test_a_client_gets_the_image_of_its_architecture(tmp_path):
     publisher = Publisher(tmp_path)
     publisher.publish(ONE, arm64=TWO)

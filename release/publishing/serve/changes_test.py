@@ -38,6 +38,7 @@ def get(server: Server, path: str) -> tuple[int, str]:
             return error.code, ""
 
 
+@pytest.mark.costly
 def test_changes_page_is_linked_and_served(server: Server) -> None:
     server.watch.wait()
     page = get(server, "")[1]
@@ -49,6 +50,7 @@ def test_changes_page_is_linked_and_served(server: Server) -> None:
     assert "bash" in text
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "path",
     [
@@ -64,6 +66,7 @@ def test_unknown_comparison_is_not_found(server: Server, path: str) -> None:
     assert get(server, path)[0] == 404
 
 
+@pytest.mark.costly
 def test_a_release_that_is_damaged_is_not_compared(server: Server) -> None:
     damaged = next(server.directory.glob("targets/alpha/324.0.1/*-packages.json"))
     damaged.write_text("{}")

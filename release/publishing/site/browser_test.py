@@ -19,6 +19,8 @@ from release.workflows.cut.testkit import make_tree
 from services.lib.web import colours
 from tests.harness.browser import Browser, chromium
 
+pytestmark = pytest.mark.costly
+
 MARKUP = "<img src=x onerror=alert(1)>"
 THEME = Theme("Acme", MARKUP, "#ffee00", b'<svg xmlns="http://www.w3.org/2000/svg"/>')
 PAGES = {

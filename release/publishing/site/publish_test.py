@@ -31,7 +31,17 @@ def tree(tmp_path: Path) -> FakeTree:
 
 @pytest.fixture
 def repository(tree: FakeTree) -> Repository:
-    """Two releases in alpha, with pages."""
+    return with_two_releases(tree)
+
+
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory: pytest.TempPathFactory) -> Repository:
+    """For the tests that change nothing."""
+    return with_two_releases(make_tree(tmp_path_factory.mktemp("site") / "tree"))
+
+
+def with_two_releases(tree: FakeTree) -> Repository:
+    """Cut two releases into alpha, with pages."""
     given = tree.request().repository
     formats = {row.name: row for row in table.load(tree.root / FORMATS_FILE)}
 
@@ -53,8 +63,8 @@ def pages(repository: Repository) -> dict[str, Page]:
     }
 
 
-def test_every_release_has_a_page_and_no_link_is_broken(repository: Repository) -> None:
-    found = pages(repository)
+def test_every_release_has_a_page_and_no_link_is_broken(shared: Repository) -> None:
+    found = pages(shared)
     assert list(found) == [
         "changes/alpha/324.0.0..324.0.1.html",
         "index.html",
@@ -66,17 +76,17 @@ def test_every_release_has_a_page_and_no_link_is_broken(repository: Repository) 
             if "://" in link:
                 continue
             path, _, part = unquote(link).partition("#")
-            place = repository.store.directory / PurePosixPath(address).parent / path
+            place = shared.store.directory / PurePosixPath(address).parent / path
             assert place.is_file() or not path, (address, link)
             if path and not path.endswith(".html"):
                 continue
-            known = place.resolve().relative_to(repository.store.directory.resolve()).as_posix()
+            known = place.resolve().relative_to(shared.store.directory.resolve()).as_posix()
             target = found[known] if path else page
             assert not part or any(each.attributes.get("id") == part for each in target.elements)
 
 
-def test_front_page_has_its_sections_in_order(repository: Repository) -> None:
-    page = pages(repository)["index.html"]
+def test_front_page_has_its_sections_in_order(shared: Repository) -> None:
+    page = pages(shared)["index.html"]
     words = (
         "Acme <Linux>",
         "Tills & more",
@@ -91,6 +101,7 @@ def test_front_page_has_its_sections_in_order(repository: Repository) -> None:
     assert places == sorted(places)
 
 
+@pytest.mark.costly
 def test_a_vendors_page_names_no_command_of_the_base(repository: Repository) -> None:
     def write(state: State) -> None:
         publish.write(repository.store, state, replace(THEME, brand="acme"), {})
@@ -101,8 +112,8 @@ def test_a_vendors_page_names_no_command_of_the_base(repository: Repository) -> 
     assert (repository.store.directory / "metadata/1.root.json").is_file()
 
 
-def test_pages_have_no_scripts_or_external_assets(repository: Repository) -> None:
-    for page in pages(repository).values():
+def test_pages_have_no_scripts_or_external_assets(shared: Repository) -> None:
+    for page in pages(shared).values():
         assert not {each.tag for each in page.elements} & {"script", "iframe", "object", "form"}
         assert "url(" not in page.style
         assert "@import" not in page.style
@@ -112,9 +123,9 @@ def test_pages_have_no_scripts_or_external_assets(repository: Repository) -> Non
             assert each.tag != "link" or each.attributes["href"].startswith("data:")
 
 
-def test_contrast_in_light_and_dark_mode(repository: Repository) -> None:
+def test_contrast_in_light_and_dark_mode(shared: Repository) -> None:
     """Check every text and background pair of the stylesheet, with a low-contrast brand colour."""
-    for page in pages(repository).values():
+    for page in pages(shared).values():
         for palette in page.themes():
             shown = {name: colours.parse(colour) for name, colour in palette.items()}
             pairs = [
@@ -127,6 +138,7 @@ def test_contrast_in_light_and_dark_mode(repository: Repository) -> None:
                 assert ratio >= colours.MIN_CONTRAST, (text, background)
 
 
+@pytest.mark.costly
 def test_corrupt_files_are_not_linked(repository: Repository) -> None:
     folder = repository.store.targets / "alpha/324.0.1"
     damaged = next(folder.glob("*.qcow2"))
@@ -141,6 +153,7 @@ def test_corrupt_files_are_not_linked(repository: Repository) -> None:
     assert "manifest.json is missing or damaged" in pages(repository)["index.html"].text
 
 
+@pytest.mark.costly
 def test_pages_reflect_promotion_and_withdrawal(repository: Repository) -> None:
     promote(repository, ONE, "alpha", "beta", NOW)
     found = pages(repository)
@@ -155,6 +168,7 @@ def test_pages_reflect_promotion_and_withdrawal(repository: Repository) -> None:
     assert "There is no release to download" in found["index.html"].text
 
 
+@pytest.mark.costly
 def test_paused_rollout_is_not_recommended(repository: Repository) -> None:
     roll_out(repository, TWO, "alpha", NOW, 0)
     assert "Get Acme <Linux> 324.0.0" in pages(repository)["index.html"].text
@@ -162,6 +176,7 @@ def test_paused_rollout_is_not_recommended(repository: Repository) -> None:
     assert "Get Acme <Linux> 324.0.1" in pages(repository)["index.html"].text
 
 
+@pytest.mark.costly
 def test_custom_pages_are_preserved(repository: Repository) -> None:
     own = repository.store.directory / "index.html", repository.store.directory / "changes/a/b.html"
     for path in own:

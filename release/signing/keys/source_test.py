@@ -215,6 +215,7 @@ def _in_own_process(script: Path, uri: str, pin: str) -> str:
     return done.text + done.stderr.decode()
 
 
+@pytest.mark.costly
 def test_an_rsa_key_on_a_token(token: str, tmp_path: Path) -> None:
     script = tmp_path / "sign.py"
     script.write_text(
@@ -245,6 +246,7 @@ def test_only_rsa_keys_sign_for_firmware(tmp_path: Path) -> None:
         open_rsa("test:root-1", tmp_path, fail_on_prompt)
 
 
+@pytest.mark.costly
 def test_an_ecdsa_key_on_a_token(
     token: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -39,6 +39,7 @@ def cosign(work, command):
     return sandbox.run(command.split(), check=False, timeout=120)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("command", [SIGNATURE, ATTESTATION], ids=["signature", "attestation"])
 def test_the_command_accepts_the_file_and_no_other(work, command):
     done = cosign(work, command)

@@ -148,6 +148,7 @@ def test_keyless_bundle_is_rejected_without_a_trusted_identity(
         Verifier({}).check_file(bundle, _sha256(disk), "disk")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("path", "message"),
     [

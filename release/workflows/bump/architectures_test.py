@@ -29,6 +29,7 @@ def locked(world):
     return lock.load(commands.lock_path(world.tree.root, "arm64")).packages
 
 
+@pytest.mark.costly
 def test_unused_packages_are_locked_but_not_downloaded_or_in_the_way(world):
     report = world.bump("openssl").report
     assert report.subject() == "Update openssl"
@@ -40,6 +41,7 @@ def test_unused_packages_are_locked_but_not_downloaded_or_in_the_way(world):
     assert stored == ["libnew"]
 
 
+@pytest.mark.costly
 def test_a_brand_with_arm64_archives_its_packages_and_updates_both_kernels(world):
     tree, repository = world.tree, Store(world.tree.root.parent / "repository")
     settings = tree.brand.directory / "brand.toml"

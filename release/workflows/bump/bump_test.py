@@ -80,6 +80,7 @@ def test_everything_is_updated_checked_and_committed_with_a_report(world):
 KERNEL = {"linux-source-6", "linux-image-amd64", "linux-image-6.1", "linux-image-6.2"}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("names", "expected"),
     [
@@ -123,6 +124,7 @@ def refuse_commits(world):
     hook.chmod(0o755)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("error", [BuildError("no"), KeyboardInterrupt(), GitError("hook")])
 def test_a_failure_leaves_the_tree_unchanged(world, error):
     def check(root):
@@ -158,6 +160,7 @@ def test_a_new_script_must_be_reviewed(world):
     assert "bash" not in tomllib.loads((world.tree.root / reviews.FILE).read_text())["no_script"]
 
 
+@pytest.mark.costly
 def test_refusals_and_a_dry_run_change_nothing(world):
     world.bump("bash")
     before = world.snapshot()
@@ -174,6 +177,7 @@ def test_refusals_and_a_dry_run_change_nothing(world):
         world.bump()
 
 
+@pytest.mark.costly
 def test_a_product_updates_only_its_own_packages(world):
     tree = world.tree
     settings = tree.brand.directory / "brand.toml"
@@ -192,6 +196,7 @@ def test_a_product_updates_only_its_own_packages(world):
     assert str(own.source) == "htop 2"
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("in_bucket", [False, True])
 def test_a_hotfix_needs_only_what_its_brand_has_archived(world, in_bucket):
     tree, place = world.tree, world.tree.root.parent
@@ -228,6 +233,7 @@ def hold(world, package, expires="2999-01-01"):
     world.tree.git("commit", "-qm", "Hold")
 
 
+@pytest.mark.costly
 def test_a_hold_keeps_a_package_and_what_needs_its_update_until_it_expires(world):
     hold(world, "glibcc")
     with pytest.raises(holds.HoldError, match=r"holds\.toml: no locked package"):

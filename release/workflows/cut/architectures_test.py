@@ -37,6 +37,7 @@ def opened(tree):
     return trust.session(tree.root.parent / "trust", pinned_root(tree.keys()), source, NOW)
 
 
+@pytest.mark.costly
 def test_one_version_and_one_promotion_cover_both_architectures(tree, tmp_path):
     tree.take_own_key()
     tree.set_architectures("arm64")
@@ -113,6 +114,7 @@ def test_an_image_of_the_wrong_architecture_is_not_published(tree):
     assert_nothing_published(tree)
 
 
+@pytest.mark.costly
 def test_an_architecture_is_dropped_only_on_request(tree):
     tree.take_own_key()
     tree.set_architectures("arm64")

@@ -73,6 +73,7 @@ def test_cutting_the_current_version_does_not_change_the_tree(tree: FakeTree) ->
     assert tree.git("log", "--format=%s") == "Cut the first release of strake\nBegin"
 
 
+@pytest.mark.costly
 def test_the_next_version_is_recorded_and_committed(tree: FakeTree) -> None:
     cut(tree.request(), tree.effects())
     second = cut(tree.request(), tree.effects())
@@ -248,6 +249,7 @@ FAULTS = [
 ]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("kind", "change", "message"), FAULTS, ids=[f[2] for f in FAULTS])
 def test_a_failed_check_publishes_nothing(
     tree: FakeTree, kind: str, change: Any, message: str
@@ -281,6 +283,7 @@ def test_test_keys_sign_only_alpha(tree: FakeTree, tmp_path: Path) -> None:
     assert tree.built == []
 
 
+@pytest.mark.costly
 def test_beta_must_pass_the_boot_and_key_checks(tree: FakeTree) -> None:
     tree.take_own_key()
     tree.boot_problems = ("a unit failed",)
@@ -295,6 +298,7 @@ def test_beta_must_pass_the_boot_and_key_checks(tree: FakeTree) -> None:
     assert result.version == Version(324, 1, 0)
 
 
+@pytest.mark.costly
 def test_an_uncommitted_secure_boot_key_is_needed_once_per_version(
     tree: FakeTree, tmp_path: Path
 ) -> None:
@@ -349,6 +353,7 @@ def test_sources_that_change_during_a_build_are_not_published(tree: FakeTree, wh
     assert_nothing_published(tree)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("when", ["build", "boots"])
 def test_a_commit_during_a_cut_aborts_the_cut(tree: FakeTree, when: str) -> None:
     tree.take_own_key()
@@ -380,6 +385,7 @@ def test_a_key_may_be_stored_outside_the_tree(tree: FakeTree) -> None:
     assert cut(tree.request("beta"), tree.effects()).version == Version(324, 1, 0)
 
 
+@pytest.mark.costly
 def test_a_new_secure_boot_key_signs_everything_again(tree: FakeTree) -> None:
     private = tree.take_own_key()
     first = cut(tree.request(), tree.effects())

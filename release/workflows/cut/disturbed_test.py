@@ -144,6 +144,7 @@ def test_only_the_repository_needs_to_be_writable(
     assert not list(directory.glob(".repository-*"))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("moment", ["check identity", "sign", "publish"])
 def test_a_file_that_changes_after_it_was_hashed(
     tree: FakeTree, monkeypatch: pytest.MonkeyPatch, moment: str
@@ -253,6 +254,7 @@ def test_a_disk_that_fills_during_staging(tree: FakeTree, monkeypatch: pytest.Mo
     assert_nothing_published(tree)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("moment", ["check identity", "check verity", "sign"])
 def test_a_disk_that_fills_after_staging(tree: FakeTree, moment: str) -> None:
     """The OSError has no file name here, so the message names the stage."""

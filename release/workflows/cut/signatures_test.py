@@ -17,6 +17,7 @@ from tests.harness.mocks.sigstore.instance import FakeSigstore, serve
 JOB = "https://example.org/acme/os/cut.yml@refs/heads/"
 
 
+@pytest.mark.costly
 def test_an_unlisted_identity_is_refused_before_the_build(tree):
     keys = tree.keys()
     with serve(FakeSigstore()) as sigstore:

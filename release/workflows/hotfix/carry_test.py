@@ -22,6 +22,7 @@ def change(vendor, old, new):
     vendor.commit("Change the brand", FILE, text.replace(old, new))
 
 
+@pytest.mark.costly
 def test_a_moved_secure_boot_key_signs_the_hotfix(vendor, tmp_path):
     shutil.move(vendor.tree.root / BRAND / KEY.removeprefix("file:"), tmp_path / "moved.pem")
     change(vendor, KEY, f"file:{tmp_path}/moved.pem")

@@ -5,11 +5,14 @@ import json
 import shutil
 from pathlib import Path
 
+import pytest
+
 from release.assurance.advisories.testkit import advise, finding
 from release.workflows.hotfix.testkit import CVE
 from services.lib.release.version import Version
 
 
+@pytest.mark.costly
 def test_a_hotfix_is_not_undone(vendor):
     git = vendor.tree.git
     assert git("rev-parse", "v324.0.0^{commit}") == git("rev-parse", "HEAD")
@@ -42,6 +45,7 @@ def test_a_hotfix_is_not_undone(vendor):
     assert vendor.held("stable") == ["325.0.1", "325.0.0", "324.2.0", "324.0.0"]
 
 
+@pytest.mark.costly
 def test_two_hotfixes_of_one_release(vendor):
     git = vendor.tree.git
     vendor.run("hotfix stable")
@@ -65,6 +69,7 @@ def test_two_hotfixes_of_one_release(vendor):
     assert vendor.json("cut stable")["version"] == "324.2.1"
 
 
+@pytest.mark.costly
 def test_tags_are_repaired_but_never_moved(vendor):
     git = vendor.tree.git
     released = git("rev-parse", "HEAD")
@@ -76,6 +81,7 @@ def test_tags_are_repaired_but_never_moved(vendor):
     assert vendor.json("hotfix alpha")["commit"] == git("rev-parse", "main")
 
 
+@pytest.mark.costly
 def test_a_fresh_clone_needs_what_was_pushed(vendor, tmp_path):
     git, root, origin = vendor.tree.git, vendor.tree.root, tmp_path / "origin.git"
     vendor.next_day()
@@ -95,6 +101,7 @@ def test_a_fresh_clone_needs_what_was_pushed(vendor, tmp_path):
     assert vendor.json("hotfix stable")["branch"] == "hotfix/stable-324.2.0"
 
 
+@pytest.mark.costly
 def test_a_withdrawn_release_can_be_fixed_and_is_in_the_feed(vendor, tmp_path):
     repository = vendor.tree.request().repository
     advise(repository, {Version(324, 0, 0): [finding(CVE)]}, vendor.now, ["stable"])
@@ -113,6 +120,7 @@ def test_a_withdrawn_release_can_be_fixed_and_is_in_the_feed(vendor, tmp_path):
     assert vendor.json("cut stable")["version"] == "324.2.0"
 
 
+@pytest.mark.costly
 def test_a_higher_package_that_lacks_the_fix(vendor):
     vendor.run("hotfix stable")
     vendor.has_openssl("3.5-2")
@@ -148,6 +156,7 @@ def test_bad_input_and_a_failed_commit_change_nothing(vendor):
     assert (git("branch", "--format=%(HEAD)%(refname:short)"), git("status", "-s")) == ("*main", "")
 
 
+@pytest.mark.costly
 def test_only_the_architectures_of_the_release_need_packages(vendor):
     path = vendor.tree.root / "os/packages/packages.lock"
     lock = json.loads(path.read_text())

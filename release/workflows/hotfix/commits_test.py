@@ -28,6 +28,7 @@ class History:
         return self.tree.fast_import("\n".join([*lines, "", "get-mark :1", ""]).encode())
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", range(3))
 def test_exactly_the_absent_fixes_are_missing(tmp_path, seed):
     rng, history = random.Random(seed), History(tmp_path)

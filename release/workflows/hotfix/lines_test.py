@@ -31,6 +31,7 @@ from tools.brand.image_files import render_files
 BRAND = "os/brands/strake/brand.toml"
 
 
+@pytest.mark.costly
 def test_a_long_term_line_beside_stable(vendor, tmp_path, monkeypatch):
     tree, git = vendor.tree, vendor.tree.git
     monkeypatch.setattr(

@@ -2,6 +2,8 @@
 
 from pathlib import Path
 
+import pytest
+
 from release.branding.product import BaseCache, MergedTree, create_product
 from release.source_tree.git import WorkTree
 from release.workflows.cut.testkit import make_tree
@@ -10,6 +12,7 @@ from release.workflows.hotfix.checkout import Checkout
 from services.lib.release.version import Version
 
 
+@pytest.mark.costly
 def test_a_release_is_tagged_in_the_product_and_found_in_another_clone(tmp_path):
     base = make_tree(tmp_path / "base")
     bases, sources = BaseCache.in_cache(tmp_path / "cache"), str(base.root)

@@ -125,6 +125,7 @@ def test_no_process_of_a_check_survives(tmp_path, ending):
     os.close(alive)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("body", "outcome"),
     [

@@ -30,7 +30,10 @@ class TableError(StrakeError):
 
 
 class Tier(StrEnum):
-    """When a check runs: on each change, before a merge, or before a release enters a channel."""
+    """When a test runs: on each change, before a merge, or before a release enters a channel.
+
+    The change tier has only unit tests, and so no row of the table.
+    """
 
     CHANGE = "change"
     MERGE = "merge"
@@ -40,8 +43,6 @@ class Tier(StrEnum):
 
 SOURCE_TIERS = (Tier.CHANGE, Tier.MERGE)
 """The tiers that `./pants test` runs. The second includes the first."""
-TIER_VARIABLE = "STRAKE_TIER"
-"""Is `change` for a run of the change tier. See `tests.plugins.sizes`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +59,7 @@ class Check:
     short: bool = False
     optional: bool = False
     source: bool = False
+    own_kernel: bool = False
     expects: tuple[str, ...] = ()
     command: tuple[str, ...] = ()
     tests: tuple[str, ...] = ()
@@ -116,7 +118,7 @@ def _check(row: toml.Table, areas: toml.Table) -> Check:
     tests = strings("tests")
     return Check(
         name=row.string("name", toml.StringFormat("[a-z][a-z0-9-]*", "a lowercase name")),
-        tier=Tier(row.string("tier", _one_of(Tier))),
+        tier=Tier(row.string("tier", _one_of(tier for tier in Tier if tier is not Tier.CHANGE))),
         summary=row.string("summary"),
         group=row.string("group"),
         needs=strings("needs", *NEEDS),
@@ -130,6 +132,7 @@ def _check(row: toml.Table, areas: toml.Table) -> Check:
         short="short" in row and row.boolean("short"),
         optional="optional" in row and row.boolean("optional"),
         source="source" in row and row.boolean("source"),
+        own_kernel="own_kernel" in row and row.boolean("own_kernel"),
         expects=strings("expects", "panic", "denial"),
         command=tuple(shlex.split(row.string("command", default=""))),
         tests=tests,

@@ -35,6 +35,7 @@ def paths(tree, path=()):
         yield from paths(value, (*path, key))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("spec", "version"), [(schema.SPEC_3, "3.6.0"), (schema.SPEC_2, "2.4.0")])
 def test_no_value_crashes_the_parser(spec, version):
     sections = example("Config", spec)

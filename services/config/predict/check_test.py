@@ -223,6 +223,7 @@ def test_the_time_is_linear_in_the_size_of_a_config():
     assert time.process_time() - started < 15
 
 
+@pytest.mark.costly
 def test_random_configs_have_an_error_if_they_are_rejected():
     results = [check(RandomConfig(seed).text()) for seed in range(100)]
     for result in results:

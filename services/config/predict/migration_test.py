@@ -168,6 +168,7 @@ WORKING = [
 ]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("expected", NAMED)
 def test_a_finding_names_the_difference(expected):
     found = messages(NAMED[expected])

@@ -220,6 +220,7 @@ WITHOUT_EFFECT = {
 }
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("expected", [*LOCKOUTS, *WITHOUT_EFFECT])
 def test_a_warning_names_the_cause(expected):
     result = check({**LOCKOUTS, **WITHOUT_EFFECT}[expected])
@@ -363,6 +364,7 @@ CORRECT = {
 }
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("name", CORRECT)
 def test_a_correct_config_has_no_findings(name):
     found = messages(CORRECT[name]).splitlines()

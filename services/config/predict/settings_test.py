@@ -32,6 +32,7 @@ def is_accepted(variables):
     return True
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("name", NAMES)
 def test_check_accepts_the_values_that_the_programs_accept(name):
     for value in VALUES:

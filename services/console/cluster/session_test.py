@@ -157,6 +157,7 @@ def test_a_user_sees_and_watches_only_what_is_permitted(tmp_path: Path) -> None:
         asyncio.run(scenario(running.endpoints[0]))
 
 
+@pytest.mark.costly
 def test_health_without_a_quorum(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(members, "_TIMEOUT_S", 60)
 

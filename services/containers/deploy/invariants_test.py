@@ -209,7 +209,8 @@ class Deployments(RuleBasedStateMachine):
         )
 
 
-def test_data_survives_any_sequence_of_deployments_and_faults():
+@pytest.mark.parametrize("examples", [4, pytest.param(35, marks=pytest.mark.costly)])
+def test_data_survives_any_sequence_of_deployments_and_faults(examples):
     run_state_machine_as_test(
-        Deployments, settings=settings(max_examples=35, stateful_step_count=10)
+        Deployments, settings=settings(max_examples=examples, stateful_step_count=10)
     )

@@ -178,6 +178,7 @@ def test_a_failure_at_any_step_is_undone(hosts, volume, failure, at):
     assert hosts.one.volumes[volume] == "orders"
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("at", range(1, 16))
 def test_the_next_run_finishes_what_a_killed_one_began(hosts, volume, at):
     seen = []

@@ -152,6 +152,7 @@ def test_a_name_that_leads_to_two_projects_is_named(deploy, order):
     assert not first and second[0].startswith("in a-web-1, the name api leads to both")
 
 
+@pytest.mark.costly
 def test_what_can_be_deployed_can_be_updated(hosts, deploy, tmp_path):
     (tmp_path / "conf").write_text("x" * 42_000)
 

@@ -12,6 +12,7 @@ def test_no_history_of_a_host_breaks_a_rule(host):
     assert set(testkit_histories.search(host, range(3, 7), 30)) == testkit_histories.EVENTS
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("module", "function", "problem"),
     [
@@ -32,6 +33,7 @@ def test_the_histories_find_a_safeguard_that_guesses(host, monkeypatch):
         testkit_histories.search(host, range(9), 40)
 
 
+@pytest.mark.costly
 def test_no_history_starts_a_service_without_its_directory(host):
     counts = testkit_histories.search(host, range(3), 40, DirectoryHistory)
     assert set(counts) == testkit_directories.EVENTS

@@ -91,6 +91,7 @@ def test_a_stop_request_is_not_lost_while_the_app_starts(start, tmp_path):
     assert process.wait(30) == 0
 
 
+@pytest.mark.costly
 def test_an_app_that_ends_just_before_the_wait_is_noticed(start, tmp_path):
     kill_b_before_the_wait = """
     wait() {

@@ -312,6 +312,7 @@ def test_unreachable_endpoint_is_skipped(one: TestCluster) -> None:
     run_async(work())
 
 
+@pytest.mark.costly
 def test_watch_and_lease_survive_the_loss_of_members(three: TestCluster) -> None:
     """Kill and restart each member in turn while keys are written and watched."""
 

@@ -108,6 +108,7 @@ def good() -> Iterator[str]:
         yield running.target
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("bad", [refusing, silent, wrong_protocol, learner])
 def test_fails_over_to_the_next_endpoint(good: str, bad: Callable[[], Any]) -> None:
     """Failover must happen long before the first endpoint's dial timeout expires."""

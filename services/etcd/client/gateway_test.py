@@ -25,6 +25,7 @@ def dead_url():
     return f"http://127.0.0.1:{ports.reserve_one()}"
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("program", [OURS, ()], ids=["ours", "upstream"])
 def test_reauthenticates_when_the_token_is_invalid(program, tmp_path):
     async def body(url):

@@ -16,6 +16,8 @@ import pytest
 from services.etcd.client.testkit import TestCluster, cluster, python_env, upstream_programs
 from services.etcd.ctl.testkit import OURS, TIMEOUT_S
 
+pytestmark = pytest.mark.costly
+
 
 @pytest.fixture(scope="module")
 def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[TestCluster]:

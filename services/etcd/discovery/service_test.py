@@ -155,6 +155,7 @@ def test_v3_calls_stay_within_a_token(services):
     assert send(service.endpoint, "DELETE", f"/{token}/members/1").status == 200
 
 
+@pytest.mark.costly
 def test_restart_expiry_and_the_number_of_tokens(run, tmp_path):
     service = run.service("s", f"--data-dir={tmp_path / 'data'}", "--token-ttl=0", "--max-tokens=1")
     service.wait_ready()
@@ -174,6 +175,7 @@ def test_restart_expiry_and_the_number_of_tokens(run, tmp_path):
     assert exit_status(service) == 0
 
 
+@pytest.mark.costly
 def test_tls_and_credentials(run, tmp_path):
     pem = write_pem(tmp_path)
     tls = (f"--cert-file={pem['certificate']}", f"--key-file={pem['key']}")

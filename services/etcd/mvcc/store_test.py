@@ -92,6 +92,7 @@ def test_counts_are_correct_while_new_keys_are_buffered(seed: int) -> None:
             assert store.range(query._replace(count_only=True)).count == expected
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", range(10))
 def test_a_count_at_an_earlier_revision_never_changes(seed):
     rng, store = Random(seed), Store()

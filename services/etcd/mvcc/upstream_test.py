@@ -240,6 +240,7 @@ def channel(tmp_path: Path) -> Iterator[grpc.Channel]:
         yield connection
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", range(3))
 def test_history(channel: grpc.Channel, seed: int) -> None:
     pair = StorePair(channel, seed)
@@ -250,6 +251,7 @@ def test_history(channel: grpc.Channel, seed: int) -> None:
     assert pair.store.compacted > 0
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", range(3, 5))
 def test_historical_watches(channel: grpc.Channel, seed: int) -> None:
     pair = StorePair(channel, seed)

@@ -16,6 +16,7 @@ def config(data_dir: Path, *argv: str) -> Config:
     return configure(parse([f"--data-dir={data_dir}", *argv], {}))
 
 
+@pytest.mark.costly
 def test_auto_tls_cluster_becomes_healthy(tmp_path: Path) -> None:
     flags = ("--auto-tls", "--peer-auto-tls", "--unsafe-no-fsync")
     cluster = LocalCluster(our_server(), tmp_path, 3, flags, peer_scheme="https")

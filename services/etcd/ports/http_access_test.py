@@ -110,6 +110,7 @@ REQUESTS: list[tuple[str, str, dict[str, str]]] = [
 ]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("method", "path", "headers"),
     REQUESTS,

@@ -170,6 +170,7 @@ steps = st.one_of(
 )
 
 
+@pytest.mark.costly
 @settings(
     max_examples=150,
     suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow],

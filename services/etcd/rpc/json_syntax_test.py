@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from typing import Any
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -17,6 +18,7 @@ values = st.recursive(
 )
 
 
+@pytest.mark.costly
 @given(st.dictionaries(st.text(), values), st.booleans(), st.sampled_from([None, 1]), st.data())
 def test_json(
     value: dict[str, Any], ascii_only: bool, indent: int | None, data: st.DataObject

@@ -112,6 +112,7 @@ PATHS = (
 )  # fmt: skip
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("path", PATHS)
 def test_malformed_request(pair: ServerPair, path: str) -> None:
     for name, raw in MALFORMED.items():
@@ -195,6 +196,7 @@ def mutated_requests(draw: st.DrawFn) -> tuple[str, bytes]:
     return path, raw
 
 
+@pytest.mark.costly
 @settings(max_examples=300)
 @given(mutated_requests())
 def test_mutated_requests(pair: ServerPair, mutated: tuple[str, bytes]) -> None:

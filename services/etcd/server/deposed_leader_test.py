@@ -33,6 +33,7 @@ async def grant(group, ttl):
     await until(lambda: all(7 in node.machine.store.lessor for node in group.nodes.values()))
 
 
+@pytest.mark.costly
 def test_renewals_work_while_the_leaders_disk_hangs(tmp_path, monkeypatch):
     async def body(group):
         await grant(group, 3)
@@ -96,6 +97,7 @@ def test_a_renewal_is_acknowledged_after_its_checkpoint_is_gone(tmp_path):
     in_group(tmp_path, body)
 
 
+@pytest.mark.costly
 def test_writes_survive_a_leadership_transfer(tmp_path, monkeypatch):
     monkeypatch.setattr(os, "fdatasync", lambda _: None)  # A busy disk can stall the election.
 

@@ -59,6 +59,7 @@ def keys(member: Member, serializable: bool = False) -> set[bytes]:
         return {pair.key for pair in rpc.KVStub(channel).Range(request, timeout=20).kvs}
 
 
+@pytest.mark.costly
 def test_a_full_disk_loses_nothing(tmp_path: Path) -> None:
     with LocalCluster(our_server(), tmp_path, 1, FAST_ELECTIONS) as cluster:
         (member,) = cluster.members
@@ -96,6 +97,7 @@ def failing(member: Member, calls: str, error: str) -> AbstractContextManager[No
     return traced(member.pid, "-o", "/dev/null", *faults)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("error", ["EIO", "ENOSPC"])
 @pytest.mark.parametrize("calls", ["fdatasync", "pwrite64"])
 def test_cluster_survives_a_disk_failure_of_one_member(

@@ -16,6 +16,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
@@ -192,6 +193,7 @@ def members(running: TestCluster, work_dir: Path) -> list[Output]:
     return recorder.outputs
 
 
+@pytest.mark.costly
 def test_members(tmp_path: Path) -> None:
     compare(members, tmp_path, 3, {})
 
@@ -206,6 +208,7 @@ def sizes(running: TestCluster, work_dir: Path) -> list[Output]:
     return recorder.outputs
 
 
+@pytest.mark.costly
 def test_check_datascale(tmp_path: Path) -> None:
     compare(sizes, tmp_path, 1, {})
 
@@ -234,6 +237,7 @@ def quota(running: TestCluster, work_dir: Path) -> list[Output]:
     ]
 
 
+@pytest.mark.costly
 def test_quota(tmp_path: Path) -> None:
     compare(quota, tmp_path, 1, {"quota-backend-bytes": str(4 << 20)})
 
@@ -267,6 +271,7 @@ def tokens(running: TestCluster, work_dir: Path) -> list[Output]:
     return recorder.outputs
 
 
+@pytest.mark.costly
 def test_jwt_tokens(tmp_path: Path) -> None:
     key = rsa.generate_private_key(public_exponent=65537, key_size=2048)
     private, public = tmp_path / "jwt.pem", tmp_path / "jwt.pub"
@@ -286,6 +291,7 @@ def test_jwt_tokens(tmp_path: Path) -> None:
     compare(tokens, tmp_path, 3, {"auth-token": token, "bcrypt-cost": "4"})
 
 
+@pytest.mark.costly
 def test_client_certificates(tmp_path: Path) -> None:
     """The common name identifies the user. The JSON gateway rejects such a certificate."""
     pem = write_pem(tmp_path)
@@ -339,6 +345,7 @@ def test_one_port_with_tls_and_without(tmp_path: Path) -> None:
             assert Recorder(url, (f"--cacert={pem['ca']}",)).run("put a 1") == "OK\n"
 
 
+@pytest.mark.costly
 def test_make_mirror(tmp_path: Path) -> None:
     """Mirror from this server to upstream etcd, and in the other direction."""
     (tmp_path / "a").mkdir()

@@ -15,6 +15,8 @@ import pytest
 from tests.faults.processes import LocalCluster, Member, our_server, wait_healthy
 from tests.harness import ports
 
+pytestmark = pytest.mark.costly
+
 FAST_ELECTIONS = ("--heartbeat-interval=50", "--election-timeout=500")
 TIMEOUT = 60.0
 

@@ -53,6 +53,7 @@ def families(url: str) -> dict[str, Family]:
     }
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("detail", ["basic", "extensive"])
 def test_all_upstream_metrics_exist(tmp_path: Path, detail: str) -> None:
     found = []

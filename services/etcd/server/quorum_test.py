@@ -102,6 +102,7 @@ def outcome(
     return grpc.StatusCode.OK, ""
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("metadata", [(), HAS_LEADER], ids=["any", "hasleader"])
 def test_same_responses_without_a_quorum(
     isolated: tuple[ServerClient, ServerClient], metadata: Metadata
@@ -115,6 +116,7 @@ def test_same_responses_without_a_quorum(
         assert ours.result() == theirs.result(), name
 
 
+@pytest.mark.costly
 def test_health_check_fails_if_a_leader_is_required(
     isolated: tuple[ServerClient, ServerClient],
 ) -> None:

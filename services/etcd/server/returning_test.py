@@ -76,6 +76,7 @@ def test_a_clone_stops_and_says_why(tmp_path):
     in_group(tmp_path, body)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("restored_before", "has_run"), [(False, True), (True, True), (True, False)]
 )
@@ -109,6 +110,7 @@ def test_a_restored_member_does_not_mix_with_an_old_one(
     in_group(tmp_path, body)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("is_forced", [True, False])
 def test_a_repeated_recovery_ignores_the_members_of_the_first(tmp_path, warnings, is_forced):
     async def recover(group):

@@ -100,6 +100,7 @@ def test_acknowledged_writes_survive_kill_9(one: LocalCluster) -> None:
     assert put(member, "more", "x") == revision + 1
 
 
+@pytest.mark.costly
 def test_snapshot_replaces_old_wal_segments(tmp_path: Path) -> None:
     """Write enough for several segments and snapshots. A restart loads the newest snapshot."""
     flags = (*FAST_ELECTIONS, "--snapshot-count=10")
@@ -117,6 +118,7 @@ def test_snapshot_replaces_old_wal_segments(tmp_path: Path) -> None:
         assert get(member, "k2").endswith("x149")
 
 
+@pytest.mark.costly
 def test_leases_expire_with_auth_enabled(one: LocalCluster) -> None:
     (member,) = one.members
     with grpc.insecure_channel(member.endpoint) as channel:
@@ -182,6 +184,7 @@ def test_three_members_tolerate_one_failure(three: LocalCluster) -> None:
     assert get(b, "x") == "2"
 
 
+@pytest.mark.costly
 def test_stopping_leader_transfers_leadership(three: LocalCluster) -> None:
     leader = leader_of(three)
     others = [m for m in three.members if m is not leader]
@@ -192,6 +195,7 @@ def test_stopping_leader_transfers_leadership(three: LocalCluster) -> None:
     assert status(others[0]).raftTerm == status(others[1]).raftTerm
 
 
+@pytest.mark.costly
 def test_a_member_that_fell_behind_gets_a_snapshot(tmp_path: Path) -> None:
     flags = (*FAST_ELECTIONS, "--experimental-snapshot-catchup-entries=50")
     with LocalCluster(our_server(), tmp_path, 3, flags) as cluster:
@@ -211,6 +215,7 @@ def test_a_member_that_fell_behind_gets_a_snapshot(tmp_path: Path) -> None:
         assert get(late, "k3", serializable=True) == "v" * 3000
 
 
+@pytest.mark.costly
 def test_a_cluster_grows_and_shrinks(one: LocalCluster) -> None:
     (first,) = one.members
     put(first, "a", "1")
@@ -247,6 +252,7 @@ def test_a_cluster_grows_and_shrinks(one: LocalCluster) -> None:
     assert put(first, "c", "3") > 0
 
 
+@pytest.mark.costly
 def test_saved_snapshot_restores_a_new_cluster(one: LocalCluster, tmp_path: Path) -> None:
     (member,) = one.members
     put(member, "a", "1")
@@ -277,6 +283,7 @@ def test_saved_snapshot_restores_a_new_cluster(one: LocalCluster, tmp_path: Path
     assert put(restored, "a", "3") == 4
 
 
+@pytest.mark.costly
 def test_force_new_cluster_leaves_a_single_member(three: LocalCluster) -> None:
     a, b, c = three.members
     put(a, "x", "1")
@@ -298,6 +305,7 @@ def test_force_new_cluster_leaves_a_single_member(three: LocalCluster) -> None:
     assert get(c, "x") == "2"
 
 
+@pytest.mark.costly
 def test_wal_corruption_is_reported_with_its_offset(one: LocalCluster) -> None:
     (member,) = one.members
     for number in range(20):
@@ -313,6 +321,7 @@ def test_wal_corruption_is_reported_with_its_offset(one: LocalCluster) -> None:
     assert f"error: {path}: offset " in log_text and "hint: " in log_text
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("flags", "status_code", "expected"),
     [
@@ -384,6 +393,7 @@ def _is_tcp_write(line: str) -> bool:
     return line.startswith(("write(", "sendto(", "sendmsg(")) and "TCP" in line
 
 
+@pytest.mark.costly
 def test_client_and_peer_tls(tmp_path: Path) -> None:
     cert_file, key = write_certificate(tmp_path)
     flags = (

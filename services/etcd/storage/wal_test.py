@@ -62,6 +62,7 @@ batches = st.lists(
 )
 
 
+@pytest.mark.costly
 @settings(max_examples=300)
 @given(batches, st.integers(0, 1 << 32), st.integers(0, 3))
 def test_a_crash_loses_only_what_was_not_synced(

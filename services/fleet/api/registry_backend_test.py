@@ -125,6 +125,7 @@ def test_pending_unit_is_explained():
     tasks.run(body())
 
 
+@pytest.mark.costly
 def test_updated_unit_moves_to_another_machine():
     async def body():
         async with running(ONE, TWO) as cluster:

@@ -129,6 +129,7 @@ def test_pending_unit_is_placed_when_the_conflict_ends(cluster, capfd):
     wait_for_active(capfd, "hello one", "loner@2 two")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("command", "back"), [("submit", "destroy"), ("load", "unload"), ("start", "stop")]
 )

@@ -14,6 +14,8 @@ from services.fleet.ctl.__main__ import main as fleetctl
 from services.fleet.model import FleetMachine, Resources
 from tests.harness.browser import Browser, chromium
 
+pytestmark = pytest.mark.costly
+
 MACHINES = (
     FleetMachine("a" * 32, "192.0.2.1", {"disk": "ssd"}, Resources(4, 8 << 30), hostname="one"),
     FleetMachine("b" * 32, "192.0.2.2", disk_full=True),

@@ -686,6 +686,7 @@ def test_prompts_for_the_host_key_of_a_tunnel(transcript, tmp_path, program):
         assert done.stderr.startswith("Continue (yes/no)? ")
 
 
+@pytest.mark.costly
 def test_prompts_for_the_host_key_of_a_machine(transcript, tmp_path, program):
     prompting_ssh = '#!/bin/sh\necho "it said $($SSH_ASKPASS "Continue (yes/no)? ")"\ncat\n'
     programs(tmp_path / "bin", ssh=prompting_ssh)

@@ -50,6 +50,7 @@ def expected_requests(get, many, method="PUT", each=1, states=0, machines=1, eve
     return Counter({**found, "GET machines": machines, "GET events": events})
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("count", [1, 10, 200])
 def test_requests(cluster, capfd, count):
     single = count == 1  # A single unit is created and launched in one request.

@@ -3,7 +3,7 @@ python_sources()
 python_tests(
     name="tests",
     overrides={
-        **costly_tests("maintenance_test.py", has_full_size=True),
+        **costly_tests("maintenance_test.py"),
         "deep_search_test.py": {"timeout": 1800},
     },
 )

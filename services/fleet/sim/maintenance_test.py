@@ -20,6 +20,7 @@ from services.fleet.unit import unit
 STEPS = 8
 
 
+@pytest.mark.costly
 def test_ordinary_maintenance_keeps_the_rules():
     effects = Counter()
     for seed in range(8):
@@ -116,7 +117,7 @@ FAULTS = {
 }
 
 
-@pytest.mark.full_size
+@pytest.mark.costly
 @pytest.mark.parametrize(("patch", "expected"), FAULTS.values(), ids=FAULTS)
 def test_the_search_finds_a_known_fault(patch, expected, monkeypatch):
     monkeypatch.setattr(*patch)

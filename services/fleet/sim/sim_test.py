@@ -11,7 +11,9 @@ from services.fleet.sim.world import TTL_S
 
 
 # With 9, two reports of one unit are in flight. With 136, an agent is killed while it stops units.
-@pytest.mark.parametrize("seed", [*range(6), 9, 136])
+@pytest.mark.parametrize(
+    "seed", [0, 9, 136, *(pytest.param(seed, marks=pytest.mark.costly) for seed in range(1, 6))]
+)
 def test_random_faults(seed):
     scenario = Scenario(seed)
     scenario.play(60)
@@ -35,6 +37,7 @@ def test_update_causes_no_downtime(seed):
     assert scenario.convergence_errors() == []
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.parametrize("loss", LOSSES)
 def test_failover_time_after_losing_a_machine(loss, seed):
@@ -46,6 +49,7 @@ def test_failover_time_after_losing_a_machine(loss, seed):
     assert scenario.convergence_errors() == []
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.parametrize("fault", [Scenario.registry_outage, Scenario.kill_agents])
 def test_units_survive_a_control_plane_outage(fault, seed):
@@ -57,6 +61,7 @@ def test_units_survive_a_control_plane_outage(fault, seed):
     assert scenario.convergence_errors() == []
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", range(3))
 def test_unit_changes_during_leader_failovers(seed):
     scenario = Scenario(seed)

@@ -35,6 +35,7 @@ def test_many_calls_at_once_on_one_connection(toy: ServerThread) -> None:
         assert [f.result() for f in futures] == [b"%d" % n * 1000 for n in range(500)]
 
 
+@pytest.mark.costly
 def test_large_messages_at_once(toy: ServerThread) -> None:
     with channel(toy) as opened:
         bodies = [bytes([n]) * 1_500_000 for n in range(40)]
@@ -42,6 +43,7 @@ def test_large_messages_at_once(toy: ServerThread) -> None:
         assert [f.result() for f in futures] == bodies
 
 
+@pytest.mark.costly
 def test_streams(toy: ServerThread) -> None:
     with channel(toy) as opened:
         counted = opened.unary_stream("/test.Toy/Count")(b"5000", timeout=TIMEOUT)
@@ -137,6 +139,7 @@ def test_loss_of_the_connection_reaches_the_handler() -> None:
         assert SEEN["over"].wait(TIMEOUT)
 
 
+@pytest.mark.costly
 def test_many_connections_and_streams(toy: ServerThread) -> None:
     def one(n: int) -> int:
         with channel(toy) as opened:

@@ -238,6 +238,7 @@ ATTACKS = [
 ]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("attack", ATTACKS, ids=lambda attack: attack.name)
 def test_attack(attack: Attack, tmp_path: Path) -> None:
     scenario = AttackScenario(tmp_path)

@@ -90,6 +90,7 @@ _CORRUPTIONS = [
 ]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("name", ["timestamp.json", "snapshot.json", "alpha.json", "root.json"])
 @pytest.mark.parametrize("damage", _CORRUPTIONS)
 def test_corrupt_cache_is_repaired(

@@ -54,6 +54,7 @@ def world(tmp_path):
     return World(tmp_path)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("cancel", [Engine.update, Engine.reset])
 def test_a_cancelled_downgrade_does_not_get_past_the_rebuilders(world, cancel):
     world.engine().update(TWO)
@@ -71,6 +72,7 @@ def test_without_a_demand_it_can_be_booted_but_does_not_count_as_run(world):
     assert not status.load(world.path).has_run(TWO)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("state_is_lost", [False, True])
 def test_a_release_that_has_run_stays_available_in_both_directions(world, state_is_lost):
     world.require_rebuilders()

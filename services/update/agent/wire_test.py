@@ -371,6 +371,7 @@ FAULTS = [
 ]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("fault", FAULTS, ids=lambda fault: fault.name)
 def test_fault(fault: Fault, world: World) -> None:
     before = world.disk

@@ -109,6 +109,7 @@ def test_every_copy_of_a_local_block_is_reused(tmp_path, seed):
     assert target.getvalue() == image
 
 
+@pytest.mark.costly
 def test_a_large_slot_fits_into_the_agents_memory(tmp_path):
     count = 20_000
     params, image = slot(tmp_path, content(8, count))

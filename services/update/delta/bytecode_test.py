@@ -75,6 +75,7 @@ def test_bytecode_adds_little_to_the_delta(tmp_path: Path) -> None:
     assert {one.name for one in both.parent.iterdir()} == {"one", "other", "delta"}
 
 
+@pytest.mark.costly
 @pytest.mark.usefixtures("_python")
 @pytest.mark.parametrize(
     ("before", "source", "base"),
@@ -93,6 +94,7 @@ def test_source_is_encoded_as_a_patch(
     assert delta_path.stat().st_size < 1500
 
 
+@pytest.mark.costly
 @pytest.mark.usefixtures("_python")
 @pytest.mark.parametrize(
     "files",
@@ -111,6 +113,7 @@ def test_bytecode_is_included_if_the_old_release_has_no_python(tmp_path: Path) -
     assert named(step(tmp_path, {}, pair(module(1)))[0]) == []
 
 
+@pytest.mark.costly
 @pytest.mark.usefixtures("_python")
 @pytest.mark.parametrize("argv", [None, ["false"], ["/no/python"]], ids=["none", "fails", "gone"])
 def test_a_machine_that_cannot_compile(

@@ -22,6 +22,7 @@ def copy(world, path=PLACES[1], version=ONE):
     return world.write(path, build(world.directory, "docker", version))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("path", PLACES)
 def test_the_first_update_from_a_release_that_ignores_extensions(world, path):
     world.make_unaware()

@@ -80,6 +80,7 @@ def test_a_name_that_was_never_published_holds_nothing_back(world):
     assert world.store.has(THREE, "zfs", "absent")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("directory", ["/etc/extensions", "/run/extensions", "/var/lib/extensions"])
 @pytest.mark.parametrize("tie", ["SYSEXT_LEVEL=324", "VERSION_ID=324.0.0"])
 def test_an_own_extension_holds_the_update_back(world, directory, tie):
@@ -186,6 +187,7 @@ def test_the_dry_run_counts_the_blocks_that_would_be_downloaded(world):
     assert world.store.versions() == [ONE]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("syncs", [0, 1, 2, 3, 5, 9, 14])
 def test_after_a_power_cut_either_release_has_its_build(world, monkeypatch, syncs):
     world.enable("docker")

@@ -167,6 +167,7 @@ def test_failure_to_install_the_uki(world: World) -> None:
     assert world.attempt().staged == v("326.0.0")
 
 
+@pytest.mark.costly
 def test_power_failure_at_any_step(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """After any interruption a complete release boots, and the next attempt succeeds."""
     read_disk_state = disk.BootDisk.read_disk_state
@@ -232,6 +233,7 @@ def test_staged_rollback_is_not_replaced_by_a_newer_release(world: World) -> Non
     assert world.attempt().staged == v("326.0.0")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("served", [0, 1, 2])
 def test_a_server_that_stops_serving_ranges(
     world: World, monkeypatch: pytest.MonkeyPatch, served: int

@@ -93,6 +93,7 @@ def test_a_machine_of_the_default_flavor_does_not_take_the_repeated_metal_files(
     assert world.update(host, "metal").staged == v("325.0.0")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("running", "setting", "expected"),
     [

@@ -214,6 +214,7 @@ def test_power_failure_at_any_step(world, monkeypatch):
     world.go(A, C)
 
 
+@pytest.mark.costly
 def test_extensions_are_kept_with_their_release(tmp_path, monkeypatch):
     monkeypatch.setattr(mounting, "read_image", read_image)
     world = World(tmp_path, dict.fromkeys((A, B, C, D), ("docker", "late")))

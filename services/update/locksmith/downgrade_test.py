@@ -45,6 +45,7 @@ def run_script(tmp_path, monkeypatch):
     return run
 
 
+@pytest.mark.costly
 def test_script_releases_only_its_own_slot_once_healthy(tmp_path, run_script):
     with cluster(tmp_path) as running:
         lock = EtcdLock(Connection(running.endpoints), "a b")

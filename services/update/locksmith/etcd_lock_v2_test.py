@@ -22,6 +22,7 @@ def endpoint(tmp_path_factory):
         yield running.endpoints[0]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("group", ["", "lb", "rack 1/a"])
 def test_both_apis_use_one_lock(endpoint, group):
     directory = f"groups/{quote(quote_plus(group))}/" if group else ""

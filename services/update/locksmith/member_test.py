@@ -27,6 +27,7 @@ def _short_timeouts(monkeypatch):
     monkeypatch.setattr(member, "_STATUS_TIMEOUT_S", 2.0)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("server", SERVERS)
 def test_leader_hands_over_and_then_stays_for_a_member_that_is_down(tmp_path, server):
     with cluster(tmp_path, 3, SERVERS[server], {"strict-reconfig-check": "false"}) as running:
@@ -50,6 +51,7 @@ def test_leader_hands_over_and_then_stays_for_a_member_that_is_down(tmp_path, se
             quorum.check(member.survey(local), NOBODY)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("server", SERVERS)
 def test_members_own_certificate_and_a_restricted_user_suffice(tmp_path, server):
     pem = write_pem(tmp_path)
@@ -83,6 +85,7 @@ def test_members_own_certificate_and_a_restricted_user_suffice(tmp_path, server)
         assert lock.read().holders("") == ()
 
 
+@pytest.mark.costly
 def test_learner_may_leave_and_takes_the_lock_through_a_voter(tmp_path):
     with cluster(tmp_path, 1, SERVERS["ours"]) as running:
         client, peer = (f"http://127.0.0.1:{port}" for port in reserve(2))

@@ -160,6 +160,7 @@ def test_unlock_on_a_fleet_lock_machine_ends_its_claim(ctl, machine):
         assert (ctl("unlock")[0], release.main(), server.holders) == (0, 0, set())
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("server", SERVERS)
 def test_tls_and_password(ctl, tmp_path, server):
     pem = write_pem(tmp_path)

@@ -4,5 +4,5 @@ Upgrade notes are written for the base. Each vendor numbers its own releases, so
 does not tell which of those notes apply to it. This date does.
 """
 
-DATE = "2027-01-05"
+DATE = "2027-01-10"
 """The date of the newest section of CHANGELOG.md. A test keeps the two equal."""

@@ -4,6 +4,7 @@ from services.update.mirror import members, steps
 from services.update.mirror.testkit import live, search
 
 
+@pytest.mark.costly
 def test_nothing_goes_backwards_and_the_mirror_becomes_whole():
     assert search([*range(100), 1204, 1590, 1947, 2995675895])
 

@@ -58,6 +58,7 @@ def bench(tmp_path: Path) -> Bench:
     return Bench(tmp_path)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("earlier", [[], [RELEASE], [RELEASE] * 11, ["400.0.0"]])
 @pytest.mark.parametrize("version", ["300.0.0", RELEASE, "500.0.0"])
 def test_an_image_of_any_version_gets_one_try(
@@ -90,6 +91,7 @@ def test_an_unhealthy_first_image_can_be_replaced(bench: Bench) -> None:
     assert bench.host.machine.is_development
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("pushed", [[RELEASE], [RELEASE] * 2, ["300.0.0"] * 2, ["500.0.0"] * 2])
 def test_an_update_returns_to_the_channel_from_any_version(bench: Bench, pushed: list[str]) -> None:
     directory = bench.directory

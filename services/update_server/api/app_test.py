@@ -29,7 +29,9 @@ def repository(tmp_path_factory):
     return signed.store.directory
 
 
-@pytest.fixture(scope="module", params=["sqlite", "postgresql"])
+@pytest.fixture(
+    scope="module", params=["sqlite", pytest.param("postgresql", marks=pytest.mark.costly)]
+)
 def admin(request, tmp_path_factory, repository):
     directory = tmp_path_factory.mktemp(request.param)
     with contextlib.ExitStack() as stack:
@@ -85,9 +87,12 @@ def two_groups(admin):
         admin.offer(app, group, "moved", version="2.0.0")
     admin.as_user("secret-user", f"viewer:{app}/secret")
     eventually(lambda: any("1.0.0-secret" in one["versions"] for one in admin.items("history")))
+    # The server's next tick ends this rollout, and writes that to the audit log.
+    eventually(lambda: admin("GET", f"rollouts/{rollouts['mine']['id']}")["state"] == "finished")
     return app, rollouts, admin.as_user("insider", f"admin:{app}/mine")
 
 
+@pytest.mark.costly
 def test_a_token_for_one_group_reads_nothing_of_another(admin, two_groups):
     app, rollouts, insider = two_groups
     seen = ""
@@ -174,6 +179,7 @@ def test_approval_needs_a_second_person(admin):
     assert admin.offer(app, "g", "m") == "2.0.0"
 
 
+@pytest.mark.costly
 def test_the_user_who_moved_a_channel_cannot_approve_its_rollout(admin):
     app = admin.new_app("g", require_approval=True, follow=True)
     admin("PATCH", f"apps/{app}/channels/main", {"version": "2.0.0"})
@@ -244,6 +250,7 @@ def test_machines_are_found_and_exported_whatever_their_text(admin):
     assert f'app="{app}"' not in admin.request("GET", "/metrics").text
 
 
+@pytest.mark.costly
 def test_an_export_has_every_row_once(admin):
     app = admin.new_app("g")
     names = [f"m{number}" for number in range(BATCH_ROWS + 6)]
@@ -280,6 +287,7 @@ def test_tokens_expire_and_the_last_admin_stays(admin):
     assert brief["id"] in everything and "upd_" not in everything
 
 
+@pytest.mark.costly
 def test_webhooks_are_signed_filtered_retried_and_in_order(admin):
     app = admin.new_app("g", "other")
     with receiver() as hook:

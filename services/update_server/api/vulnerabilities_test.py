@@ -3,6 +3,7 @@ import json
 import sqlite3
 
 import httpx
+import pytest
 
 from release.assurance.advisories.testkit import HOSTILE, advise, finding
 from release.assurance.audit.model import Status
@@ -34,6 +35,7 @@ MACHINES = {
 }
 
 
+@pytest.mark.costly
 def test_the_server_says_which_machines_lack_a_fix_and_why(tmp_path, capsys):
     repository = signed_repository(tmp_path, "1.0.0", "2.0.0")
     with (

@@ -53,6 +53,7 @@ def api_of(server, token):
     return Api(httpx.Client(base_url=server.url, trust_env=False), token)
 
 
+@pytest.mark.costly
 def test_a_credential_closes_files_and_locks_unless_an_upgrade_has_left_them_open(
     tmp_path, repository
 ):
@@ -92,6 +93,7 @@ def test_the_upgrade_keeps_a_server_with_machines_open(tmp_path):
     assert asyncio.run(upgraded()).open_access
 
 
+@pytest.mark.costly
 def test_the_admin_token_stays_out_of_the_journal(tmp_path):
     log, data = tmp_path / "journal", tmp_path / "data"
     with log.open("wb") as output:

@@ -117,6 +117,7 @@ def fleet(tmp_path):
         runner.run(db.close())
 
 
+@pytest.mark.costly
 def test_machines_on_a_withdrawn_release_are_named_until_they_have_left_it(fleet):
     hook = {"id": "h", "url": "", "secret": "", "actions": ["rollout.alarm"], "created_at": 0}
     fleet.write(lambda conn: conn.execute(schema.webhooks.insert().values(hook)))
@@ -145,6 +146,7 @@ def test_a_forgotten_pause_raises_the_alarm_after_a_day(fleet):
     assert "; 2 is available, and an update is more than a day late on 7 machines" in fleet.status
 
 
+@pytest.mark.costly
 def test_a_machine_that_fails_with_every_release_is_one_alarm(fleet):
     for version in "234":
         fleet.publish(version)
@@ -166,6 +168,7 @@ def test_a_wait_that_somebody_has_chosen_is_no_alarm(fleet):
     assert fleet.announced() == []
 
 
+@pytest.mark.costly
 def test_a_stage_that_waits_for_an_operator_is_announced_at_once(fleet):
     fleet.set(plan=Plan((Stage(50, soak=0, confirm=True), Stage(100))))
     fleet.publish("2")
@@ -189,6 +192,7 @@ def test_only_a_machine_that_was_given_a_release_can_stop_it(fleet):
     assert list(fleet.group.halts) == ["2"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("has_reported", [True, False])
 def test_a_downgrade_outlasts_the_hotfix_after_the_channel_was_set_back(fleet, has_reported):
     def set_channel(version):
@@ -213,6 +217,7 @@ def test_a_downgrade_outlasts_the_hotfix_after_the_channel_was_set_back(fleet, h
     assert set(fleet.versions.values()) == {"1.2"}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("first", [99.99, 100])
 def test_a_stage_is_shown_with_the_machines_that_updated_since_the_last_tick(fleet, first):
     fleet.set(plan=Plan((Stage(first, confirm=first < 100),)))

@@ -15,6 +15,7 @@ import os
 from collections import defaultdict
 from dataclasses import dataclass
 
+import pytest
 import sqlalchemy as sa
 from hypothesis import HealthCheck, Phase, settings
 from hypothesis import strategies as st
@@ -370,5 +371,6 @@ def explore(directory, history=History, examples=None):
             runner.run(db.close())
 
 
-def test_the_rules_hold_in_random_histories(tmp_path):
-    explore(tmp_path)
+@pytest.mark.parametrize("examples", [2, pytest.param(None, marks=pytest.mark.costly)])
+def test_the_rules_hold_in_random_histories(tmp_path, examples):
+    explore(tmp_path, examples=examples)

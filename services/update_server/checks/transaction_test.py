@@ -132,7 +132,9 @@ def cluster(tmp_path_factory):
         yield server
 
 
-@pytest.fixture(scope="module", params=["sqlite", "postgresql"])
+@pytest.fixture(
+    scope="module", params=["sqlite", pytest.param("postgresql", marks=pytest.mark.costly)]
+)
 def replicas(request, tmp_path_factory):
     if request.param == "sqlite":
         location = tmp_path_factory.mktemp("sqlite") / "server.db"
@@ -201,6 +203,7 @@ async def test_the_period_slides(site):
         assert Counter((await site.all(ids)).values())[NEW] == allowed
 
 
+@pytest.mark.costly
 @on_both
 async def test_stages_advance_once_although_every_replica_ticks(site):
     await site.create(plan=Plan((Stage(10, 100, soak=60), Stage(50), Stage(100))))
@@ -221,6 +224,7 @@ async def test_stages_advance_once_although_every_replica_ticks(site):
     assert (await site.column(schema.audit, "action")) == ["rollout.created", "rollout.stage"]
 
 
+@pytest.mark.costly
 @on_both
 async def test_silence_holds_a_rollout_but_an_outage_of_the_server_does_not(site):
     await site.create(silence_timeout=100, plan=Plan(stop_after_failures=1))
@@ -333,6 +337,7 @@ async def test_machines_age_out_of_the_figures_and_then_out_of_the_database(site
     assert len(await site.column(schema.grants, "time")) == 1
 
 
+@pytest.mark.costly
 def test_a_killed_database_loses_nothing_and_is_used_again(cluster):
     async def run():
         db = await Database.open(cluster.create_database())
@@ -385,6 +390,7 @@ async def status(site):
     return await site.do(rollouts.progress, await site.rollout(), site.now, ServedFiles())
 
 
+@pytest.mark.costly
 @on_both
 async def test_machines_that_die_of_their_update_hold_their_stage_after_they_are_forgotten(site):
     await site.create(plan=STAGED, silence_timeout=5000)
@@ -447,6 +453,7 @@ async def test_an_outcome_counts_in_the_group_that_granted_the_update(site):
     assert (rollout.state, rollout.succeeded, rollout.failed) == ("stopped", 1, 1)
 
 
+@pytest.mark.costly
 @on_both
 async def test_a_stop_outlasts_a_pin_also_if_the_failure_came_during_the_pin(site):
     await site.create()
@@ -520,6 +527,7 @@ async def test_one_machine_cannot_fill_the_database(site):
     assert set(await site.column(schema.strays, "problem")) == {strays.FORGOTTEN}
 
 
+@pytest.mark.costly
 @on_both
 async def test_the_database_and_the_policy_agree_on_the_canaries(site):
     canaries = ("id_1", "WEB-*-a*", "role=can*", "zone=east")
@@ -544,6 +552,7 @@ async def test_the_database_and_the_policy_agree_on_the_canaries(site):
     assert await site.send("idx1") == NEW
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("canary", ["role=*web", "ROLE=*w**e*", "r*.*=x-web"])
 def test_a_star_in_a_canary_stays_within_one_label(replicas, canary):
     @on_both
@@ -620,6 +629,7 @@ async def test_replicas_choose_one_substitute_for_an_empty_stage(site):
         await site.wait(20)
 
 
+@pytest.mark.costly
 @on_both
 async def test_a_replaced_rollout_goes_on_until_it_is_cancelled(site):
     await site.create(plan=Plan((Stage(0, soak=40), Stage(100)), canaries=("c",)))
@@ -653,6 +663,7 @@ async def test_retention_keeps_a_canary_and_a_machine_that_was_ordered_back(site
     assert sorted(await site.column(schema.machines, "id")) == ["back", "c"]
 
 
+@pytest.mark.costly
 def test_a_database_that_was_read_only_is_used_again_and_is_unhealthy_meanwhile(cluster):
     url = cluster.create_database()
     name = url.rpartition("/")[2]

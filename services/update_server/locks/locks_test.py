@@ -66,7 +66,9 @@ def replica(location):
             loop.close()
 
 
-@pytest.fixture(scope="module", params=["sqlite", "postgresql"])
+@pytest.fixture(
+    scope="module", params=["sqlite", pytest.param("postgresql", marks=pytest.mark.costly)]
+)
 def location(request, tmp_path_factory):
     directory = tmp_path_factory.mktemp(request.param)
     if request.param == "sqlite":

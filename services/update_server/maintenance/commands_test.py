@@ -64,6 +64,7 @@ def test_the_migration_keeps_stops_and_failures(old):
     assert found == [("m", "3", "silent", "silent")]
 
 
+@pytest.mark.costly
 def test_a_backup_is_private_and_changes_nothing_and_its_restore_pauses(old, tmp_path, capsys):
     file, restore = tmp_path / "backup", ["restore", str(tmp_path / "backup"), f"--data-dir={old}"]
     assert main(["backup", str(file), f"--data-dir={old}"]) == 0
@@ -98,6 +99,7 @@ def test_a_damaged_database_is_named(old):
     assert "update-server restore" in raised.value.hint
 
 
+@pytest.mark.costly
 def test_the_data_moves_to_postgresql_and_back_and_is_never_left_behind(old, tmp_path):
     def start(location, *, start_empty=False):
         opening(

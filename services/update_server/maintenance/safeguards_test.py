@@ -108,6 +108,7 @@ class Operator:
                 await use
 
 
+@pytest.mark.costly
 def test_decisions_outlast_restores_and_moves(tmp_path):
     async def run(operator):
         await operator.serve(operator.set_up)

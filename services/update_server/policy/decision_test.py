@@ -14,6 +14,7 @@ IDS = [f"{number:032x}" for number in range(10_000)]
 EVENING = (TimeWindow("Mon 20:00", "1h"),)
 
 
+@pytest.mark.costly
 def test_ten_percent_of_ten_thousand_are_the_machines_of_a_signed_ten_percent():
     world = World(Plan((Stage(10), Stage(100))))
     chosen = [each for each in IDS if world.check(each) == NEW]

@@ -26,6 +26,7 @@ def hosts(number, **behavior):
     return [Host(f"m{index}", **behavior) for index in range(number)]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("behavior", "policy"),
     [({}, {"windows": SATURDAY_NIGHT}), ({"may_reboot": on_thursday_night}, {})],
@@ -38,6 +39,7 @@ def test_weekly_releases_and_a_weekly_window_leave_no_machine_out(behavior, poli
     assert not fleet.lacking(NEW)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("days_between", [1, 7])
 def test_a_machine_that_asks_first_and_never_reboots_does_not_take_each_window(days_between):
     stubborn = Host("stubborn", may_reboot=never, is_unlucky=True)

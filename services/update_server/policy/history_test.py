@@ -19,6 +19,12 @@ from services.update_server.policy.testkit_fleet import live_through
 from services.update_server.policy.testkit_history import RULES, History, search
 
 
+@pytest.mark.parametrize("seed", range(1000, 1006))
+def test_the_rules_hold_in_a_short_random_history(seed):
+    History(seed, Counter()).run(50)
+
+
+@pytest.mark.costly
 def test_the_rules_hold_in_random_histories():
     assert search(0, 80, fleets=30).keys() >= RULES.keys()
 
@@ -44,6 +50,7 @@ def test_a_machine_that_failed_before_the_rollout_finished_updates_in_its_next_w
     live_through(310000471, Counter())
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("rule", "module", "name", "fault"),
     [
@@ -67,6 +74,7 @@ def test_the_search_finds_a_fault_that_is_put_back(monkeypatch, rule, module, na
     assert any(map(breaks_the_rule, range(1000)))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("rule", "module", "name", "fault"),
     [

@@ -77,6 +77,7 @@ def test_advancing_a_stage_that_has_just_ended_skips_none():
         rollouts.advance(rollout, 1, expected=0)
 
 
+@pytest.mark.costly
 def test_a_ramp_counts_neither_pauses_nor_outages():
     world = World(Plan(ramp=Ramp(1000, 100)))
     world.update(IDS)

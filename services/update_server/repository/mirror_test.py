@@ -22,6 +22,7 @@ from services.update_server.store.database import Database
 from services.update_server.testkit import now, publish, signed_repository
 
 
+@pytest.mark.costly
 def test_the_catalog_follows_the_repository(tmp_path):
     repository = signed_repository(tmp_path, "1.0.0")
     directory, later = repository.store.directory, 0

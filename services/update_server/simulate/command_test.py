@@ -60,6 +60,7 @@ def fake(url, *flags):
     return command.run(args, url)
 
 
+@pytest.mark.costly
 def test_simulated_machines_install_what_the_server_offers(world, capsys):
     api = world[0]
     new_group(api, "fakes")
@@ -71,6 +72,7 @@ def test_simulated_machines_install_what_the_server_offers(world, capsys):
     assert api.get(f"{GROUPS}/fakes")["states"] == {"installed": 5}
 
 
+@pytest.mark.costly
 def test_mistakes_end_the_simulation_with_one_error(world):
     url = world[0].url
     with socket.socket() as unused:
@@ -87,6 +89,7 @@ def test_mistakes_end_the_simulation_with_one_error(world):
                 fake(server, *flags)
 
 
+@pytest.mark.costly
 def test_the_agent_updates_obeys_a_pause_stops_a_bad_rollout_and_downgrades(world, tmp_path):
     api, root, first = world
     new_group(api, "real")

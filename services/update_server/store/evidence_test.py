@@ -2,11 +2,14 @@
 
 from collections import Counter
 
+import pytest
+
 from services.update_server.policy.testkit_history import History
 from services.update_server.store import evidence, machines, participants, rows, schema
 from services.update_server.store.testkit import on_sqlite
 
 
+@pytest.mark.costly
 @on_sqlite
 async def test_the_database_and_the_histories_agree_on_the_evidence(db):
     soaked = 0

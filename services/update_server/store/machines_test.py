@@ -3,6 +3,7 @@
 import asyncio
 from dataclasses import replace
 
+import pytest
 import sqlalchemy as sa
 
 from services.update_server.model import (
@@ -77,6 +78,7 @@ async def test_samples_have_a_bounded_size_and_are_thinned_with_age(db):
         assert [sample.time - NOW for sample in found] == [0, 60]
 
 
+@pytest.mark.costly
 def test_a_group_may_be_deleted_while_it_is_sampled(tmp_path):
     async def run(url):
         db, replica = await Database.open(url), await Database.open(url)

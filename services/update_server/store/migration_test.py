@@ -70,7 +70,7 @@ async def migrate(location):
     return found, latest, fleet
 
 
-@pytest.fixture(params=["sqlite", "postgresql"])
+@pytest.fixture(params=["sqlite", pytest.param("postgresql", marks=pytest.mark.costly)])
 def location(request, tmp_path):
     if request.param == "sqlite":
         yield tmp_path / "server.db"
@@ -79,6 +79,7 @@ def location(request, tmp_path):
         yield server.create_database()
 
 
+@pytest.mark.costly
 def test_only_the_stops_without_a_rollback_end(location):
     found, latest, fleet = asyncio.run(migrate(location))
     halted = [name for name, group in found.items() if group.halts]
@@ -94,6 +95,7 @@ def test_only_the_stops_without_a_rollback_end(location):
     assert fleet["ordered back"].left_version == "3"
 
 
+@pytest.mark.costly
 def test_an_inherited_pause_survives(location):
     async def upgraded():
         old = await Database.open(location, revision="0004")

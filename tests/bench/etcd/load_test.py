@@ -6,6 +6,8 @@ import json
 from pathlib import Path
 from urllib.request import urlopen
 
+import pytest
+
 from tests.bench.etcd.load import V2_READ, V2_WRITE, measure, serves_v2
 from tests.faults.processes import LocalCluster, our_server
 from tests.harness.programs import programs
@@ -17,6 +19,7 @@ def stored(url):
     return node
 
 
+@pytest.mark.costly
 def test_v2_writes_set_the_key_and_reads_do_not(tmp_path: Path) -> None:
     h2load = [str(programs("peers") / "h2load")]
     with LocalCluster(our_server(), tmp_path, 1, ["--enable-v2", "--unsafe-no-fsync"]) as cluster:

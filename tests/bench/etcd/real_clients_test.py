@@ -15,6 +15,7 @@ from tests.faults.processes import LocalCluster, our_server, upstream
 from tests.harness.programs import package_tree, programs
 
 
+@pytest.mark.costly
 def test_both_servers_end_the_workload_with_the_same_objects(tmp_path):
     servers = our_server(), upstream(package_tree("peers"))
     benchmarks = RealClients(servers, Settings((), rounds=2), tmp_path, print)
@@ -23,6 +24,7 @@ def test_both_servers_end_the_workload_with_the_same_objects(tmp_path):
     assert row.value > 0
 
 
+@pytest.mark.costly
 def test_an_error_status_is_not_counted_as_a_response(tmp_path):
     without_key = rpc_pb2.RangeRequest()
 

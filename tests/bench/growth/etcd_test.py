@@ -5,6 +5,7 @@ from tests.bench.growth.meter import Cost
 from tests.faults.processes import our_server
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("scenario", ["watchers", "users", "queues"])
 def test_a_scenario_measures_its_jobs(scenario, tmp_path):
     outcome = etcd.play(our_server(), scenario, 500, tmp_path / "work")

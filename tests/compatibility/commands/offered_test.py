@@ -67,6 +67,7 @@ def lost(released):
             yield from (" ".join([*command, flag]) for flag in sorted(flags - named))
 
 
+@pytest.mark.costly
 def test_the_released_commands_and_flags_are_offered():
     released = parse(LIST.read_text())
     assert len(released) > 50

@@ -17,6 +17,7 @@ _CALLS_CLIENT = (
 )
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("test", "status"),
     [

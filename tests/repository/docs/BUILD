@@ -6,31 +6,32 @@ python_test_utils(
     overrides={"manual.py": {"dependencies": ["//:docs"]}},
 )
 
+DOCUMENTED = [
+    "//:build-tool",
+    "//:licence",
+    "cli/reference",
+    "os/brands/strake:brand",
+    "os/image:cmdline.toml",
+    "os/inventory",
+    "os/kernel:fragments",
+    "os/metal:arguments.toml",
+    "release:version",
+    "services:programs",
+]
+
 python_tests(
     name="tests",
-    sources=[
-        "configs_test.py",
-        "flags_test.py",
-        "sources_test.py",
-        "structure_test.py",
-        "tutorial_test.py",
-    ],
-    dependencies=[
-        "//:build-tool",
-        "//:licence",
-        "cli/reference",
-        "os/brands/strake:brand",
-        "os/image:cmdline.toml",
-        "os/inventory",
-        "os/kernel:fragments",
-        "os/metal:arguments.toml",
-        "release:version",
-        "services:programs",
-    ],
-    overrides={
-        **costly_tests("sources_test.py"),
-        "sources_test.py": {"dependencies": ["//:tree", *IMAGE_SERVICES, "services:programs"]},
-    },
+    sources=["configs_test.py", "flags_test.py", "structure_test.py", "tutorial_test.py"],
+    batch_compatibility_tag="docs",
+    dependencies=DOCUMENTED,
+)
+
+# This depends on the whole tree, so it shares its batch with no other test.
+python_tests(
+    name="sources",
+    sources=["sources_test.py"],
+    batch_compatibility_tag="sources",
+    dependencies=[*DOCUMENTED, "//:tree", *IMAGE_SERVICES],
 )
 
 VARIABLES = [

@@ -14,6 +14,8 @@ from tests.harness.browser import chromium
 from tests.plugins.machines import built
 from tests.repository.docs.manual import PAGES
 
+pytestmark = pytest.mark.costly
+
 QUESTIONS = {
     "how do I stop automatic reboots": "operate/update-settings",
     "set a static IP address": "configure/network",

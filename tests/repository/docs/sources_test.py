@@ -13,6 +13,7 @@ TREE = ROOT / "source-tree" if (ROOT / "source-tree").is_dir() else ROOT
 FOLDERS = "|".join(sorted({path.split("/")[0] for path in PAGES if "/" in path}))
 
 
+@pytest.mark.costly
 def test_the_generated_pages_are_current(tmp_path):
     for name in ("os", "release", "services", "tests"):
         (tmp_path / name).symlink_to(TREE / name)

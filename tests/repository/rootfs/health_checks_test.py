@@ -43,6 +43,7 @@ def passes(root, check, files):
     ).returncode
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("unit", UNITS)
 @pytest.mark.parametrize("state", ["enabled", "not-found", "masked", "disabled"])
 def test_each_unit_must_be_active_unless_it_is_turned_off(tmp_path, unit, state):

@@ -1,10 +1,13 @@
 import datetime
 
+import pytest
+
 from release.testkit import make_test_keys
 from tests.updates.rollouts.simulated import FIRST, SimulatedRollouts
 from tests.updates.rollouts.update_server import GROUP
 
 
+@pytest.mark.costly
 def test_the_server_starts_with_its_machines_and_the_user_is_told_where_to_watch(tmp_path):
     lines, keys = [], make_test_keys(tmp_path / "keys", datetime.datetime.now(datetime.UTC))
 

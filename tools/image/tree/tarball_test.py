@@ -84,6 +84,7 @@ def test_index_round_trip(tmp_path: Path) -> None:
 PATHS = ["a", "b/c", "b/d", "usr/bin/x", "usr/bin/y", "usr/lib/z"]
 
 
+@pytest.mark.costly
 @given(
     st.dictionaries(st.sampled_from(PATHS), st.binary(max_size=1100)),
     st.sets(st.sampled_from(["a", "b/c", "bin", "usr/bin/x", "etc/shadow"])),

@@ -200,6 +200,7 @@ def test_a_repository_or_a_busy_directory_is_no_destination(repository, stick):
         export(repository, stick)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("index", "cause"),
     [

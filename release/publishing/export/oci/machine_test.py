@@ -76,6 +76,7 @@ def stick(world, tmp_path):
     return tmp_path / "stick"
 
 
+@pytest.mark.costly
 def test_a_registry_costs_at_most_a_tenth_more_than_http(make_world, port, name):
     def traffic(world, target, url):
         shutil.rmtree(world.directory / "work/trust")
@@ -93,6 +94,7 @@ def test_a_registry_costs_at_most_a_tenth_more_than_http(make_world, port, name)
     assert from_registry <= 1.1 * over_http < 500_000
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("lost", ["strake.efi", "a.root", "docker.raw"])
 def test_a_registry_that_lost_a_blob_leaves_the_machine_untouched(world, port, name, storage, lost):
     url = f"oci://127.0.0.1:{port}/{name}"

@@ -136,6 +136,7 @@ def served(directory):
             server.shutdown()
 
 
+@pytest.mark.costly
 def test_ostree_shows_history_differences_and_attributes(publisher, tmp_path):
     promote(publisher.repository, TWO, "alpha", "beta", publisher.now)
     made = publisher.export(target := tmp_path / "export")
@@ -154,6 +155,7 @@ def test_ostree_shows_history_differences_and_attributes(publisher, tmp_path):
     assert made["beta"][0].commit in ostree(target, "summary", "--view")
 
 
+@pytest.mark.costly
 def test_ostree_pulls_over_http_and_updates_by_a_static_delta(publisher, tmp_path):
     publisher.export(target := tmp_path / "export")
     ostree(client := tmp_path / "client", "init", "--mode=bare-user")
@@ -182,6 +184,7 @@ def test_an_export_in_steps_equals_one_from_nothing(publisher, tmp_path):
     assert contents(tmp_path / "steps") == contents(tmp_path / "once")
 
 
+@pytest.mark.costly
 def test_a_withdrawal_moves_the_ref_back_and_rewrites_no_commit(publisher, tmp_path):
     publisher.publish(THREE)
     target = tmp_path / "export"
@@ -202,6 +205,7 @@ def test_a_failed_export_leaves_the_earlier_one_whole(publisher, tmp_path):
     assert contents(target) == before
 
 
+@pytest.mark.costly
 def test_foreign_directories_and_commits_are_refused(publisher, tmp_path):
     (target := tmp_path / "documents").mkdir()
     (target / "letter").write_text("text")
@@ -218,6 +222,7 @@ def test_foreign_directories_and_commits_are_refused(publisher, tmp_path):
         publisher.export(tmp_path / "busy")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "pattern", ["objects/*/*.filez", "objects/*/*.dir*", "deltas/*/*/[0-9]", "**/su*"]
 )
@@ -237,6 +242,7 @@ def test_exporting_again_repairs_lost_and_damaged_files(publisher, tmp_path, pat
     ostree(target, "fsck")
 
 
+@pytest.mark.costly
 def test_damage_in_a_withdrawn_release_is_removed_or_reported(publisher, tmp_path):
     def lose_a_file_of(version):
         checksum = ostree(target, "ls", "-C", commits[str(version)], "/etc/os-release").split()[4]
@@ -255,6 +261,7 @@ def test_damage_in_a_withdrawn_release_is_removed_or_reported(publisher, tmp_pat
         publisher.export(target)
 
 
+@pytest.mark.costly
 def test_content_checksums_do_not_depend_on_withdrawals(publisher, tmp_path):
     publisher.publish(THREE)
     publisher.export(tmp_path / "kept")

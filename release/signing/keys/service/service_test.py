@@ -71,6 +71,7 @@ def script(directory, body):
     return "command:./sign.sh?key=key"
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("kind", [MockVault, MockKms, None])
 def test_each_service_creates_adopts_and_signs_with_both_types(kind, start, tmp_path):
     if kind:

@@ -19,6 +19,8 @@ from release.signing.sigstore import KeySigner
 from release.testkit import make_statement
 from tools.buildsystem.npm import node, npm_packages
 
+pytestmark = pytest.mark.costly
+
 HERE = Path(__file__).parent
 VERIFY_SECONDS = 60.0
 _CONTENT = b"bits" * 1000

@@ -170,6 +170,7 @@ def test_roles_can_be_separated_by_commas(env):
     assert ok("user get many", env).split() == ["User:", "many", "Roles:", "a", "b"]
 
 
+@pytest.mark.costly
 def test_import(env, tmp_path):
     node = {"key": "/imported", "value": "old", "createdIndex": 7, "modifiedIndex": 7}
     dump = {"action": "get", "node": {"dir": True, "nodes": [node]}}
@@ -183,6 +184,7 @@ def test_import(env, tmp_path):
     assert etcdctl("import", env) == (1, "no snapshot file provided (use --snap)\n", "")
 
 
+@pytest.mark.costly
 def test_a_backup_of_a_running_member_starts_a_new_cluster(env, data, tmp_path):
     for line in ("mkdir /saved/empty", "set /saved/_hidden secret --ttl 3600", "set /saved/last 1"):
         ok(line, env)

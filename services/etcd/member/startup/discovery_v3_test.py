@@ -21,6 +21,7 @@ PEER = "http://127.0.0.1:1"
 V3 = ["--discovery-token=t", "--discovery-endpoints=127.0.0.1:1"]
 
 
+@pytest.mark.costly
 def test_bootstrap_through_the_discovery_service(tmp_path):
     with Processes(tmp_path) as run:
         service = run.service("service", f"--data-dir={tmp_path / 'service'}")

@@ -27,6 +27,7 @@ def put(api):
     return True
 
 
+@pytest.mark.costly
 def test_watches_and_leases_outlive_members_and_report_a_lost_quorum(tmp_path):
     options = {"heartbeat-interval": "30", "election-timeout": "300"}
     with (

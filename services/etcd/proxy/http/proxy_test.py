@@ -132,6 +132,7 @@ def test_upstreams_proxy_finds_our_members(nodes, run):
     assert endpoints(proxy) == [member.client_url]
 
 
+@pytest.mark.costly
 def test_membership_and_failover_with_upstream_members(run, tmp_path):
     first = run.etcd("first", "--strict-reconfig-check=false", upstream=True)
     cluster = f"--initial-cluster=first={peer_url(first)}"
@@ -162,6 +163,7 @@ def test_membership_and_failover_with_upstream_members(run, tmp_path):
     ]
 
 
+@pytest.mark.costly
 def test_fallback_survives_the_token_and_a_rollback(run, tmp_path):
     service = run.service("service", f"--data-dir={tmp_path / 'service'}")
     service.wait_ready()
@@ -204,6 +206,7 @@ def test_a_loop_is_detected(run):
     assert "unable to get response" in etcdctl(proxy, "put", "k", "v").stderr
 
 
+@pytest.mark.costly
 def test_the_proxys_certificate_does_not_identify_its_clients(run, tmp_path):
     pem = write_pem(tmp_path)
     ca, certificate, key = pem["ca"], pem["client_certificate"], pem["client_key"]
@@ -235,6 +238,7 @@ def test_the_proxys_certificate_does_not_identify_its_clients(run, tmp_path):
     assert etcdctl(proxy, *same_name, "put", "k", "v").returncode == 0
 
 
+@pytest.mark.costly
 def test_with_auto_tls_the_proxy_presents_its_peer_certificate(run, tmp_path):
     pem = write_pem(tmp_path)
     serving = (f"--cert-file={pem['certificate']}", f"--key-file={pem['key']}")

@@ -24,7 +24,9 @@ QUICK_SEEDS = 200
 GROUPS = 10
 
 
-@pytest.mark.parametrize("group", range(GROUPS))
+@pytest.mark.parametrize(
+    "group", [0, *(pytest.param(group, marks=pytest.mark.costly) for group in range(1, GROUPS))]
+)
 def test_seeds(group: int) -> None:
     results = [
         run_seed(seed, ticks=80, recover=seed % 4 == 0)

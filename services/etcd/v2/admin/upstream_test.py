@@ -171,6 +171,7 @@ def test_users(same):
         assert same("DELETE", f"auth/{path}") == 200
 
 
+@pytest.mark.costly
 def test_enabled_authentication(same, endpoints):
     root, user = basic("root:r"), basic("u:p:é")
     assert same("PUT", "auth/users/root", {"user": "root", "password": "r"}) == 201

@@ -15,6 +15,7 @@ def servers(tmp_path_factory):
         yield theirs.endpoints[0], mine.endpoints[0]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", range(8))
 def test_random_requests_get_the_same_responses(servers, seed):
     compare_round(*servers, seed, requests=120)

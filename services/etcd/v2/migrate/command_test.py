@@ -190,6 +190,7 @@ def test_interrupted_import_continues(old, new, monkeypatch, capsys):
     assert with_client(new, lambda etcd: etcd.auth.roles_of("ann")) == ("app",)
 
 
+@pytest.mark.costly
 def test_other_data_is_not_replaced_silently(old, new):
     (endpoint,) = new.endpoints
     for path in ("/empty?", "/brief/own?", "/_hidden/key?", "/brief/in/side?value=1&ttl=99&"):

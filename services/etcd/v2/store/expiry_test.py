@@ -1,6 +1,8 @@
 import asyncio
 import time
 
+import pytest
+
 from services.etcd.api import rpc_pb2
 from services.etcd.auth.model import ANONYMOUS
 from services.etcd.rpc.service_base import ServiceBase
@@ -93,6 +95,7 @@ async def test_metadata_that_v3_left_behind_is_inert_and_gets_removed():
     assert not events
 
 
+@pytest.mark.costly
 def test_a_cluster_expires_a_key_after_a_restart_with_authentication(tmp_path):
     async def test(group):
         node = group.follower[1]

@@ -85,6 +85,7 @@ async def test_sequential_requests_to_lagging_members_match_the_model(seed):
     assert kinds == {RequestField.TXN}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", range(4))
 @in_loop
 async def test_concurrent_requests_are_linearizable(seed):

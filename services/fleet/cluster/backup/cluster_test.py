@@ -61,6 +61,7 @@ def test_save_and_verify(backed_up, tmp_path):
     assert "intact, and encrypted" in shown and status(backed_up)["lastGood"]["encrypted"]
 
 
+@pytest.mark.costly
 def test_backups_have_the_passphrase_of_the_credentials(backed_up, tmp_path):
     file, alice = tmp_path / "prod.backup", tmp_path / "alice"
     backed_up.fleetctl("backup", "save", str(file))
@@ -92,6 +93,7 @@ def test_a_worker_gets_no_backup(backed_up, tmp_path):
     assert (code, list(tmp_path.iterdir())) == (1, []) and "worker may not" in error
 
 
+@pytest.mark.costly
 def test_a_schedule_keeps_the_newest_and_survives_a_bad_successor(backed_up, tmp_path):
     others = ["prod-20010101T000000Z.backup", "prod-20020101T000000Z.backup", "prod.backup"]
     for name in others:
@@ -105,6 +107,7 @@ def test_a_schedule_keeps_the_newest_and_survives_a_bad_successor(backed_up, tmp
     assert (found["schedule"]["destination"], found["problem"]) == (str(tmp_path), None)
 
 
+@pytest.mark.costly
 def test_a_schedule_spares_foreign_and_misdated_backups(backed_up, tmp_path):
     own, foreign, sealed, misdated = (
         tmp_path / f"prod-{year}0101T000000Z.backup" for year in (2001, 2002, 2003, 2999)
@@ -120,6 +123,7 @@ def test_a_schedule_spares_foreign_and_misdated_backups(backed_up, tmp_path):
     assert foreign.exists() and sealed.exists() and misdated.exists()
 
 
+@pytest.mark.costly
 def test_unreadable_backups_are_spared_and_do_not_count(backed_up, tmp_path, monkeypatch):
     old, good, later, damaged, dangling = (
         tmp_path / f"prod-{year}0101T000000Z.backup" for year in range(2001, 2006)

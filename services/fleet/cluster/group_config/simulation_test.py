@@ -66,6 +66,7 @@ def disturb(world, rng, serial):
             machine.status = replace(machine.status, metadata={"role": rng.choice(ROLES)})
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", range(12))
 def test_invariants_hold_and_the_cluster_converges(seed):
     rng, world = random.Random(seed), World(*NAMES, role="web")

@@ -5,6 +5,7 @@ from services.lib.errors import StrakeError
 from services.lib.runtime import tasks
 
 
+@pytest.mark.costly
 def test_a_child_process_finds_the_line_of_an_error():
     result = tasks.run(validation.validate(b"#cloud-config\nfs_setup: [{device: /dev/vdb}]\n"))
     assert (result.valid, result.format) == (False, "cloud-config")

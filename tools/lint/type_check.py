@@ -1,0 +1,45 @@
+"""Run mypy, for `./pants check` and `./strake presubmit`, which share its cache.
+
+    python -m tools.lint.type_check STORE MYPY [OPTION...] -- FILE...
+
+The Python must have the default lock. MYPY is the directory with mypy's packages.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+
+from services.lib.proc import Output, run
+from services.lib.runtime import locks
+
+PLUGIN = "pants-plugins/"
+"""The files that import Pants, and none of the default lock."""
+
+
+def main(store: Path, mypy: Path, options: Sequence[str], files: Sequence[str]) -> int:
+    """Print what mypy finds, and return its exit status."""
+    plugin = [file for file in files if file.startswith(PLUGIN)]
+    project = [file for file in files if not file.startswith(PLUGIN)]
+    status = 0
+    if project:
+        status = _run(mypy, store / "mypy/project", [*options, *project])
+    if plugin:
+        pants = f"--python-executable={store / 'pants-venv/bin/python'}"
+        status = _run(mypy, store / "mypy/plugin", [pants, *options, *plugin]) or status
+    return status
+
+
+def _run(mypy: Path, cache: Path, arguments: Sequence[str]) -> int:
+    argv = [sys.executable, "-sP", "-m", "mypy", f"--cache-dir={cache}", *arguments]
+    env = {"PYTHONPATH": str(mypy)}
+    cache.mkdir(parents=True, exist_ok=True)
+    with locks.held(cache):  # Two runs at once could leave a cache that mixes their files.
+        return run(argv, env=env, base=os.environ, output=Output.TERMINAL, check=False).returncode
+
+
+if __name__ == "__main__":
+    end = sys.argv.index("--")
+    sys.exit(main(Path(sys.argv[1]), Path(sys.argv[2]), sys.argv[3:end], sys.argv[end + 1 :]))
