@@ -26,7 +26,7 @@ def configs():
                     yield pytest.param(block, text, id=f"{page.path}:{block.line}")
 
 
-@pytest.mark.parametrize(("block", "text"), configs())
+@pytest.mark.parametrize(("block", "text"), list(configs()))
 def test_a_sample_config_is_valid(block, text, tmp_path):
     file = tmp_path / "config"
     file.write_text(SHORT_KEY.sub(f"ssh-ed25519 {base64.b64encode(KEY).decode()}", text))
