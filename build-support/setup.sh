@@ -49,6 +49,8 @@ clean_environment() {
   unset GIT_DIR GIT_WORK_TREE GIT_INDEX_FILE GIT_COMMON_DIR GIT_OBJECT_DIRECTORY GIT_NAMESPACE \
     GIT_ALTERNATE_OBJECT_DIRECTORIES GIT_PREFIX
   unset BASH_ENV CDPATH LANGUAGE VIRTUAL_ENV PANTS_VERSION PANTS_SHA PANTS_BUILDROOT_OVERRIDE
+  # The official `pants` launcher sets these. Pants would take it for an outdated one.
+  unset "${!SCIE@}"
   export LC_ALL=C.UTF-8
   [[ ${HOME:-} == /* ]] || { unset HOME && HOME=~ && export HOME; }
 }
@@ -67,7 +69,8 @@ cache_dir() {
 # any_python: print a Python interpreter that can run the scripts in build-support.
 any_python() {
   local name
-  for name in python3 /usr/bin/python3 /usr/libexec/platform-python "$STORE"/bin/python3.*; do
+  # Our own comes first, because python3 may be a version manager's script, which starts slowly.
+  for name in "${STORE:-}"/bin/python3.15 python3 /usr/bin/python3 /usr/libexec/platform-python; do
     "$name" -I -c 'import ctypes, lzma, sys; sys.exit(sys.version_info < (3, 6))' 2>/dev/null ||
       continue
     printf '%s\n' "$name"
