@@ -38,7 +38,9 @@ async def check_types(
     partition: MyPyPartition, config: MyPyConfigFile, mypy: MyPy, venv: PytestVenv
 ) -> CheckResult:
     chosen, imported, program, packages = await MultiGet(
-        Get(SourceFiles, SourceFilesRequest(one.sources for one in partition.field_sets)),
+        Get(
+            SourceFiles, SourceFilesRequest(field_set.sources for field_set in partition.field_sets)
+        ),
         Get(PythonSourceFiles, PythonSourceFilesRequest(partition.root_targets.closure())),
         Get(TransitiveSources, TransitiveSourcesRequest(Addresses([_PROGRAM]))),
         Get(SitePackages, SitePackagesRequest("mypy", "3.15")),

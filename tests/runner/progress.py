@@ -78,7 +78,7 @@ class Tally:
     def counts(self) -> Counts:
         """The numbers of all tests that have ended."""
         counts = [result.counts for result in self._results.values()]
-        return Counts(sum(one.passed for one in counts), sum(one.failed for one in counts))
+        return Counts(sum(each.passed for each in counts), sum(each.failed for each in counts))
 
     @property
     def unfinished(self) -> set[str]:

@@ -1,4 +1,4 @@
-python_sources()
+python_sources(overrides={"build_info.py": {"dependencies": ["build-support:pants-lock"]}})
 
 python_tests(
     name="tests",

@@ -25,7 +25,7 @@ from tools.debian import lock
 
 LOCKS = ("os/packages/packages.lock", "3rdparty/python/*.lock", "build-support/*.lock")
 _PACKAGES = Path("os/packages/packages.lock")
-_PANTS_LOCK = Path("build-support/pants-requirements.lock")
+_PANTS_LOCK = Path(__file__).resolve().parents[3] / "build-support/pants-requirements.lock"
 _SCP = re.compile(r"([^/:]+):(?!//)(.+)")
 BUILDER = "STRAKE_BUILDER"
 """The environment variable that sets the builder ID, a URI that verifiers recognize."""
@@ -52,7 +52,7 @@ def gather(
     return BuildInfo(
         build_type=f"{brand.urls.documentation}/release/cut/v1",
         builder=builder_id(brand, env),
-        versions={"python": platform.python_version(), "pants": _pants(tree.root)},
+        versions={"python": platform.python_version(), "pants": _pants()},
         parameters=parameters,
         internal=internal,
         dependencies=(
@@ -113,9 +113,9 @@ def _packages(root: Path, others: Sequence[Path]) -> Iterator[Dependency]:
         yield Dependency(f"{uri}?arch={package.arch}", {"sha256": package.sha256})
 
 
-def _pants(root: Path) -> str:
-    """Return the version of Pants that a tree has locked. Raises StrakeError."""
-    found = re.search(r"(?m)^pantsbuild-pants==(\S+)", textfile.read(root / _PANTS_LOCK))
+def _pants() -> str:
+    """Return the version of Pants that ./pants installs. Raises StrakeError."""
+    found = re.search(r"(?m)^pantsbuild-pants==(\S+)", textfile.read(_PANTS_LOCK))
     if found is None:
         raise ReleaseError(f"{_PANTS_LOCK} has no version of Pants", "restore the file from git")
     return found[1]

@@ -295,7 +295,6 @@ def make_tree(root: Path) -> FakeTree:
     tree.write(str(FORMATS_FILE), _ROWS)
     tree.write("release/version.toml", (ROOT / "release/version.toml").read_text())
     tree.write("pants.toml", "[GLOBAL]\n")
-    tree.write("build-support/pants-requirements.lock", "pantsbuild-pants==2.17.1\n")
     tree.write(".gitignore", "/dist\n")
     tree.write("3rdparty/python/default.lock", "click==8.5.1\n")
     lock = {"version": 1, "epoch": 1_795_000_000, "suites": [], "packages": [_PACKAGE]}
