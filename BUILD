@@ -10,6 +10,7 @@ target(name="docs", dependencies=[":readme", "docs:docs"])
 file(name="strake", source="strake")
 file(name="licence", source="LICENSE")
 file(name="pyproject", source="pyproject.toml")
+file(name="ruff-settings", source="ruff.toml")
 
 python_test_utils(name="conftest", sources=["conftest.py"])
 

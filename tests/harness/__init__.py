@@ -11,6 +11,7 @@ The parts, from top to bottom:
     mocks            mocks of clouds, a registry, a Git server and Sigstore
     browser, cosign, postgres, python, registry
                      Chromium, cosign, PostgreSQL, Python and docker-registry, all locked
+    host_imports     lets the image's Python import host-only code
     compose          Docker Compose, locked
     conda, programs  other third-party programs, from conda-forge's and Debian's locked packages
     isolated         runs a server in a network namespace that has only a loopback

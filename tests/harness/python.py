@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import os
 import shlex
+import shutil
 import sys
 import tempfile
 from pathlib import Path
 
 from services.lib.proc import run
+from tests.harness import host_imports
 from tests.harness.programs import package_tree
 from tools.buildsystem.cache import INSTALL_TIMEOUT_S, content_key, create_once, pip_install
 from tools.debian import toolstree
@@ -40,7 +42,7 @@ def image_python(directory: Path) -> Path:
     """Create a virtual environment of the image's Python in `directory`, and return its python.
 
     It imports the image's Debian packages first. Everything else, such as pytest and the wheels
-    that the image ships, comes from the default lock.
+    that the image ships, comes from the default lock. It can import host-only code too.
     """
     root = package_tree("image")
     name = (root / "usr/bin/python3").resolve().name
@@ -57,4 +59,6 @@ def image_python(directory: Path) -> Path:
     site.mkdir(parents=True)
     locked = packages("default", name.removeprefix("python"))
     (site / "packages.pth").write_text(f"{root / 'usr/lib/python3/dist-packages'}\n{locked}\n")
+    shutil.copy(host_imports.__file__, site)
+    (site / "host_imports.pth").write_text("import host_imports; host_imports.install()\n")
     return python

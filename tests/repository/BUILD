@@ -27,10 +27,17 @@ python_tests(
     batch_compatibility_tag="unit",
     overrides={
         # Nearly every change runs these again.
-        ("idioms_test.py", "imports_test.py", "package_maps_test.py", "tiers_test.py"): {
+        (
+            "idioms_test.py",
+            "imports_test.py",
+            "package_maps_test.py",
+            "python_versions_test.py",
+            "tiers_test.py",
+        ): {
             "batch_compatibility_tag": "whole tree",
         },
         ("imports_test.py", "package_maps_test.py"): {"dependencies": ["//:python-files"]},
+        "python_versions_test.py": {"dependencies": ["//:python-files", "//:ruff-settings"]},
         "idioms_test.py": {"dependencies": ["//:python-files"]},
         ("cpython_test.py", "debian_downloads_test.py", "unpack_wheels_test.py"): {
             "dependencies": ["build-support:files", "tools/debian/aptsources.py"],
