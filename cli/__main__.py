@@ -1,7 +1,5 @@
 """Entry point of `./strake`."""
 
-from __future__ import annotations
-
 import atexit
 import gc
 import os

@@ -1,7 +1,5 @@
 """The top-level click group, which imports each command on first use."""
 
-from __future__ import annotations
-
 import importlib
 import os
 from itertools import groupby

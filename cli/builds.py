@@ -1,7 +1,5 @@
 """Choose a brand's Pants targets, build them with a progress display, and find their files."""
 
-from __future__ import annotations
-
 import os
 import re
 import time

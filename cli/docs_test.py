@@ -1,7 +1,5 @@
 """Tests that every `./strake` command in the docs and help texts parses."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import textwrap

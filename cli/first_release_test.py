@@ -1,7 +1,5 @@
 """Runs docs/release/first-release.md line by line. Only builds and machines are faked."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -5,8 +5,6 @@ an error or the `command` argument of `suggest`. This module appends the caller'
 `--keys` and `--brand` to it, so that it operates on the same repository and keys.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """Collects every suggested `./strake` command from the sources and runs it."""
 
-from __future__ import annotations
-
 import ast
 import re
 import shlex

@@ -1,7 +1,5 @@
 """What happens if a package is missing or damaged in the virtual environment of `./strake`."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import sys

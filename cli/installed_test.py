@@ -1,7 +1,5 @@
 """Tests of which commands the installed package runs itself and which its bundled tree runs."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

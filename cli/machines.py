@@ -1,7 +1,5 @@
 """Helpers for commands that reach a machine: a local virtual machine, or a remote host by SSH."""
 
-from __future__ import annotations
-
 import re
 import sys
 

@@ -1,7 +1,5 @@
 """Tests of `./strake` as a process: signals, usage errors, completion and standard streams."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

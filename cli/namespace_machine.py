@@ -1,7 +1,5 @@
 """`./strake boot --namespaces`: run a brand's root file system as a container, with a shell."""
 
-from __future__ import annotations
-
 import click
 
 from cli.work_tree_images import build_tree

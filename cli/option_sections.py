@@ -1,7 +1,5 @@
 """A click command whose help lists its options under several headings."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

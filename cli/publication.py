@@ -4,8 +4,6 @@ The *served copies* are the directories, usually on web servers, from which mach
 repository. To *deliver* a change is to update them, and to check the result at the public URL.
 """
 
-from __future__ import annotations
-
 import posixpath
 import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -4,8 +4,6 @@ The options are stored in their environment variables, so that they apply to eve
 command, in any thread.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The entry point that Pants runs for each step of a build with `--remote`."""
 
-from __future__ import annotations
-
 import sys
 
 from cli.remote import load_protocol

@@ -1,7 +1,5 @@
 """Tests of the global `--remote` options."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

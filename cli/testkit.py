@@ -1,7 +1,5 @@
 """Test helpers that run commands against a small source tree with fake builds and boots."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 from pathlib import Path

@@ -5,8 +5,6 @@ the sources and the files of a built image, so that `push` can tell what has cha
 of files comes from the *layer*, which is the output of the build step `tree-layer`.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ escapes, UTF-8. Numbers must be integers that fit in 53 bits, because implementa
 how to encode other numbers.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from typing import TypeAlias

@@ -29,8 +29,6 @@ This copies the artifacts, the manifest and the statements to `<channel>/<versio
 TUF repository. Artifacts and statements share that directory, so their names must not collide.
 """
 
-from __future__ import annotations
-
 import enum
 import hashlib
 import json

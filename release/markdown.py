@@ -1,7 +1,5 @@
 """Escaping of plain text for Markdown."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

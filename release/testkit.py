@@ -1,7 +1,5 @@
 """Test helpers: small releases, keys and repositories, and a mirror that tests can tamper with."""
 
-from __future__ import annotations
-
 import datetime
 import hashlib
 import json

@@ -9,8 +9,6 @@ Resolution uses pip in a fresh virtual environment of the running interpreter, w
 CPython version that the project runs on.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

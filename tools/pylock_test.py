@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 
 from tools.pylock import Pin, PyLockError, Target, normalise, parse_report, render

@@ -4,8 +4,6 @@ The modules are built once per source content and cached. If they cannot be buil
 interpreted, with the same behaviour at about half the speed. `STRAKE_COMPILED=no` forces that.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterator, Mapping, Sequence

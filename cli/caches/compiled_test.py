@@ -1,7 +1,5 @@
 """Tests of when the server's modules are compiled, and of the fallback messages."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -5,8 +5,6 @@ Pants generates its own copies. These are generated with the same protoc
 directories are appended to the `__path__` of their packages.
 """
 
-from __future__ import annotations
-
 import importlib
 import sys
 from collections.abc import Callable, Iterable

@@ -3,8 +3,6 @@
 Pants stops a cancelled step with SIGKILL, and a kernel build leaves gigabytes of object files.
 """
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Templates that run a command daily: a systemd timer, a cron line or a CI job."""
 
-from __future__ import annotations
-
 import itertools
 import shlex
 from collections.abc import Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The options that name architectures and flavors, for the commands that handle releases."""
 
-from __future__ import annotations
-
 import click
 
 from services.lib.release import architectures, flavors

@@ -1,7 +1,5 @@
 """The names of channels on the command line."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """The user's git repository, as the release commands use it."""
 
-from __future__ import annotations
-
 import datetime
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Shell completion callbacks for brands, checks and build targets."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from pathlib import Path
@@ -43,7 +41,7 @@ def complete_targets(context: click.Context, parameter: click.Parameter, prefix:
         found.update(artifact_set(root, brand, load(root).version).targets)
     try:
         built = json.loads((cache_dir() / "durations.json").read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         built = {}
     return _with_prefix(
         prefix, sorted(found | {target_address(step) for step in built if " " not in step})

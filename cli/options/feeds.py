@@ -1,7 +1,5 @@
 """The options of commands that read vulnerability feeds."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The options that select the image to build or boot: its brand, flavor and architecture."""
 
-from __future__ import annotations
-
 import click
 from click.core import ParameterSource
 

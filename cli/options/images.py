@@ -1,7 +1,5 @@
 """The options that choose the images of a new brand or product."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import click

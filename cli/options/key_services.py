@@ -1,7 +1,5 @@
 """The options `--service` and `--uri`, which name keys in a key service."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Numbers that may be written with their unit: percentages and sizes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

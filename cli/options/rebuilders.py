@@ -1,7 +1,5 @@
 """The public keys of trusted rebuilders, whose statements count as reproductions."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

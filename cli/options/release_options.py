@@ -1,7 +1,5 @@
 """Options and helpers that the release commands share to find the repository and the keys."""
 
-from __future__ import annotations
-
 import datetime
 import gc
 import re

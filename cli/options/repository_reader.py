@@ -1,7 +1,5 @@
 """The options of commands that only read a release repository, and a session to read it with."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager

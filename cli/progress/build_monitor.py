@@ -1,7 +1,5 @@
 """Progress display and logging for a build that uses its own cache directory."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path

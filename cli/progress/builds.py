@@ -4,8 +4,6 @@ Estimates come from each step's previous duration, which is stored in a small fi
 step that has not run before shows only its elapsed time.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import sys
@@ -56,7 +54,7 @@ class Durations:
         try:
             raw = json.loads(path.read_text())
             self._values = {str(name): float(value) for name, value in raw.items()}
-        except (OSError, ValueError, AttributeError, TypeError):
+        except OSError, ValueError, AttributeError, TypeError:
             self._values = {}
 
     def remaining(self, name: str, elapsed: float) -> float | None:

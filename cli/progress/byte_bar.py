@@ -1,7 +1,5 @@
 """A progress bar for byte counts that appears only after two seconds of work."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The live display of a container build on a terminal."""
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from dataclasses import dataclass, field

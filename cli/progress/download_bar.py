@@ -1,7 +1,5 @@
 """The progress display of commands that download Debian packages."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 

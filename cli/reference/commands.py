@@ -1,7 +1,5 @@
 """The reference of the commands, which is what `--help` prints for each of them."""
 
-from __future__ import annotations
-
 import importlib
 import multiprocessing
 import os

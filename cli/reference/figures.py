@@ -11,8 +11,6 @@ With the title `note of NAME`, the text becomes the figure's note. With a title 
 + SECOND NAME`, it becomes the sum of those figures, which must be sizes in kB.
 """
 
-from __future__ import annotations
-
 import re
 import statistics
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The files of the manual that are generated, wholly or in part."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

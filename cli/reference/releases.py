@@ -1,7 +1,5 @@
 """The manual's pages on the release checks and the artifacts, for `./strake docs generate`."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

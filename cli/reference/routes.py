@@ -4,8 +4,6 @@ It covers the update server, gear (the container service) and fleet (the cluster
 A route's purpose is the first paragraph of its handler's docstring.
 """
 
-from __future__ import annotations
-
 import ast
 import importlib
 import inspect

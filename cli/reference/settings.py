@@ -4,8 +4,6 @@ The keys come from the parsers, and so do the types and defaults of brand.toml. 
 the descriptions. A key without a description is an error, and so is a description without a key.
 """
 
-from __future__ import annotations
-
 import datetime
 import tomllib
 from collections.abc import Collection, Iterable

@@ -12,8 +12,6 @@ lean flavor on x86-64. If a brand has no lean flavor, its first variant is
 metal. The role `metal-tree` then means that brand's target `tree`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass

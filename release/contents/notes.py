@@ -8,8 +8,6 @@ depends only on the git history, so that every clone generates the same text. Ea
 notes of its own, from `release.workflows.comparison.changes`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ The functions raise DebianError if the tools tree cannot be installed, and Sandb
 sandbox cannot be started.
 """
 
-from __future__ import annotations
-
 import functools
 import tempfile
 from collections.abc import Mapping, Sequence

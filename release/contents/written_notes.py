@@ -8,8 +8,6 @@ A file whose name starts with a version, such as `401.0.0-known-issue.md`, belon
 even if it was written after the cut.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Render HTML from Jinja2 templates. A page that extends `frame.html` gets the brand's look."""
 
-from __future__ import annotations
-
 import base64
 import datetime
 import functools

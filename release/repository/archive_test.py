@@ -1,7 +1,5 @@
 """A channel with 300 releases: the size of an update check, and lookups in the archive role."""
 
-from __future__ import annotations
-
 import datetime
 import shutil
 from pathlib import Path

@@ -347,11 +347,11 @@ class Simulation:
                 "gc": lambda: collect_garbage(publisher, now, 2 * DAY),
             }[kind]()
             assert self.commits.count(operation) == (kind != "gc")
-        except (Crash, UncertainError):
+        except Crash, UncertainError:
             assert self.commits.count(operation) <= 1
         except DamagedError:
             raise
-        except (RepositoryError, BucketError):
+        except RepositoryError, BucketError:
             assert operation not in self.commits
 
     def observe(self, key, operation):

@@ -15,8 +15,6 @@ A failed transaction removes nothing, because another one may share its files. T
 garbage collector; see `unreferenced`.
 """
 
-from __future__ import annotations
-
 import functools
 import hashlib
 import json
@@ -188,7 +186,7 @@ def timestamp_version(timestamp: bytes) -> int:
     """Return the version of a timestamp without verifying it, or 0 if it is malformed."""
     try:
         return int(json.loads(timestamp)["signed"]["version"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return 0
 
 

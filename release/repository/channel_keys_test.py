@@ -1,7 +1,5 @@
 """Channel keys: test keys, thresholds, expiry, and the rotation of each kind of key."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The history of a channel: its releases with their notes, read from verified metadata."""
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -8,8 +8,6 @@ role that lists the release's files in that channel. The channel's key signs tha
 release enters. Machines ignore the field.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any

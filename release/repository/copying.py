@@ -15,8 +15,6 @@ The copy is refused if the destination has something that the source lacks: anot
 newer state of this one, newer keys, or a statement.
 """
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

@@ -1,7 +1,5 @@
 """Fault injection: if publishing fails at any step, clients see the old or the new state."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

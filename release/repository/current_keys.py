@@ -9,8 +9,6 @@ A colleague renews both, and publishes root 2 and targets 2. The next refresh th
 timestamp under root 2, and over targets 2.
 """
 
-from __future__ import annotations
-
 from release.repository.documents import location
 from release.repository.errors import DamagedError
 from release.repository.state import State, later_roots

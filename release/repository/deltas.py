@@ -5,8 +5,6 @@ root slot and UKI. A machine on any other release reuses the blocks that it alre
 no additional published files.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Selection, generation, promotion and garbage collection of deltas."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

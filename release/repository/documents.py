@@ -8,8 +8,6 @@ Each entry of that list is an `Offer`: the target of a release's manifest, with 
 barrier. The other files of a release are in a *release role* of its own.
 """
 
-from __future__ import annotations
-
 import copy
 import datetime
 import json

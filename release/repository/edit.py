@@ -9,8 +9,6 @@ offline keys have signed. An *outage* is a period in which the timestamp had exp
 records those, because they do not count towards the days for which a release was offered.
 """
 
-from __future__ import annotations
-
 import copy
 import datetime
 import secrets

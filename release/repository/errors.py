@@ -1,7 +1,5 @@
 """Exceptions of repository operations. Unless one says otherwise, nothing was published."""
 
-from __future__ import annotations
-
 from release.errors import AlreadyPublishedError as AlreadyPublishedError
 from release.errors import RefusedError as RefusedError
 from release.errors import RepositoryError as RepositoryError

@@ -29,8 +29,6 @@ conditional write to the record. `since` is then the time of the claim. No publi
 collector uses a claimed file.
 """
 
-from __future__ import annotations
-
 import datetime
 import shutil
 import time

@@ -1,7 +1,5 @@
 """Garbage collection: the files that it removes, the grace period, and the effect on clients."""
 
-from __future__ import annotations
-
 import datetime
 from pathlib import Path
 

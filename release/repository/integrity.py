@@ -1,7 +1,5 @@
 """Tell a damaged file from a good one, for the files whose name says what they must contain."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

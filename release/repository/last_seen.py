@@ -12,8 +12,6 @@ For example, the tag v402.0.0 says `Repository: 3f9a… 57`. A directory with th
 version 51 is out of date, so `require_current` refuses to change it.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

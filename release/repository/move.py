@@ -14,8 +14,6 @@ For example, a move from a directory to a bucket copies timestamp 7, and marks i
   A move back is allowed, though: the directory still has 7, whose mark is in the bucket.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterable
 from contextlib import nullcontext

@@ -1,7 +1,5 @@
 """Check that a repository's public URL serves what was published, as machines request it."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Callable, Iterable

@@ -6,8 +6,6 @@ Each is one atomic transaction. `release.rules.decide` must approve the change, 
 `@retried` repeats an operation if another publisher has changed the repository meanwhile.
 """
 
-from __future__ import annotations
-
 import copy
 import datetime
 from collections.abc import Callable, Collection

@@ -1,7 +1,5 @@
 """Repository operations, and their effect on clients."""
 
-from __future__ import annotations
-
 import dataclasses
 import datetime
 import errno

@@ -4,8 +4,6 @@ The checkout has its own copy of the channels' requirements, which may be strict
 published ones. Its tags and its host show whether the repository is an outdated copy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 

@@ -16,8 +16,6 @@ For example, the backup is from Monday. On Tuesday, this host published 402.0.0 
 402.0.0 as withdrawn, because its files are lost.
 """
 
-from __future__ import annotations
-
 import datetime
 import tempfile
 from collections.abc import Callable, Iterable, Sequence

@@ -1,7 +1,5 @@
 """Publishing is refused for broken releases, wrong keys, tampered metadata or a wrong clock."""
 
-from __future__ import annotations
-
 import dataclasses
 import fcntl
 import hashlib

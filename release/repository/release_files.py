@@ -4,8 +4,6 @@ An `Offer` is a channel's signed entry for a release. It names the root slot and
 flavor and architecture. A `Payload` has the paths of one such pair, and a delta is made from two.
 """
 
-from __future__ import annotations
-
 import datetime
 import tempfile
 from collections.abc import Collection, Mapping

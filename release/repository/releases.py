@@ -3,8 +3,6 @@
 Each operation is one atomic transaction, in which `release.rules.decide` approves the change.
 """
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace

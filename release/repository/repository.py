@@ -10,8 +10,6 @@ the repository only one, the next change that can sign beta also publishes the t
 a withdrawal proposes nothing, so that it works in an emergency.
 """
 
-from __future__ import annotations
-
 import datetime
 import functools
 import inspect
@@ -281,7 +279,7 @@ def retried(operation: Callable[_Arguments, _Result]) -> Callable[_Arguments, _R
         for delay in _BACKOFF.delays(_ATTEMPTS - 1):
             try:
                 return operation(*call.args, **call.kwargs)
-            except (ConflictError, ClockError):
+            except ConflictError, ClockError:
                 if is_bucket:
                     time.sleep(delay * random.uniform(0.5, 1.5))
             call.arguments["now"] = now + datetime.timedelta(seconds=time.monotonic() - started)

@@ -8,8 +8,6 @@ stolen. The channel's TUF metadata, which another key signs, lists the hash of e
 bundle that the thief has made is rejected when it is read.
 """
 
-from __future__ import annotations
-
 import copy
 import datetime
 from collections.abc import Sequence
@@ -114,7 +112,7 @@ def _revoked_signer(
     # A keyless bundle names no key, so only verifying it shows whether its identity is trusted.
     try:
         signers.check_file(bundle, bundle.content.sha256.hex(), file.path)
-    except (BadSignatureError, UnknownSignerError):
+    except BadSignatureError, UnknownSignerError:
         return _KEYLESS
     return None
 

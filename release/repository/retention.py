@@ -8,8 +8,6 @@ rollout becomes 0, so that no agent, however old, chooses it.
 A release from which a kept or a future delta starts keeps its root slots and UKIs.
 """
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass

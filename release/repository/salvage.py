@@ -1,7 +1,5 @@
 """Load a repository whose metadata is damaged, with the help of its copies."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path

@@ -15,8 +15,6 @@ rehearses a withdrawal in /tmp/trial, made with `cp -a`. That directory has the 
 web:/srv/www does not get its changes.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

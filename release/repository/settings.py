@@ -1,7 +1,5 @@
 """The settings of a repository. They are stored in it, so that every publisher has the same."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable

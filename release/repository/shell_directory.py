@@ -4,8 +4,6 @@ The release commands keep copies of a repository in such directories: backups, a
 servers that machines read. Those hosts therefore need neither Python nor rsync.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import posixpath

@@ -5,8 +5,6 @@ role for each of them, such as `alpha-401.0.0`. Older releases are listed in the
 channel's *archive* role.
 """
 
-from __future__ import annotations
-
 import datetime
 import re
 from collections.abc import Collection, Iterator, Sequence
@@ -124,7 +122,7 @@ def later_roots(store: Store, root: Root) -> list[Metadata[Root]]:
             following = _parse(data, Root, name)
             for signer in (root, following.signed):
                 signer.verify_delegate("root", following.signed_bytes, following.signatures)
-        except (TufError, DamagedError):
+        except TufError, DamagedError:
             break
         if following.signed.version != root.version + 1:
             break
@@ -280,6 +278,6 @@ def _accepts(root: Root, data: bytes) -> bool:
     try:
         timestamp = _parse(data, Timestamp, TIMESTAMP)
         root.verify_delegate("timestamp", timestamp.signed_bytes, timestamp.signatures)
-    except (TufError, DamagedError):
+    except TufError, DamagedError:
         return False
     return True

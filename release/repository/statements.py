@@ -6,8 +6,6 @@ Adding a statement needs no key that can publish. Whether it counts depends only
     <folder>/<version>/index.json      the list of file names, for HTTP clients
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re
@@ -126,7 +124,7 @@ def read_directory(directory: Path) -> Iterator[tuple[str, bytes]]:
 def _names(index: bytes | None) -> list[str]:
     try:
         names = json.loads(index or b"[]")
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return []
     if not isinstance(names, list):
         return []

@@ -13,8 +13,6 @@ Published files are world-readable regardless of the publisher's umask. If the r
 is group-writable, new files are too, so that several users can publish.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import filecmp

@@ -3,8 +3,6 @@
 `services.lib.trust.layout` describes their roles.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass, field

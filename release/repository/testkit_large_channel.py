@@ -1,7 +1,5 @@
 """A fake channel for tests and benchmarks, with metadata for 300 releases but no files."""
 
-from __future__ import annotations
-
 import datetime
 
 from tuf.api.metadata import Targets

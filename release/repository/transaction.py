@@ -1,7 +1,5 @@
 """What a transaction does, whether the repository is in a directory or in a bucket."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ recorded file again therefore first takes it off the record, and the collector f
 that it is about to remove. Both do so with a conditional write, so only one of them gets a file.
 """
 
-from __future__ import annotations
-
 import datetime
 import json
 from collections.abc import Mapping
@@ -36,7 +34,7 @@ def decode(data: bytes | None) -> dict[str, Entry]:
             str(path): Entry(parse_time(text.removeprefix(_CLAIM)), text.startswith(_CLAIM))
             for path, text in json.loads(data or b"{}").items()
         }
-    except (ValueError, AttributeError, RecursionError, MetadataError):
+    except ValueError, AttributeError, RecursionError, MetadataError:
         return {}
 
 

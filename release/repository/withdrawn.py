@@ -5,8 +5,6 @@ lists the signature of the manifest, and the manifest has the digests of the SBO
 key is online, so the role must also have the channel's signature, or the manifest a trusted one.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import tempfile

@@ -10,8 +10,6 @@
   same machines, its *cohort*.
 """
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace

@@ -4,8 +4,6 @@ Machines install a barrier whatever its own percentage is. So a release that nee
 offered only while that barrier goes to all machines.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

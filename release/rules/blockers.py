@@ -10,8 +10,6 @@ Until someone waives a blocker, the release reaches no more machines:
 releases, because `admission` or `requalified` judges the subject.
 """
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Iterator
 from dataclasses import replace

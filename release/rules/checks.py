@@ -17,8 +17,6 @@ An *upgrade* is a check that updates a machine to the release, as its requiremen
 says. The *destination* is the channel that the release is to enter.
 """
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace

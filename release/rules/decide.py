@@ -12,8 +12,6 @@ It takes the published state and a request, and returns the new state:
    get a warning.
 """
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace

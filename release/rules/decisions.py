@@ -4,8 +4,6 @@ Their text is in the VEX documents. A channel records which ones they are, so th
 neither bring back a retracted decision nor drop one that it has never seen.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 

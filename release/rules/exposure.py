@@ -4,8 +4,6 @@ It does not run while the release is paused, while a newer one goes to all machi
 metadata has expired.
 """
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace

@@ -12,8 +12,6 @@ The field `HISTORY` has:
                  their changes, and `retracted` has the digests of those that were taken back
 """
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Callable, Mapping
 from dataclasses import asdict, replace

@@ -1,7 +1,5 @@
 """What a channel requires of a release, and which of two sets of requirements is stricter."""
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Iterator
 from dataclasses import dataclass, replace

@@ -16,8 +16,6 @@ In that example, each of these would be a new loss, and would block:
   404.0.0 goes back to podman 1 again.
 """
 
-from __future__ import annotations
-
 import datetime
 import re
 from collections.abc import Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """The published state of a repository, as far as its rules need it."""
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace

@@ -4,8 +4,6 @@ With the update barrier 401.0.0, the *path* from 400.0.0 to 402.0.0 is (401.0.0,
 whose path does not end at the goal is *stranded*.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from release.rules.exposure import live_offers

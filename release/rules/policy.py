@@ -19,8 +19,6 @@ A channel also requires the checks and the rebuilders of the channels before it.
 channel comes after stable.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence

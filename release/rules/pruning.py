@@ -1,7 +1,5 @@
 """The releases that must keep their images, in every channel that has them."""
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """The reason that an engineer gives for a waiver, a withdrawal or a loosened rule."""
 
-from __future__ import annotations
-
 import re
 
 from release.errors import RefusedError

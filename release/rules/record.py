@@ -5,8 +5,6 @@ key therefore signs it, waivers included, and every mirror and export carries it
 not know the field ignores it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from enum import StrEnum

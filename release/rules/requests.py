@@ -9,8 +9,6 @@ example, `package:podman` is a downgrade of podman, and `architecture:arm64` is 
 no build for arm64.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 

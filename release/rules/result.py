@@ -1,7 +1,5 @@
 """One run of a check. `release.assurance.qualification.statement` encodes it for signing."""
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Mapping
 from dataclasses import dataclass, field

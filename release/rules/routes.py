@@ -11,8 +11,6 @@ A hotfix that takes over an unfinished rollout selects machines in the same orde
 50 %, a hotfix at 10 % reaches a fifth of them, and one at 50 % all.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from fractions import Fraction

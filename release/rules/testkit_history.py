@@ -9,8 +9,6 @@ situations that a search counts, to show that it has reached each.
 A machine's `place` is its position in every rollout, from 0 (first) to 1 (last).
 """
 
-from __future__ import annotations
-
 import datetime
 import json
 import random

@@ -3,8 +3,6 @@
 `fields.read_channel` calls this, and the channel's next change stores the result.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any

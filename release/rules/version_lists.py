@@ -1,7 +1,5 @@
 """Lists of versions in messages."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from services.lib.release.version import Version

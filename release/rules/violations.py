@@ -1,7 +1,5 @@
 """The rules that a published state already breaks, each with the command that repairs it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 

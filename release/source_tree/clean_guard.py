@@ -4,8 +4,6 @@ Both are in ignored directories of the work tree. git leaves a directory alone i
 of its own, so each gets an empty one. Their paths, and the ways to back them up, stay as they are.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

@@ -6,8 +6,6 @@ contrast, behave like a manual `git commit`: they use the user's settings, hooks
 and may prompt on the terminal.
 """
 
-from __future__ import annotations
-
 import getpass
 import io
 import os

@@ -1,7 +1,5 @@
 """Git access: work tree status, commits, clones and release notes."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable

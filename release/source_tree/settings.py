@@ -1,7 +1,5 @@
 """Rewrite hand-edited configuration files without changing their encoding details."""
 
-from __future__ import annotations
-
 import codecs
 from pathlib import Path
 

@@ -10,8 +10,6 @@ The version thus depends only on the tree, the channel, the date and the publish
 that was interrupted picks the same version again.
 """
 
-from __future__ import annotations
-
 import datetime
 import re
 from collections.abc import Set as AbstractSet

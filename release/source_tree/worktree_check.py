@@ -4,8 +4,6 @@
 modes, filtered content and assume-unchanged files, and all of these affect a build.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import stat
@@ -48,7 +46,7 @@ def _entry(path: Path, digits: int) -> Entry | None:
     """
     try:
         mode = path.lstat().st_mode
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     if stat.S_ISLNK(mode):
         kind, data = "120000", os.fsencode(os.readlink(path))

@@ -10,8 +10,6 @@ A machine that is installed from a release which was cut for a line takes its up
 line. So such a release cannot go to any other channel.
 """
 
-from __future__ import annotations
-
 import datetime
 import tempfile
 from collections.abc import Callable

@@ -8,8 +8,6 @@ Each figure is a `Row`. A row's *limit* must hold, whereas its *target* is only 
 missed.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from collections.abc import Callable, Sized

@@ -11,8 +11,6 @@ The benchmarks of updates use the variants as the other end of an update. One va
 an earlier *lock*, the file that pins the version of each Debian package.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

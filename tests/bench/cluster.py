@@ -4,8 +4,6 @@ All machines share the host's CPUs, so the time to start hundreds of units depen
 has a target, and its only limit is that they start at all. A failover's limit allows for that time.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Iterator, Sequence

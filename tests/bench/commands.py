@@ -3,8 +3,6 @@
 Their times are compared with the start of Python on the same machine, which they cannot beat.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 

@@ -4,8 +4,6 @@ Both run as commands, so their start counts. They take turns, and write an OCI a
 has a new context whose files the daemon has never seen, and a cached build repeats it.
 """
 
-from __future__ import annotations
-
 import os
 import resource
 import time

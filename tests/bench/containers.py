@@ -8,8 +8,6 @@ The script `containers_probes` is copied to the machine, and measures four thing
 - the requests that are lost while a socket-activated container is replaced.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Measure how soon the DNS name of a moved unit resolves to its new address."""
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Callable, Iterator, Sequence

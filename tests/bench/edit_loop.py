@@ -5,8 +5,6 @@ contributor would have run before the change. `earlier` is another clone to meas
 It has caches of its own, in bench/earlier, because it may pin other versions of Python.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

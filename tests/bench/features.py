@@ -1,7 +1,5 @@
 """Measure a secure cluster: DNS, the container network and the memory of the agent."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from tests.bench import discovery, overlay

@@ -5,8 +5,6 @@ boots it to the login prompt in the same QEMU. Only our time includes unpacking 
 mkosi runs the packages' maintainer scripts.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable

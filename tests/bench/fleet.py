@@ -8,8 +8,6 @@ time and the combined CPU time of the engine and etcd, as if they shared one CPU
 At the end of a round, two thirds of the cluster's CPU capacity is allocated.
 """
 
-from __future__ import annotations
-
 import asyncio
 import resource
 import shutil

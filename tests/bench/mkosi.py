@@ -7,8 +7,6 @@ with the unpacked Debian packages of `LOCK`. mkosi gets apt sources that name on
 Debian mirror, because its default sources would also contact two of Debian's own hosts.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable

@@ -5,8 +5,6 @@ drops most capabilities, but mkosi needs them to create sandboxes of its own. Th
 the configuration of a `Sandbox`, as JSON.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -3,8 +3,6 @@
 Both paths lead from a namespace on a bridge, through VXLAN, to a namespace on the other system.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The recorded results of the benchmarks, from which every figure in the manual comes."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

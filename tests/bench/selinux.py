@@ -4,8 +4,6 @@ The same image boots in turn with SELinux and without it. Under emulation, a pro
 more slowly than on hardware, so each added time is also given as a share of the time without it.
 """
 
-from __future__ import annotations
-
 import statistics
 import time
 from collections.abc import Callable, Sequence

@@ -3,8 +3,6 @@
 The server, the database and the load share two CPUs. Every machine registers with a real check.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """Update checks as load. It shares the CPUs with the server, so it parses as little as it can."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import re

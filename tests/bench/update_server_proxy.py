@@ -1,7 +1,5 @@
 """nginx in front of the update server, with the manual's configuration."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A cluster of machines provisioned from one config, and the commands of its interactive prompt."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

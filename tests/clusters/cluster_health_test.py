@@ -3,8 +3,6 @@
 The tests share one cluster of three members and a worker, and run in order.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

@@ -5,8 +5,6 @@ lock decides who reboots when. Then come the situations in which the machines mu
 release, an etcd member that is down, and a lock holder that has died.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import time

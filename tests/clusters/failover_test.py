@@ -1,7 +1,5 @@
 """A three-machine fleet cluster keeps a unit running when a machine, etcd or fleetd fails."""
 
-from __future__ import annotations
-
 from tests.clusters.cluster import fleet_config, start, wait_for_fleet
 from tools.lab import Backend, Lab, System
 

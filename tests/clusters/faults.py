@@ -5,8 +5,6 @@ The cluster runs three kinds of units. `keep@` units keep running when their mac
 writers that stay on their machine. The effect of each fault is read from the machines' journals.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Iterator, Sequence

@@ -3,8 +3,6 @@
 The tests share one cluster of three machines, and each uses its own unit names.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from dataclasses import dataclass

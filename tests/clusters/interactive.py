@@ -1,7 +1,5 @@
 """A cluster for the user: it runs one command, or takes commands from a prompt."""
 
-from __future__ import annotations
-
 from tests.clusters import cluster
 from tests.harness.scenario.context import Context
 
@@ -23,6 +21,6 @@ def run(context: Context, count: int, config: bytes | None, command: str, *, vm:
             while answer is not None:
                 context.show(answer)
                 answer = systems.execute(input("cluster> "))
-        except (EOFError, KeyboardInterrupt):
+        except EOFError, KeyboardInterrupt:
             context.show("")
         return 0

@@ -1,7 +1,5 @@
 """Three etcd members with fleet reboot one at a time, and a failed release stops the rollout."""
 
-from __future__ import annotations
-
 import json
 
 from services.lib.errors import StrakeError

@@ -5,8 +5,6 @@ PID 1 ignores SIGTERM. It appends the time to a file on its machine several time
 files, and not fleet or systemd, show when each container ran.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Iterator, Sequence

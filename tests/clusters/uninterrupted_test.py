@@ -6,8 +6,6 @@ has a `--volume`, and the other has only its image's `VOLUME`. A fourth machine 
 finds the services by DNS, writes rows to the databases, and hears from the job.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from collections import Counter

@@ -1,7 +1,5 @@
 """Reconstruct where and when units ran from the machines' journals, independently of fleet."""
 
-from __future__ import annotations
-
 import json
 import math
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Parsing of journals, and detection of gaps and overlaps between runs."""
 
-from __future__ import annotations
-
 import json
 import math
 

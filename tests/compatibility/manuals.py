@@ -5,8 +5,6 @@ any lab system. `VM_STEPS` includes reboots, so it needs a virtual machine. No e
 contacted: the system runs a mock registry, whose busybox image is built from the system's files.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Callable, Iterable, Iterator

@@ -5,8 +5,6 @@ fleet. A virtual machine downloads the extension, limits a container, mounts a d
 rolls back.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The web console's page "Cluster", on a machine that runs etcd and fleet by itself."""
 
-from __future__ import annotations
-
 from tests.console.containers_page import submit
 from tests.console.session import Console
 from tests.harness.scenario import expect_equal

@@ -1,7 +1,5 @@
 """The web console's page "Container services", as an administrator uses it."""
 
-from __future__ import annotations
-
 from tests.console.session import Console
 from tests.harness.scenario import expect
 

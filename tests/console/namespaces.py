@@ -1,7 +1,5 @@
 """Run the web console on a system in namespaces, which can mount no disk image."""
 
-from __future__ import annotations
-
 import select
 import socket
 import threading

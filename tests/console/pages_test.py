@@ -3,8 +3,6 @@
 The JSON that they get comes from the code of the real commands, so a renamed field fails here.
 """
 
-from __future__ import annotations
-
 import datetime
 import json
 import mimetypes

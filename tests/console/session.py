@@ -1,7 +1,5 @@
 """A browser that is logged in to the web console of a system under test."""
 
-from __future__ import annotations
-
 import json
 import time
 from base64 import b64decode

@@ -1,7 +1,5 @@
 """The web console's login and Cockpit's own pages, as an administrator uses them."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import time
@@ -173,7 +171,7 @@ def photograph(console: Console, directory: Path) -> Iterator[str]:
 def _photograph(console: Console, directory: Path, name: str) -> Iterator[str]:
     try:
         console.wait_for(r"!/^\s*Loading\b/m.test(document.body.innerText)")
-    except (BrowserError, ScenarioError):
+    except BrowserError, ScenarioError:
         yield f"{name} does not finish loading"
     for width in WIDTHS:
         console.resize(width)

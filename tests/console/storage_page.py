@@ -1,7 +1,5 @@
 """The steps of `./strake try console` on the Storage page."""
 
-from __future__ import annotations
-
 import json
 import shlex
 

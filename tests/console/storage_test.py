@@ -1,7 +1,5 @@
 """The pages Storage and Network in Chromium, with JSON from the code of the real commands."""
 
-from __future__ import annotations
-
 import pytest
 
 from services.config.disks import devices

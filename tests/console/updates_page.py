@@ -3,8 +3,6 @@
 Both steps end with a staged release. With automatic reboots off, `reboot` then starts it.
 """
 
-from __future__ import annotations
-
 from tests.console.containers_page import submit
 from tests.console.session import Console
 from tests.harness.scenario import expect

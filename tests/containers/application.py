@@ -5,8 +5,6 @@ database. The first part runs the shop from its Compose file, behind the manual'
 repeats the worst sequences of the deployments' state machine with a deployment file.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

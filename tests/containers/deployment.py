@@ -1,7 +1,5 @@
 """An application on two machines with gear, and then the containers of one machine's owner."""
 
-from __future__ import annotations
-
 from tests.containers import gear_application, host_containers
 from tests.harness.scenario.context import Context
 from tools.lab import mode

@@ -1,7 +1,5 @@
 """The Docker Engine extension on a machine with two CPUs. The tests run in order."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

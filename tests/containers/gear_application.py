@@ -8,8 +8,6 @@ Each step is a function that raises ScenarioError. `prepare` and `deploy` come f
 works at any time afterwards, also after a reboot or an OS update.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Callable

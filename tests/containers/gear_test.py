@@ -3,8 +3,6 @@
 Each step of a scenario raises an error that names the command with the wrong outcome.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -5,8 +5,6 @@ is a function that takes a booted system, raises ScenarioError if a step fails, 
 running. They need `images(system)`, which serves signed images on the system's loopback interface.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path

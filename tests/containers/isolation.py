@@ -1,7 +1,5 @@
 """The same attempts from containers on a machine with SELinux, and on a control without it."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ The images have only symbolic links, and get their programs from the machine's /
 machine serves them as a registry that asks for a login.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.containers import registry_mock

@@ -1,7 +1,5 @@
 """Make a one-node Kubernetes with kubeadm on the image's etcd, and update its operating system."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from services.lib.release.version import Version

@@ -3,8 +3,6 @@
 The programs are conda-forge's builds, pinned by hash. They are downloaded on first use.
 """
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

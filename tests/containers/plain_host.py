@@ -4,8 +4,6 @@ The host consists of Debian's packages as they are, with none of the image's fil
 installed into a virtual environment with pip.
 """
 
-from __future__ import annotations
-
 import io
 import tarfile
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """The files of a web shop with a worker, a migration, PostgreSQL and Redis, and of its client."""
 
-from __future__ import annotations
-
 from tests.containers.stock_images import DATA, POSTGRES, REDIS
 
 PORT = 8080

@@ -3,8 +3,6 @@
 Each has the name, the volumes and the default command of the official image that it stands for.
 """
 
-from __future__ import annotations
-
 import io
 import shlex
 import tarfile

@@ -1,7 +1,5 @@
 """All workloads and watchers of one test, and the checks of what they have seen."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Coroutine, Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Small tmpfs file systems for disk-full tests, each in a private mount namespace."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The history of a test: every client operation with its start time, end time and outcome."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from dataclasses import asdict, dataclass

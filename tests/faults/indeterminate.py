@@ -5,8 +5,6 @@ effect. The checker would have to try all subsets of them. Deciding an outcome o
 orders, so it cannot hide a violation.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

@@ -5,8 +5,6 @@
 - A lease that is no longer renewed expires.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Iterator, Mapping, Sequence

@@ -8,8 +8,6 @@ Each key is checked separately, because linearizability is a local property (Her
 state is the set of linearized operations and the register's value.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

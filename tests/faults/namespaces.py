@@ -5,8 +5,6 @@ This requires root. Without root, the members use the loopback interface, and no
 injected.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import subprocess

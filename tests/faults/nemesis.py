@@ -4,8 +4,6 @@ Each fault comes up once before any comes up again. Most aim at the leader, half
 and half of those on one member overlap with a second. After each round, every member must catch up.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Collection, Coroutine

@@ -3,8 +3,6 @@
 A member runs either our server or upstream etcd. Both take the same flags.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import ssl
@@ -286,5 +284,5 @@ def healthy(member: Member) -> bool:
         url = f"{member.client_url}/health"
         with urllib.request.urlopen(url, timeout=2, context=context) as response:
             return b'"true"' in response.read()
-    except (urllib.error.URLError, OSError):
+    except urllib.error.URLError, OSError:
         return False

@@ -1,7 +1,5 @@
 """Run the deterministic simulations of etcd's Raft core, on all CPUs."""
 
-from __future__ import annotations
-
 from tests.harness.scenario import expect
 from tests.harness.scenario.context import Context
 from tests.simulators.raft.parallel_runs import run_all

@@ -1,7 +1,5 @@
 """A fault injection test: start a cluster, run clients and the nemesis, and check the results."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

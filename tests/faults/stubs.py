@@ -1,7 +1,5 @@
 """Minimal gRPC stubs for the etcd API. Unlike the client library, `call` never retries."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -7,8 +7,6 @@ etcd numbers its states, so no search is needed. The watcher's events give each 
 - A linearizable request sees at least the revision of every response before its start.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from bisect import bisect_left, bisect_right

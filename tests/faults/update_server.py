@@ -6,8 +6,6 @@ machines updating than the group's limit. A percentage must also select the same
 and after the faults, whichever replica is asked.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

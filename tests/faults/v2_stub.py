@@ -1,7 +1,5 @@
 """A minimal client for `/v2/keys` on one member. It never retries a request."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import ssl

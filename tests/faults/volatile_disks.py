@@ -4,8 +4,6 @@ SIGKILL alone keeps the page cache. The file systems are on loop devices, in a p
 namespace of the test process. This requires root. The functions raise StrakeError or OSError.
 """
 
-from __future__ import annotations
-
 import ctypes
 import fcntl
 import os

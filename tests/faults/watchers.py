@@ -1,7 +1,5 @@
 """Watchers for each API, which change members and check the order of what they receive."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import time

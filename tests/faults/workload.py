@@ -6,8 +6,6 @@ failure. A client never retries a request. A write without a response is recorde
 A write whose error means "not applied" is left out, so that its event would have no explanation.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Sequence

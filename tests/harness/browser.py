@@ -10,8 +10,6 @@ The browser can reach only 127.0.0.1 and names under .localhost. Tests that use 
 XDG_CACHE_HOME to find the package cache.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import socket

@@ -1,7 +1,5 @@
 """Docker Compose, for tests that compare gear with it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.harness import conda

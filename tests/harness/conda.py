@@ -1,7 +1,5 @@
 """Programs for tests that Debian does not have, from conda-forge's packages, pinned by hash."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from services.lib import files

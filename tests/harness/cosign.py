@@ -1,7 +1,5 @@
 """cosign 2 and 3, for tests. They call out, so run them in a namespace without a network."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.harness import conda

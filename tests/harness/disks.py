@@ -1,7 +1,5 @@
 """Helpers that modify disk images for A/B tests: add a release, corrupt or wipe partitions."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ The test still reaches it: a socket on the test's own loopback is passed into th
 this module runs as a program and relays each connection to the server.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """Benchmark results and their formatting as a table."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from statistics import median

@@ -1,7 +1,5 @@
 """Reservation of TCP ports for the servers that tests and scenarios start."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

@@ -9,8 +9,6 @@ The server listens on 127.0.0.1 and trusts every client there. It keeps PostgreS
 durability settings. Tests that use it need HOME and XDG_CACHE_HOME to find the package cache.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

@@ -1,7 +1,5 @@
 """Third-party programs for tests. They come from locked packages and need no installation."""
 
-from __future__ import annotations
-
 import functools
 from pathlib import Path
 

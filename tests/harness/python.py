@@ -1,7 +1,5 @@
 """Python interpreters and packages for tests, from the lock files."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """Debian's docker-registry on loopback, and a relay that counts a client's traffic."""
 
-from __future__ import annotations
-
 import json
 import select
 import socket

@@ -1,7 +1,5 @@
 """Run one of the standard library's servers beside a test or a scenario."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager

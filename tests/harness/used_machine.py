@@ -3,8 +3,6 @@
 To cover a new feature in `./strake try upgrade`, add it to `FEATURES`.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import IntEnum
 

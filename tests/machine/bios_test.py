@@ -1,7 +1,5 @@
 """GRUB's choice among the UKIs, under SeaBIOS. The UKIs have no kernel, so it only names them."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

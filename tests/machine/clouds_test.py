@@ -1,7 +1,5 @@
 """Provisioning of a cloud instance from a mock metadata service."""
 
-from __future__ import annotations
-
 import json
 
 from tests.harness.mocks.clouds import SSH_KEY, Fault, Instance

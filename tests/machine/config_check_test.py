@@ -1,7 +1,5 @@
 """`config check` against the real image: its inventory, its programs and the real applier."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Provisioning with cloud-config, Ignition and Butane, in containers if the user is permitted."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

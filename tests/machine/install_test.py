@@ -1,7 +1,5 @@
 """coreos-install writes the running OS to a second disk, which then boots on its own."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.harness.disks import RawDisk

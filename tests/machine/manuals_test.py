@@ -1,7 +1,5 @@
 """Commands from the CoreOS, Flatcar and Fedora CoreOS docs work verbatim."""
 
-from __future__ import annotations
-
 import time
 
 from tests.compatibility.manuals import run_steps

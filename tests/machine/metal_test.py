@@ -1,7 +1,5 @@
 """The metal flavor on a used server, and with a BIOS. See also `./strake try metal`."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

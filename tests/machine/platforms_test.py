@@ -3,8 +3,6 @@
 The mock of the metadata service runs inside the system, on its loopback interface.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ There, systemd-nspawn cannot mount /proc, an isolated container needs more IDs t
 have, and the emergency shell cannot take the console.
 """
 
-from __future__ import annotations
-
 from tests.containers import gear_application, host_containers
 from tools.lab import Backend, Lab
 

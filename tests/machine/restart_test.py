@@ -3,8 +3,6 @@
 The tests share the machine and run in order. Fixtures provide any state that later tests depend on.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import pytest

@@ -3,8 +3,6 @@
 The tests share one machine and run in order. The last test performs a factory reset.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """With Secure Boot enabled, only releases signed with the brand's key boot."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

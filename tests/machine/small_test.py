@@ -1,7 +1,5 @@
 """The image boots and works with the minimum supported amount of memory."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.plugins.machines import Boot, log_in, root, wait_for_boot

@@ -3,8 +3,6 @@
 They run in containers if the user is permitted. Set `STRAKE_LAB=machines` to always use VMs.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

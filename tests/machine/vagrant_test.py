@@ -1,7 +1,5 @@
 """The Vagrant box, driven the way Vagrant and a user would drive it."""
 
-from __future__ import annotations
-
 import re
 import tarfile
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A secure cluster of three members and a worker starts a service, and is maintained."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from pathlib import Path
 

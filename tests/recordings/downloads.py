@@ -1,7 +1,5 @@
 """The download page of the repository that the tutorial "Your first release" leaves behind."""
 
-from __future__ import annotations
-
 from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path

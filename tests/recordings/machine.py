@@ -3,8 +3,6 @@
 It boots six times, and has the metal flavor, for which no kernel is compiled.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from enum import StrEnum
 from functools import partial

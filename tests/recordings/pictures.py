@@ -1,7 +1,5 @@
 """Save the top of a web page as one of the manual's pictures."""
 
-from __future__ import annotations
-
 from base64 import b64decode
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A vendor's way from a clone to an installer of their own product, on this host."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """The update server rolls a good release out to simulated machines, and stops a bad one."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """The sessions of `./strake docs record`, and the scenes that pages can ask for."""
 
-from __future__ import annotations
-
 from tests.recordings import cluster, downloads, machine, product, rollout
 
 SESSIONS = {

@@ -1,7 +1,5 @@
 """Run the commands of the pages' recorded blocks, and write their output into the pages."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from functools import cache

@@ -4,8 +4,6 @@ The steps run as they do under Pants, on the outputs that all brands share. If P
 those as a dependency, they come from `STRAKE_BRAND_DIR`, or else from `dist`.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Mapping

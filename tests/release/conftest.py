@@ -1,7 +1,5 @@
 """Fixtures for the built image formats, the tools that read them, and VMs that boot them."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager

@@ -5,8 +5,6 @@ result must be bit-identical to the output of the Pants build. `./strake reprodu
 itself and the steps before it.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Open every image format with an independent tool, and boot the formats that QEMU can boot."""
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import json

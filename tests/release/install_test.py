@@ -1,7 +1,5 @@
 """Lock a brand with real packages, and check what their scripts make of its overlay."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

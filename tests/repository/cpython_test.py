@@ -1,7 +1,5 @@
 """Tests of build-support/cpython.py, which installs the locked CPython."""
 
-from __future__ import annotations
-
 import importlib.util
 import json
 import os

@@ -1,7 +1,5 @@
 """Tests of build-support/debian_downloads.py, which downloads the interpreters' packages."""
 
-from __future__ import annotations
-
 import ast
 import importlib.util
 import json

@@ -1,7 +1,5 @@
 """Tests of the shell bootstrap code in ./strake, ./pants and build-support/setup.sh."""
 
-from __future__ import annotations
-
 import os
 import pwd
 import re

@@ -5,8 +5,6 @@ most CPU time, the VM tests that were retried (see tests/plugins/machine_hooks.p
 numbers of passed, failed and skipped tests. The exit status is 1 if a test failed or none ran.
 """
 
-from __future__ import annotations
-
 import sys
 import xml.etree.ElementTree as ET
 from collections import defaultdict

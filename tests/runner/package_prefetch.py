@@ -4,8 +4,6 @@ Mirrors drop old versions of packages, which then exist only in Debian's slow sn
 Tests run with that archive turned off, so such packages must already be in the local store.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import time

@@ -8,8 +8,6 @@ disk image only if the labs need one, and Pants never reuses a result of the oth
 `./pants` starts this program without the locked Python packages, so it can import none.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

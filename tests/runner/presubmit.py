@@ -4,8 +4,6 @@ By default, that is the unit tests beside the changed files, and the tests of th
 change can break. Finding these does not need Pants. The tests that depend on the change do.
 """
 
-from __future__ import annotations
-
 import ast
 import os
 import re

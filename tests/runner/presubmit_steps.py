@@ -1,7 +1,5 @@
 """The steps of `./strake presubmit`. They run the programs that CI runs, but without Pants."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import tempfile

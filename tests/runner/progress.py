@@ -4,8 +4,6 @@ The Pants plugin `pytest_batches` writes *events* between Pants' own lines: one 
 are planned, and one for each batch that has ended.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import threading

@@ -1,7 +1,5 @@
 """The directories and files that the arguments of `./pants test` name. Pants calls them specs."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -14,8 +14,6 @@ A *lab* is one or more Strake systems that a test boots, in namespaces if the ho
 otherwise in virtual machines.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

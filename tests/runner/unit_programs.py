@@ -1,7 +1,5 @@
 """The locked programs of unit tests."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tools.debian import lock, toolstree

@@ -7,8 +7,6 @@ This is one part of the scenario in `encryption`. STATE is the machine's writabl
 starts the virtual machine, and keeps its disks, its TPM and its recovery key between boots.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Encrypt additional disks by key file, TPM and Tang, against Debian's Tang server."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

@@ -4,8 +4,6 @@ Every boot is slow under emulation. The scenarios therefore go on after a failed
 over the disk of the scenario before them.
 """
 
-from __future__ import annotations
-
 import json
 import mmap
 from collections.abc import Iterator, Mapping

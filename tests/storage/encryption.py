@@ -5,8 +5,6 @@ TPM policy that a trusted key has signed. `host` starts the virtual machine, and
 TPM and its recovery key between boots.
 """
 
-from __future__ import annotations
-
 import datetime
 import random
 import shutil

@@ -1,7 +1,5 @@
 """A config adds kernel arguments and partitions of the system disk, and moves /var to one."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Install the metal flavor on an emulated, used server, update it, and lose a disk of its array."""
 
-from __future__ import annotations
-
 import re
 import time
 from dataclasses import replace

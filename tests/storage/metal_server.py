@@ -4,8 +4,6 @@ The metal flavor is the image for physical machines, with Debian's kernel and dr
 give a virtual machine `devices` and the Butane config `CONFIG`, and then call the checks.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Volumes of the metal flavor in containers. The machine serves them to itself, on loopback."""
 
-from __future__ import annotations
-
 from tests.harness.scenario.machines import Log
 from tests.harness.scenario.shell import expect_output, output
 from tests.storage import metal_server as server

@@ -1,7 +1,5 @@
 """A config partitions a second disk, and writes a remote file to it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.harness.mocks.clouds.service import MockResponse, serve_metadata

@@ -1,7 +1,5 @@
 """The machine boots after a factory reset, and with an unusable STATE partition."""
 
-from __future__ import annotations
-
 from tests.harness.disks import RawDisk
 from tests.plugins.machines import Boot, log_in, root, wait_for_boot
 

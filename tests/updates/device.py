@@ -4,8 +4,6 @@ The device left the factory with release 0, which an earlier base has built. Rel
 a USB stick. Release 4 runs only on a new machine, and must not enter stable.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Callable, Iterator

@@ -4,8 +4,6 @@ Its application is in /opt/gate, and belongs to its own user. It loads every plu
 reads a library through a link, and writes a log beside its program.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import struct

@@ -3,8 +3,6 @@
 The new release is the built tree with other files in /etc and other CAs, so this needs containers.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import tarfile

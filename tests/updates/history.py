@@ -5,8 +5,6 @@ scenario checks the size of the kept releases, the agent's memory, the refusal o
 and `rollback --etc`.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from typing import Any

@@ -4,8 +4,6 @@ Each part powers the server on, and takes over the disks of the part before it. 
 server must have all the rows that it has confirmed.
 """
 
-from __future__ import annotations
-
 import random
 import shutil
 import time

@@ -1,7 +1,5 @@
 """An emulated server with a mirrored system disk, whose disks can be pulled and replaced."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

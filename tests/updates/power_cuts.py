@@ -5,8 +5,6 @@ cuts were spread evenly over the whole update, few would hit the second in which
 and renamed.
 """
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections import deque

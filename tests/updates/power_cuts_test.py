@@ -1,7 +1,5 @@
 """Planning and evaluation of power cuts. tests/updates/update_power_cuts_test.py has real ones."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -6,8 +6,6 @@ it pins. If that has not published the subject yet, as during a direct cut into 
 temporary repository offers the same files.
 """
 
-from __future__ import annotations
-
 import datetime
 import time
 from collections.abc import Collection

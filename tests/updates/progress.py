@@ -4,8 +4,6 @@ The signals are relayed over the second serial port, so no SSH connection is ope
 cut.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable
 from enum import IntEnum

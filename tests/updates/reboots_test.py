@@ -3,8 +3,6 @@
 `locksmith_test.py` covers the reboot lock of a cluster.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 

@@ -3,8 +3,6 @@
 These are steps of `./strake try history`. The stick is a FAT file system on a virtio disk.
 """
 
-from __future__ import annotations
-
 import datetime
 import json
 import tempfile

@@ -1,7 +1,5 @@
 """The releases that `./strake try update` takes a machine through."""
 
-from __future__ import annotations
-
 import datetime
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A/B boot counting: a new release is either marked good or rolled back."""
 
-from __future__ import annotations
-
 import base64
 from pathlib import Path
 

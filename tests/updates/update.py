@@ -1,7 +1,5 @@
 """Update a virtual machine from a repository, optionally inject a fault, and check the result."""
 
-from __future__ import annotations
-
 import textwrap
 from enum import StrEnum
 

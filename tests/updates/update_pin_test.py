@@ -1,7 +1,5 @@
 """A pin takes an updated machine back to the older release."""
 
-from __future__ import annotations
-
 from tests.harness.releases.derived import BootableRelease
 from tests.harness.scenario import machines as trial
 from tests.harness.scenario.shell import denials

@@ -1,7 +1,5 @@
 """An update survives power cuts."""
 
-from __future__ import annotations
-
 from services.lib.release.version import Version
 from tests.harness.releases.derived import BootableRelease
 from tests.harness.scenario.machines import UpdateSetup

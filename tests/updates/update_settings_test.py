@@ -1,7 +1,5 @@
 """The ways to turn updates and reboots off, and update_engine's bus, under a real systemd."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """One update from a repository."""
 
-from __future__ import annotations
-
 from services.lib.release.version import Version
 from tests.harness.scenario.shell import denials
 from tests.plugins import updates

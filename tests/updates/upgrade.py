@@ -5,8 +5,6 @@ member. After each step, all features in `used_machine` are checked, and SELinux
 nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path

@@ -7,8 +7,6 @@ The daemon is root only in its own user namespace, so it cannot change the host'
 firewall. It sees the tools tree and its state directory, and ends with the calling process.
 """
 
-from __future__ import annotations
-
 import errno
 import json
 import os

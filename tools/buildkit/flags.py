@@ -3,8 +3,6 @@
 Relative paths are resolved against `base`, the caller's directory.
 """
 
-from __future__ import annotations
-
 import csv
 import os
 import re

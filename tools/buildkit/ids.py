@@ -1,7 +1,5 @@
 """The user and group IDs of the private daemon's user namespace. See user_namespaces(7)."""
 
-from __future__ import annotations
-
 import os
 import pwd
 import shutil

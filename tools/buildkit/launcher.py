@@ -10,8 +10,6 @@ Without a tree in the configuration, it removes the state directory instead, who
 to subordinate IDs.
 """
 
-from __future__ import annotations
-
 import errno
 import json
 import os
@@ -114,7 +112,7 @@ def _has_overlay() -> bool:
     try:
         os.setxattr("/state/probe", "user.probe", b"")
         enter.mount("overlay", "/tmp", "overlay", 0, f"{options},userxattr")
-    except (enter.SetupError, OSError):
+    except enter.SetupError, OSError:
         return False
     enter.check(enter.libc.umount2(b"/tmp", 0), "unmount the trial overlay")
     return True

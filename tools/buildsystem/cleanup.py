@@ -3,8 +3,6 @@
 Only the directories that this module lists are deleted, so whatever it does not know stays.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import sys

@@ -8,8 +8,6 @@ The channel's URL comes from the first of these that is set:
 3. The default of rattler, the library behind conda's and pixi's clients.
 """
 
-from __future__ import annotations
-
 import functools
 import hashlib
 import io

@@ -4,8 +4,6 @@ Each check performs the real operation, such as entering a sandbox or downloadin
 leaves no files behind. Only the clients of npm and conda, which the tests need, stay in the cache.
 """
 
-from __future__ import annotations
-
 import os
 import platform
 import shutil

@@ -1,7 +1,5 @@
 """Tests of the host checks with missing prerequisites."""
 
-from __future__ import annotations
-
 import shutil
 from collections import namedtuple
 from pathlib import Path

@@ -6,8 +6,6 @@ that they belong to. The `.pth` file therefore also loads `generated_finder`, an
 finds them there.
 """
 
-from __future__ import annotations
-
 import shlex
 import shutil
 import sys

@@ -3,8 +3,6 @@
 `editor_venv` copies this file into a virtual environment, whose Python loads it at every start.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from importlib.machinery import ModuleSpec, PathFinder

@@ -5,8 +5,6 @@
 This only saves time. Whatever fails here is done again by the step that needs it, which reports it.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The command that starts a child process on this program's Python."""
 
-from __future__ import annotations
-
 import sys
 
 

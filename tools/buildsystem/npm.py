@@ -1,7 +1,5 @@
 """Node.js and npm packages for tests and linters, pinned by version and digest."""
 
-from __future__ import annotations
-
 import functools
 import os
 import re

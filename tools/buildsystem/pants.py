@@ -4,8 +4,6 @@ Pants decides which steps to run. Each running step writes its progress to a log
 `tools.sandbox.step`), and this module tails those logs.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -4,8 +4,6 @@ pex writes members in directory order, with permissions that depend on the umask
 installed. Usage: sorted_zip.py FILE. Any prefix before the first member (a `#!` line) is kept.
 """
 
-from __future__ import annotations
-
 import io
 import stat
 import sys

@@ -1,7 +1,5 @@
 """Create and remove the cgroup v2 subtree that is delegated to a container."""
 
-from __future__ import annotations
-
 import json
 import os
 import select

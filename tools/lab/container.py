@@ -4,8 +4,6 @@ A container shares the host's kernel but has none of its hardware devices, and s
 network. All of its storage is in memory. For an ordinary user, it runs in a user namespace.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import select
@@ -257,7 +255,7 @@ def _wait_ready(
 def _only_child(parent: int) -> int | None:
     try:
         children = Path(f"/proc/{parent}/task/{parent}/children").read_text().split()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return None
     return int(children[0]) if children else None
 
@@ -266,5 +264,5 @@ def _runs_systemd(pid: int) -> bool:
     """Return whether an init has left the host's root file system and started systemd."""
     try:
         return Path(f"/proc/{pid}/comm").read_text().startswith("systemd")
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return False

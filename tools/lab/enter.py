@@ -17,8 +17,6 @@ prints a one-line reason and exits with status 125.
 `--reset-cgroup CGROUP MAPPERS` empties a cgroup that only the user namespace's root may change.
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

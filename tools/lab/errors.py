@@ -1,7 +1,5 @@
 """Errors from starting and controlling lab systems."""
 
-from __future__ import annotations
-
 from services.lib.errors import StrakeError
 
 

@@ -21,8 +21,6 @@ four slots, so one lab runs at a time there.
 A slot is a Unix socket with an abstract name, so the kernel frees it however its process ends.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import socket

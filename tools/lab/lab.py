@@ -1,7 +1,5 @@
 """A group of systems on one private network, independent of the backend that runs them."""
 
-from __future__ import annotations
-
 import socket
 from base64 import b64encode
 from collections.abc import Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Tests of `Lab` with a fake backend."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager

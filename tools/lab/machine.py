@@ -1,7 +1,5 @@
 """The lab backend that boots virtual machines: slower, but with firmware and the real kernel."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Find out how this host and user can run labs."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import dataclass
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """The ID mappings of the user namespace in which an ordinary user runs a container (subuid(5))."""
 
-from __future__ import annotations
-
 import os
 import pwd
 import shutil

@@ -1,7 +1,5 @@
 """A userspace learning Ethernet switch. Frames for unknown destinations are flooded."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import select

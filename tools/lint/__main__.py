@@ -1,7 +1,5 @@
 """Lint the scripts among the named files, and exit with status 1 if a linter objects."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from pathlib import Path

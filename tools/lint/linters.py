@@ -1,7 +1,5 @@
 """Run ShellCheck and ESLint. Each is downloaded into the cache on first use."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path

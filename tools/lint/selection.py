@@ -1,7 +1,5 @@
 """Choose the files that each linter reads."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from enum import Enum, auto

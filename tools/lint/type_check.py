@@ -5,8 +5,6 @@
 The Python must have the default lock. MYPY is the directory with mypy's packages.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Sequence

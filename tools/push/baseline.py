@@ -1,7 +1,5 @@
 """What is known of a built image: its sources and its files. The cache has them by root hash."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil
@@ -69,6 +67,6 @@ def load(cache: Path, root_hash: str) -> Baseline | None:
         rows = {row["path"]: row for row in json.loads((directory / _TREE).read_bytes())}
         found = Baseline(sources, rows, *excerpt.load(directory))
         os.utime(directory)  # `record` deletes the baselines with the oldest times.
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return None
     return found

@@ -1,7 +1,5 @@
 """Describe a new slot by the blocks that the machine's running slot has already."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from services.lib.disk import verity

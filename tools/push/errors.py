@@ -1,7 +1,5 @@
 """The exceptions of `tools.push`."""
 
-from __future__ import annotations
-
 from services.lib.errors import StrakeError
 
 

@@ -4,8 +4,6 @@ That command puts a developer's changed files, or a whole development image, on 
 `services.update.push.facts` collects these facts there.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

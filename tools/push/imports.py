@@ -6,8 +6,6 @@ must restart for them.
 Regular expressions find the imports, because parsing all files would take seconds.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator
 

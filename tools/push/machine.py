@@ -5,8 +5,6 @@ is what the machine says about itself, and `facts.pushed` has a digest for each 
 pushes have changed.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import time

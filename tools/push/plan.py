@@ -17,8 +17,6 @@ The pushed files in /usr become a system extension on the machine. Those in /etc
 extension too, in the archive from which the machine merges the image's /etc into its own.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

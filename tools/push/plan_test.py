@@ -1,7 +1,5 @@
 """From a change in a small work tree to the files for its image."""
 
-from __future__ import annotations
-
 import io
 import json
 import shutil

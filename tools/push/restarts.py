@@ -12,8 +12,6 @@ So a changed Python library restarts the daemons that import it, but does not re
 services of the boot.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field

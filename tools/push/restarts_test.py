@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 
 from tools.image.payload_step import PAYLOAD

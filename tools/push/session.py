@@ -6,8 +6,6 @@ an error, it may send `read` requests, for parts of the call's blobs or for modu
 tree. The server's module describes the messages.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

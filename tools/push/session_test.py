@@ -1,7 +1,5 @@
 """The real server, behind a shell in the place of ssh."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import closing

@@ -4,8 +4,6 @@ A *variant* is a flavor and an architecture, such as metal on arm64. `./strake p
 files, and compares the digests with those from the build of the running image to see what changed.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

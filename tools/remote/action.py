@@ -9,8 +9,6 @@ The lock gives the hash and size of each package file, which together are its di
 therefore downloaded and sent only if the server lacks it.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """A connection to a Remote Execution API server. Failed calls raise `grpc.RpcError`."""
 
-from __future__ import annotations
-
 import io
 import re
 import ssl
@@ -211,7 +209,7 @@ def _certificates(ca_file: str) -> bytes | None:
     pem = "\n".join(re.findall(r"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----", text))
     try:
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=pem)
-    except (ssl.SSLError, ValueError, TypeError):
+    except ssl.SSLError, ValueError, TypeError:
         raise RemoteError(f"{ca_file} does not contain a PEM certificate") from None
     return f"{pem}\n".encode()
 

@@ -4,8 +4,6 @@ It starts in the sandbox that Pants prepared for the driver, writes the same out
 log, and exits with status 0 only if every output has arrived. Pants never caches another status.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

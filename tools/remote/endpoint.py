@@ -1,7 +1,5 @@
 """The settings for a remote execution server: its URL, credentials and platform properties."""
 
-from __future__ import annotations
-
 import ipaddress
 import json
 import re

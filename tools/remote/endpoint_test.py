@@ -1,7 +1,5 @@
 """Tests of the settings for a remote server."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

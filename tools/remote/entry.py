@@ -4,8 +4,6 @@ It runs the ordinary step driver, on a store that arrived with the action and al
 package. It is sent as a script, so it may import only the driver and the driver's imports.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The errors of remote execution."""
 
-from __future__ import annotations
-
 from services.lib.errors import StrakeError
 
 

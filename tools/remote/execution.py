@@ -4,8 +4,6 @@ After a broken connection, the client waits for the server and reattaches to the
 starts the action again if the server has lost the operation or one of its blobs.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Collection

@@ -1,7 +1,5 @@
 """Tests of running an action on a worker, including workers that fail or misbehave."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

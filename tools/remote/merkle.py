@@ -1,7 +1,5 @@
 """The input root of an action: a Merkle tree of `Directory` messages."""
 
-from __future__ import annotations
-
 import os
 from collections import defaultdict
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The gRPC methods of the Remote Execution API, and its SHA-256 digests."""
 
-from __future__ import annotations
-
 import hashlib
 from pathlib import Path
 

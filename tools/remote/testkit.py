@@ -1,7 +1,5 @@
 """Workers on the loopback interface, and shell scripts as actions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Build a target under one variation, isolated from all other builds."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

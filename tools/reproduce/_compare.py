@@ -1,7 +1,5 @@
 """Compare two directories of artifacts by content."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The environment of a build that shares only packages and mirror settings with its host."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path

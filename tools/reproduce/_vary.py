@@ -6,8 +6,6 @@ user namespace. If user namespaces are not allowed, the build runs with the call
 name, and a note is printed to standard error.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import socket

@@ -6,8 +6,6 @@ software, more slowly than TCG. So this module checks the CPU flags, then starts
 queries its status. That takes about 0.2 s.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from contextlib import suppress

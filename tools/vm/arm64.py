@@ -1,7 +1,5 @@
 """The UEFI firmware of an arm64 machine: AAVMF from the tools tree, and its variable store."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -4,8 +4,6 @@ Times are seconds since power-on, which is when the QEMU process started. They t
 firmware, the boot loader and the kernel.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from collections.abc import Callable, Sequence

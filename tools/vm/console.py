@@ -1,7 +1,5 @@
 """Attach the user's terminal to a machine's serial console."""
 
-from __future__ import annotations
-
 import os
 import select
 import termios

@@ -1,7 +1,5 @@
 """Errors from running virtual machines."""
 
-from __future__ import annotations
-
 from services.lib.errors import StrakeError
 
 

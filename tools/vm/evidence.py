@@ -5,8 +5,6 @@ power-on gets a file of its own: NAME.console, then NAME-2.console, and so on. S
 share the directory.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Prepare a machine's UEFI firmware: OVMF from the tools tree and a private variable store."""
 
-from __future__ import annotations
-
 import re
 import ssl
 from pathlib import Path

@@ -8,8 +8,6 @@ An unsuitable value is harmless, because the firmware overwrites it. The structu
 specification: load options (3.1.3), key options (3.1.5) and device paths (10.3).
 """
 
-from __future__ import annotations
-
 import struct
 import uuid
 import zlib

@@ -5,8 +5,6 @@ direct kernel boot also needs `bzImage`, and the kernel command line in `uki.jso
 architecture is in `image.json`.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from dataclasses import dataclass

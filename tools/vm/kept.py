@@ -10,8 +10,6 @@ A disk has the ESP and the root slots first, up to ROOT-B. The partitions after 
 STATE, have the machine's data.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import tempfile

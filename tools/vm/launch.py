@@ -1,7 +1,5 @@
 """Launch a `VirtualMachine` from an `Image`: prepare its directory, disk, SSH key and firmware."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, replace

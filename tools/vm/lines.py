@@ -4,8 +4,6 @@ ANSI escape sequences are removed, even if they span two reads. A prompt has no 
 incomplete last line is available as `pending`.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

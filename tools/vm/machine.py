@@ -9,8 +9,6 @@ QEMU runs as a direct child and is stopped when the block exits. The kernel also
 thread that started it exits (PR_SET_PDEATHSIG), so start machines from the main thread.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -10,8 +10,6 @@ The rule uses systemctl rather than systemd-run, because D-Bus is not available 
 embeds the unit files, because programs run by udev cannot read credentials.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Mapping

@@ -5,8 +5,6 @@ They run in place, using the tree's dynamic loader and libraries. They are not s
 they need /dev/kvm, the terminal and the loopback interface. They need no privileges.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Mapping

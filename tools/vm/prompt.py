@@ -1,7 +1,5 @@
 """Wait for the login prompt on a machine's console, which shows that it has booted."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 from typing import TYPE_CHECKING

@@ -4,8 +4,6 @@
 queued until the caller asks for them.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import select

@@ -5,8 +5,6 @@ guest's connection as stdin and stdout. The guest can reach only that port. stde
 guest, so a failed connection is closed silently.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

@@ -1,7 +1,5 @@
 """Tests of the guestfwd relay, with pipes in place of QEMU's connection."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 import sys

@@ -5,8 +5,6 @@ timestamped with the seconds since power-on, kept in memory, and written to a lo
 followed while the machine runs.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 import socket

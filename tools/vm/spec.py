@@ -3,8 +3,6 @@
 `qemu_argv` is a pure function, so every option can be covered by a table-driven test.
 """
 
-from __future__ import annotations
-
 import base64
 import enum
 import shlex

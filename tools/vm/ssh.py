@@ -1,7 +1,5 @@
 """SSH access to a machine: key generation, ssh arguments and connection sharing."""
 
-from __future__ import annotations
-
 import selectors
 import shutil
 import socket

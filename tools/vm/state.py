@@ -5,8 +5,6 @@ the lock is held, so a crash leaves no stale state. The state file tells other p
 `strake ssh`, how to reach the machine.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import time
@@ -99,7 +97,7 @@ def running(base: Path, name: str = DEFAULT_NAME) -> VmState:
         )
     try:
         values = json.loads((directory / "state.json").read_text(encoding="utf-8"))
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         raise VmStarting(f"the machine {name} is still starting", "try again in a moment") from None
     return VmState(**values)
 

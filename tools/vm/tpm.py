@@ -1,7 +1,5 @@
 """An emulated TPM 2.0 for a machine: swtpm, from the locked tools tree."""
 
-from __future__ import annotations
-
 import shlex
 import shutil
 import socket

@@ -1,7 +1,5 @@
 """The tools tree of the locked package set `vm` or `vm-arm64`, which is unpacked on first use."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -37,6 +35,6 @@ def diagnose_corruption(tree: Path) -> Iterator[None]:
     """
     try:
         yield
-    except (ToolFailed, ProgramError):
+    except ToolFailed, ProgramError:
         toolstree.verify(tree)
         raise

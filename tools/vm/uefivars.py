@@ -11,8 +11,6 @@ writes them, whereas this module keeps OVMF's order, and it exits the process on
 store.
 """
 
-from __future__ import annotations
-
 import struct
 import uuid
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """`./strake clean`: free disk space in the cache and in `dist/`."""
 
-from __future__ import annotations
-
 import json
 from contextlib import nullcontext
 

@@ -1,7 +1,5 @@
 """`./strake completion`: print the completion script for bash, zsh or fish."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`./strake docs`: build and serve the manual, and regenerate its reference."""
 
-from __future__ import annotations
-
 import tempfile
 from contextlib import suppress
 from functools import partial

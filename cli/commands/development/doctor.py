@@ -1,7 +1,5 @@
 """`./strake doctor`: check the prerequisites of the build host."""
 
-from __future__ import annotations
-
 import json
 import sys
 

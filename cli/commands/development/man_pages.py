@@ -1,7 +1,5 @@
 """`./strake man-pages`: generate man pages from the `--help` texts."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests of the man pages that are generated from the help texts."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`./strake presubmit`: format, lint and test one change."""
 
-from __future__ import annotations
-
 import json
 import sys
 import time

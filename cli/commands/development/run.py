@@ -1,7 +1,5 @@
 """`./strake run`: run a service or client program from the source tree."""
 
-from __future__ import annotations
-
 import importlib
 import os
 import sys

@@ -1,7 +1,5 @@
 """`./strake venv`: create a virtual environment for editors and debuggers."""
 
-from __future__ import annotations
-
 import click
 
 from cli.progress.builds import spinner

@@ -1,7 +1,5 @@
 """`./strake worker`: run the build steps of other hosts."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

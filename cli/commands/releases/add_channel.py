@@ -1,7 +1,5 @@
 """`./strake keys add-channel`: give a channel that the brand defines its key."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

@@ -1,7 +1,5 @@
 """`./strake publish-advisories`: publish the VEX documents and advisories of channels."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress

@@ -8,8 +8,6 @@ The *baseline* is what the repository has already published: advisories and deci
   "not affected" that has been retracted since, or it lacks a published "affected".
 """
 
-from __future__ import annotations
-
 import gc
 import json
 import os
@@ -294,7 +292,7 @@ def _baseline(session: Callable[[], Session], version: Version) -> AuditBaseline
         return AuditBaseline.read(session(), version)
     except TrustError as error:
         click.echo(f"warning: the feeds are not compared with the advisories: {error}", err=True)
-    except (RepositoryError, KeysError):
+    except RepositoryError, KeysError:
         pass  # A directory can be audited without a repository.
     return AuditBaseline()
 

@@ -1,7 +1,5 @@
 """`./strake channels`: show what each channel offers, and what is wrong with it."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict

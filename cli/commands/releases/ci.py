@@ -5,8 +5,6 @@
 that it may use.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Sequence

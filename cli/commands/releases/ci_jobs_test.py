@@ -4,8 +4,6 @@ The repository is in a real S3 server, Vault enforces the roles of `ci access`, 
 protects its branches.
 """
 
-from __future__ import annotations
-
 import datetime
 import json
 import os

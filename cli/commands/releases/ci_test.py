@@ -1,7 +1,5 @@
 """The files that `ci` generates. ci_jobs_test.py runs their jobs."""
 
-from __future__ import annotations
-
 import functools
 import json
 import subprocess

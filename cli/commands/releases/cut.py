@@ -4,8 +4,6 @@
 then tags the commit and prints the result.
 """
 
-from __future__ import annotations
-
 import sys
 import textwrap
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Tests of `cut`, `reproduce`, `diff` and `brand` against a small source tree."""
 
-from __future__ import annotations
-
 import io
 import json
 import tarfile

@@ -1,7 +1,5 @@
 """Tests of deltas between small real releases: `promote` makes them, `verify` applies them."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from uuid import UUID

@@ -1,7 +1,5 @@
 """`./strake diff`: show the changes between two releases."""
 
-from __future__ import annotations
-
 import json
 import os
 from dataclasses import replace

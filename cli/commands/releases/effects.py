@@ -6,8 +6,6 @@ machines install, as in `400.0.0 → 401.0.0, for 10 %`. The module also has the
 `--json` and `--verbose`, which these commands share.
 """
 
-from __future__ import annotations
-
 import datetime
 import json
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """`./strake export`: copy releases to a registry, a directory or an OSTree repository."""
 
-from __future__ import annotations
-
 import click
 
 from cli.commands.releases.export_image import image

@@ -1,7 +1,5 @@
 """`./strake export image`: publish the releases' root file systems as container images."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`./strake export oci`: copy releases to a registry or a directory."""
 
-from __future__ import annotations
-
 import json
 import tempfile
 from contextlib import ExitStack

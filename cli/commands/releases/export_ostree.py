@@ -1,7 +1,5 @@
 """`./strake export ostree`: write the channels as an OSTree repository."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict
 from pathlib import Path

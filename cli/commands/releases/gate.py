@@ -4,8 +4,6 @@ This module has the options that waive a requirement, and prints what admitted a
 runs the gate's checks for a promotion, and for a cut directly into a gated channel.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """`./strake hotfix`: switch to a branch at the commit of a published release."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`./strake keys`: create, sign and rotate TUF root and targets metadata (the key ceremony)."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable
 from functools import partial, wraps

@@ -1,7 +1,5 @@
 """Releases that are signed through a key service, from a new brand and from an existing one."""
 
-from __future__ import annotations
-
 import json
 import os
 

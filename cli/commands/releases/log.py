@@ -1,7 +1,5 @@
 """`./strake log`: show the history of the channels."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import textwrap

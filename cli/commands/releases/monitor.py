@@ -1,7 +1,5 @@
 """`./strake monitor`: tell from outside whether a repository is about to expire."""
 
-from __future__ import annotations
-
 import datetime
 import json
 import sys

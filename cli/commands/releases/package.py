@@ -1,7 +1,5 @@
 """`./strake package`: build Python packages of the services, for use without a clone."""
 
-from __future__ import annotations
-
 import tempfile
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`./strake promote`, `rollout` and `withdraw`: change what a channel offers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import partial
 from pathlib import Path

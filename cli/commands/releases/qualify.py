@@ -4,8 +4,6 @@ A `Job` is one check. A `Run` executes jobs and gives the `finding`, or state, o
 `result_log` signs the results and adds them to the repository.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

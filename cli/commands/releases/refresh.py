@@ -1,7 +1,5 @@
 """`./strake refresh`: renew a repository's metadata, and remove its unreferenced files."""
 
-from __future__ import annotations
-
 import datetime
 import json
 from collections.abc import Iterator

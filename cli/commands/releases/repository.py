@@ -1,7 +1,5 @@
 """`./strake repository`: configure a repository, check it from outside, or move it."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 The *package archive* has the Debian packages of past releases. Only a backup includes it.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """`./strake reproduce`: check that a target or a published release is reproducible."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

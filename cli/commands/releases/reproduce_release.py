@@ -4,8 +4,6 @@ Without `--key`, the statement is signed with the publisher's own key, the *arti
 statement is stored, but not counted, because the publisher's rebuild is not an independent one.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

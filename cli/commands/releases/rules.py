@@ -1,7 +1,5 @@
 """`./strake rules`: show or change the rules that a repository has published."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 from dataclasses import asdict

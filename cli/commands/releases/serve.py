@@ -1,7 +1,5 @@
 """`./strake serve`: serve a release repository over HTTP, for testing."""
 
-from __future__ import annotations
-
 import signal
 from contextlib import suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`./strake sources`: collect or publish the corresponding source code of a release."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

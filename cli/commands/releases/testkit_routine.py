@@ -24,8 +24,6 @@ What does happen:
 - One decision to go back holds in every channel, whose notes give its reason.
 """
 
-from __future__ import annotations
-
 import datetime
 import html
 import json

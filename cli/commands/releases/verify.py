@@ -1,7 +1,5 @@
 """`./strake verify`: verify a published repository against a trusted TUF root."""
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import json

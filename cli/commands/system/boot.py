@@ -1,7 +1,5 @@
 """`./strake boot` and `./strake ssh`: run the image in a virtual machine and log in to it."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import os

@@ -1,7 +1,5 @@
 """`./strake brand`: rebrand the system with a vendor's name, logo, keys and packages."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import sys

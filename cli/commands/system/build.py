@@ -1,7 +1,5 @@
 """`./strake build`: build a Pants target, show its progress, and list its artifacts."""
 
-from __future__ import annotations
-
 import json
 
 import click

@@ -1,7 +1,5 @@
 """`./strake bump`: update the Debian packages, build and check the result, and commit it."""
 
-from __future__ import annotations
-
 import dataclasses
 import hashlib
 import json

@@ -5,8 +5,6 @@ machines, and join with a token. The `bootstrap` is what the members store in et
 first starts, such as the first join token and the settings of the container network.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 import sys

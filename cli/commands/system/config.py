@@ -1,7 +1,5 @@
 """`./strake config`: validate and convert provisioning configs before a machine uses them."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`./strake console`: open a machine's web console in the browser, logged in through SSH."""
 
-from __future__ import annotations
-
 import json
 import os
 import select

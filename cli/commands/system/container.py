@@ -1,7 +1,5 @@
 """`./strake container`: build container images with BuildKit."""
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """The work of `./strake container build`: from its options to a daemon, and back to its output."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

@@ -8,8 +8,6 @@ it, and each stores only what it adds:
 - A brand's overlay and kernel config fragments need no build, so they are read directly.
 """
 
-from __future__ import annotations
-
 from fnmatch import fnmatchcase
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`./strake installer`: make a copy of a released ISO that installs unattended."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

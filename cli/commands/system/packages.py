@@ -1,7 +1,5 @@
 """`./strake lock` and `./strake mirror`: lock package versions and mirror the packages."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import os

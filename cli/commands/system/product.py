@@ -4,8 +4,6 @@ A product is a brand in its own git repository. Its strake.toml pins the base, w
 of Strake that it is built from. Commands run in a cached tree assembled from both.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Tests of the product commands against a small base."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

@@ -5,8 +5,6 @@ image has a baseline, the work tree is compared with it, and sending the changed
 enough. Otherwise a whole image is built and sent.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Sequence

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from dataclasses import asdict, replace
 from pathlib import Path
 from unittest.mock import Mock

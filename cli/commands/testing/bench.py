@@ -1,7 +1,5 @@
 """`./strake bench`: run benchmarks and print the results next to their limits and targets."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

@@ -1,7 +1,5 @@
 """`./strake torture`: inject faults into a service under load and check its guarantees."""
 
-from __future__ import annotations
-
 import secrets
 import tempfile
 from pathlib import Path

@@ -4,8 +4,6 @@ Each scenario has at least one row in the table of checks, tests/checks.toml. Th
 scenario's group and its CPU minutes, which `--help` shows.
 """
 
-from __future__ import annotations
-
 import click
 
 from cli.commands.testing import try_builds, try_clusters, try_containers, try_machine, try_updates

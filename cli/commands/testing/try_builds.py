@@ -1,7 +1,5 @@
 """The scenarios of `./strake try` that build from the source tree."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The scenarios of `./strake try` with a cluster of machines."""
 
-from __future__ import annotations
-
 import shlex
 import sys
 from collections.abc import Sequence

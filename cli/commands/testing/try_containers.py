@@ -1,7 +1,5 @@
 """The scenarios of `./strake try` with containers."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

@@ -4,8 +4,6 @@ A scenario's *subject* is where its images come from: a published release under 
 else a build of the work tree.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """The scenarios of `./strake try` that update a machine."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

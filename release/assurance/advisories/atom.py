@@ -5,8 +5,6 @@ publication that added vulnerabilities. The feed is derived from the assessments
 it needs no state of its own.
 """
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 A release at the gate has no advisories yet, so the nearest release that has some stands in.
 """
 
-from __future__ import annotations
-
 import datetime
 import json
 from collections.abc import Iterator, Mapping, Sequence

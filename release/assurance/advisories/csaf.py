@@ -1,7 +1,5 @@
 """Render statements as CSAF 2.0 with its VEX profile, and the files that lead to the documents."""
 
-from __future__ import annotations
-
 import datetime
 import re
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The names of the published files. The web pages add a copy of each at a URL that stays."""
 
-from __future__ import annotations
-
 import re
 
 from services.lib.release.version import Version

@@ -4,8 +4,6 @@ The products are the binary packages, and not the release: grype and trivy ignor
 a subcomponent when they scan an SBOM. A document is therefore true only for its release and flavor.
 """
 
-from __future__ import annotations
-
 import datetime
 
 from release.assurance.advisories import names

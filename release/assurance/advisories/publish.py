@@ -16,8 +16,6 @@ Each channel also publishes an Atom feed and a CSAF feed of its advisories. `upd
 `_feeds` are about those two, and not about the audit's inputs.
 """
 
-from __future__ import annotations
-
 import datetime
 import hashlib
 import json

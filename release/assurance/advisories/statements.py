@@ -1,7 +1,5 @@
 """Choose what is published about one flavor of a release. This module does no I/O."""
 
-from __future__ import annotations
-
 import datetime
 import enum
 import re

@@ -1,7 +1,5 @@
 """Test helpers: findings that are written by hand, and their publication."""
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Mapping, Sequence
 from pathlib import Path

@@ -3,8 +3,6 @@
 A database maps each source package of Debian 13 to its vulnerabilities, none of which has a fix.
 """
 
-from __future__ import annotations
-
 import json
 import sqlite3
 import struct

@@ -4,8 +4,6 @@ The kernel has two sources of truth. Where they disagree, a vulnerability stays 
 of them names a fix that this kernel certainly has.
 """
 
-from __future__ import annotations
-
 import datetime
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence

@@ -4,8 +4,6 @@ The first line is the SHA-256 of the rest. The second describes the copy, and ea
 a group of the reduced feed. A file that is damaged, or of another format, counts as missing.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from contextlib import suppress

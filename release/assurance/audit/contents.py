@@ -3,8 +3,6 @@
 Older releases have fewer SBOMs with fewer fields. What they lack becomes a gap, and is not guessed.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

@@ -1,7 +1,5 @@
 """The base score of a CVSS 3.0 or 3.1 vector, and its rating (section 5 of CVSS 3.1)."""
 
-from __future__ import annotations
-
 import functools
 
 from cvss import CVSS3, CVSS3Error

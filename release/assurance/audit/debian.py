@@ -5,8 +5,6 @@ Its `status` describes Debian's archive and not a release's packages, so only ve
 is specified at ossf.github.io/osv-schema. It lacks the tracker's notes, and its `TEMP-` entries.
 """
 
-from __future__ import annotations
-
 import functools
 import re
 from collections.abc import Iterator, Sequence

@@ -4,8 +4,6 @@
 that it names is source code, is in the source archive, and was neither compiled nor included.
 """
 
-from __future__ import annotations
-
 import enum
 import json
 import lzma

@@ -3,8 +3,6 @@
 The format is recognised by the content. Nothing is ever unpacked to the disk.
 """
 
-from __future__ import annotations
-
 import bz2
 import gzip
 import lzma

@@ -1,7 +1,5 @@
 """Get the feeds from their URLs or files, through the cache, and refuse those that are stale."""
 
-from __future__ import annotations
-
 import datetime
 import email.utils
 import functools
@@ -243,7 +241,7 @@ def _last_modified(response: Response) -> float:
     try:
         when = email.utils.parsedate_to_datetime(response.getheader("Last-Modified", ""))
         return max(1.0, when.replace(tzinfo=when.tzinfo or datetime.UTC).timestamp())
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return 0.0
 
 

@@ -1,7 +1,5 @@
 """Take values out of a feed's records, which may contain anything. All raise MalformedError."""
 
-from __future__ import annotations
-
 import datetime
 import re
 from collections.abc import Mapping
@@ -65,7 +63,7 @@ def timestamp(record: Mapping[str, Any], key: str) -> float:
     try:
         when = datetime.datetime.fromisoformat(get(record, key, str))
         return when.replace(tzinfo=when.tzinfo or datetime.UTC).timestamp()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return 0.0
 
 

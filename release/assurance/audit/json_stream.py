@@ -1,7 +1,5 @@
 """Read large, untrusted JSON record by record with ijson, within limits on size and nesting."""
 
-from __future__ import annotations
-
 import codecs
 import re
 import string
@@ -143,7 +141,7 @@ def _parsed(chunks: Iterator[str]) -> Iterator[_Event]:
             yield from events
             events.clear()
         parser.close()
-    except (SystemError, InvalidOperation):
+    except SystemError, InvalidOperation:
         # ijson reports Python's limit on digits as a SystemError, and leaves a broken last event.
         raise MalformedError("a number has thousands of digits, or too large an exponent") from None
     except ijson.JSONError as error:

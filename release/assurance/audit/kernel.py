@@ -5,8 +5,6 @@ and a version is affected if any entry says so. Ranges of git commits are ignore
 repository moves a rejected record to `cve/rejected`, where it still says `PUBLISHED`.
 """
 
-from __future__ import annotations
-
 import functools
 import re
 import sys

@@ -1,7 +1,5 @@
 """What an audit reads and what it returns. This module has only data."""
 
-from __future__ import annotations
-
 import datetime
 import enum
 from collections.abc import Iterable

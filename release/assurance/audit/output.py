@@ -11,8 +11,6 @@ it: in the image, or in some extensions or container images. A report's `gaps` a
 say what the audit could not know.
 """
 
-from __future__ import annotations
-
 import datetime
 import itertools
 import textwrap

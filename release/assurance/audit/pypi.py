@@ -4,8 +4,6 @@ OSV is specified at ossf.github.io/osv-schema, and the order of versions in PEP 
 PyPA often both have a record of one vulnerability. It is named by its CVE ID, if it has one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path

@@ -3,8 +3,6 @@
 The records are in named groups, and a group is parsed only when an audit asks for it.
 """
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Mapping

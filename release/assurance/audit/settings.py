@@ -3,8 +3,6 @@
 docs/release/audit.md describes the keys. A brand without the file has the defaults.
 """
 
-from __future__ import annotations
-
 import datetime
 import enum
 import hashlib

@@ -1,7 +1,5 @@
 """Small feeds and releases for tests."""
 
-from __future__ import annotations
-
 import datetime
 import hashlib
 import json

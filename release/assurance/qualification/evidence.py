@@ -5,8 +5,6 @@ results. When a qualifier's key is revoked, its passes no longer count. Its stor
 count until the check is retried, so that revoking a key cannot hide a failed check.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Collect the signed test results and rebuilds by which the rules judge a release."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ That is its record, if it passed a gate into the channel. Otherwise, as in alpha
 of the trusted results that the repository has for it.
 """
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import dataclass
 

@@ -7,8 +7,6 @@ That entry's `annotations` have the details for which the standard has no field,
 duration and the exact outcome.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

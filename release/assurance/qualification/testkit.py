@@ -1,7 +1,5 @@
 """Test helpers: a repository with a gate, and signed results for its releases."""
 
-from __future__ import annotations
-
 import datetime
 from dataclasses import dataclass, replace
 from pathlib import Path

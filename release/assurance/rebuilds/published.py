@@ -1,7 +1,5 @@
 """Find the manifest and the source commit of a published release, in order to rebuild it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from release.assurance.rebuilds.statement import commit_of

@@ -1,7 +1,5 @@
 """Rebuild a release from its commit, in a clean clone with empty caches."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """Rebuilds in a clean clone, with a fake build tool."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Counting of rebuilder statements: trusted, untrusted, forged and mismatching."""
 
-from __future__ import annotations
-
 import datetime
 import json
 from dataclasses import replace

@@ -5,8 +5,6 @@ signature fits only two public keys (SEC 1, section 4.1.6), and the bundle's hin
 The arithmetic here only proposes keys. The library verifies the signature.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator
 from contextlib import suppress

@@ -4,8 +4,6 @@ For each subject, the predicate records the digest that the rebuild produced. If
 not reproduced, that digest differs from the subject's digest or is empty.
 """
 
-from __future__ import annotations
-
 import datetime
 import json
 from collections.abc import Mapping

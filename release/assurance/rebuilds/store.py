@@ -1,7 +1,5 @@
 """Storage for rebuilder statements. `services.lib.trust.statements` describes the layout."""
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Iterator
 from dataclasses import replace

@@ -4,8 +4,6 @@ A *rebuilder* builds a release from its sources, and signs a `Report` of the art
 reproduced and of those that came out different. A report of a difference is a *dispute*.
 """
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """A fake rebuilder for tests."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 

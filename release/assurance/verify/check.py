@@ -4,8 +4,6 @@ A release that is in two channels is verified and reported twice. What is wrong 
 collected as `Problem`s, so that one run reports all of them.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence

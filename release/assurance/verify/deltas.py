@@ -1,7 +1,5 @@
 """Verify deltas by applying them and checking that they produce the target release."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Find out from outside how long machines will still accept a repository's metadata."""
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass

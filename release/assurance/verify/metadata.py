@@ -4,8 +4,6 @@ A TUF client does not download a role that it has already cached. A session can 
 from its cache while the server's copy is damaged. This module checks the server's copies.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from tuf.api.exceptions import BadVersionNumberError, RepositoryError

@@ -1,7 +1,5 @@
 """Checks of the server's metadata files, including by a client that pins a newer root."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Rebuilder statements during verification: trusted, untrusted and forged."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The result of a verification. A report without problems means that everything verified."""
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Iterator
 from dataclasses import asdict, dataclass

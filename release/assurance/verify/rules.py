@@ -1,7 +1,5 @@
 """Find the rules that a repository breaks, for `verify` and `channels`."""
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Check that the files in a brand's directory are those that its brand.toml lists."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import stat

@@ -1,7 +1,5 @@
 """Find the Debian packages that have the firmware which a brand's `drivers` name."""
 
-from __future__ import annotations
-
 import lzma
 from collections.abc import Collection, Iterable
 from fnmatch import fnmatchcase

@@ -24,8 +24,6 @@ For example, the main branch holds podman at 5.4.2-2, and the mirror now has 5.4
 Each check raises HoldError, and changes nothing.
 """
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress

@@ -7,8 +7,6 @@ reason = "5.4.3 loses the till's volumes."
 expires = 2027-03-01    # the last day
 """
 
-from __future__ import annotations
-
 import datetime
 import functools
 from collections.abc import Iterable, Sequence

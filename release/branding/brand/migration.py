@@ -9,8 +9,6 @@ in two keys. It builds as it is, unless its owner has put into that call what br
 Everything else in BUILD stays. A file with nothing but the call and its generated comment goes.
 """
 
-from __future__ import annotations
-
 import ast
 import json
 import re
@@ -86,7 +84,7 @@ def _own_settings(call: ast.Call) -> tuple[dict[str, str], tuple[str, ...]]:
     own = {name: arguments[name] for name in ("images", "debs", "**") if name in arguments}
     try:
         values = {name: list(ast.literal_eval(node)) for name, node in own.items()}
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         raise BrandError(
             f"BUILD, line {call.lineno}: the arguments of {_MACRO}() are computed",
             "write out the values of images and debs, and lock the brand again",

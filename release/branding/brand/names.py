@@ -8,8 +8,6 @@ and logger names. Unit, command and logger names (`strake.<package>`) are discov
 tree, so a new unit, command or service needs no entry here or in any brand.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path

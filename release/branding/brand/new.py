@@ -1,7 +1,5 @@
 """Create a new brand from templates. The vendor may edit all of the generated files."""
 
-from __future__ import annotations
-
 import datetime
 import html
 import json

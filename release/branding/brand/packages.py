@@ -7,8 +7,6 @@ The build installs a brand's packages with dpkg, which runs their maintainer scr
 that are the lock's set `brand-tools`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path

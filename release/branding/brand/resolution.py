@@ -12,8 +12,6 @@ A package that conflicts with an optional package of the base replaces it, as ch
 systemd-timesyncd. A conflict with any other package of the base is an error.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import tempfile

@@ -1,7 +1,5 @@
 """Generate a brand's Secure Boot key pair. It is RSA-2048, which all UEFI firmware supports."""
 
-from __future__ import annotations
-
 import datetime
 import json
 import re

@@ -1,7 +1,5 @@
 """Move a brand's Secure Boot key to a key service, which also signs the new certificate."""
 
-from __future__ import annotations
-
 import datetime
 import hashlib
 import itertools

@@ -7,8 +7,6 @@ system is read from the tar archive that it is built from. The result also lists
 could not be scanned.
 """
 
-from __future__ import annotations
-
 import tarfile
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace

@@ -10,8 +10,6 @@ The result of an installation is a *layer*: the files that it adds to the base i
 cached in the store, so the next build, or the next lock of the same packages, installs nothing.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 import tempfile

@@ -5,8 +5,6 @@ format (Documentation/driver-api/early-userspace/buffer-format.rst). Anything th
 extracted is recorded with the reason.
 """
 
-from __future__ import annotations
-
 import bz2
 import io
 import lzma
@@ -14,10 +12,9 @@ import tarfile
 import zipfile
 import zlib
 from collections.abc import Callable, Iterator, Mapping
+from compression import zstd  # pants: no-infer-dep
 from dataclasses import dataclass
 from typing import Protocol
-
-from compression import zstd  # pants: no-infer-dep
 
 _MAX_DEPTH = 4
 _ZIP = b"PK\x03\x04"
@@ -140,7 +137,7 @@ class Unpacker:
             stream = opener()
             try:
                 found.append(stream.decompress(data, self._remaining))
-            except (OSError, zlib.error, lzma.LZMAError, zstd.ZstdError):
+            except OSError, zlib.error, lzma.LZMAError, zstd.ZstdError:
                 self._skip(location, f"invalid {kind} data")
                 break
             self._remaining -= len(found[-1])
@@ -174,7 +171,7 @@ class Unpacker:
                 content = file.read(max(self._remaining, 0))
         except (NotImplementedError, zipfile.BadZipFile, OSError) as error:
             self._skip(f"{location}!{info.filename}", str(error))
-        except (EOFError, zlib.error, lzma.LZMAError, zstd.ZstdError):
+        except EOFError, zlib.error, lzma.LZMAError, zstd.ZstdError:
             self._skip(f"{location}!{info.filename}", "corrupt archive member")
         self._remaining -= len(content)
         self._note_limit(f"{location}!{info.filename}", complete=True)

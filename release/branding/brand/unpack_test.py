@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import bz2
 import gzip
 import io
@@ -7,9 +5,9 @@ import lzma
 import tarfile
 import zipfile
 from collections.abc import Mapping
+from compression import zstd  # pants: no-infer-dep
 
 import pytest
-from compression import zstd  # pants: no-infer-dep
 
 from release.branding.brand.unpack import ExtractedFile, Unpacker
 

@@ -5,8 +5,6 @@ packages/pypi-flask_3.1.0_amd64.deb. From there on, it is locked, installed and 
 like any other package of the vendor. Only wheels are accepted, so no setup script runs.
 """
 
-from __future__ import annotations
-
 import csv
 import importlib.metadata
 import io

@@ -3,8 +3,6 @@
 A job assumes the role that is named after its identity with its OpenID Connect token.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """The exception of this package."""
 
-from __future__ import annotations
-
 from release.errors import ReleaseError
 
 

@@ -8,8 +8,6 @@ The argument `pattern` is a glob for the files that may have been generated for 
 tells whose a file is.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import hashlib
 import json
@@ -113,7 +111,7 @@ def _settings(text: str) -> Settings | None:
     header = _HEADER.search(text)
     try:
         return Settings(**json.loads(header[1])) if header else None
-    except (ValueError, TypeError, AttributeError, PipelineError):
+    except ValueError, TypeError, AttributeError, PipelineError:
         return None
 
 

@@ -1,7 +1,5 @@
 """Without `force`, a save either changes nothing, or loses nothing that a user wrote."""
 
-from __future__ import annotations
-
 import random
 
 from release.branding.pipelines.errors import PipelineError

@@ -5,8 +5,6 @@ and gets that environment's secrets. Only the test job has no identity. `job.log
 services, such as Vault, to which the job logs in with its OpenID Connect token.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from release.branding.pipelines import scripts

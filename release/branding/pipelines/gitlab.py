@@ -7,8 +7,6 @@ A job's `identity`, such as `acme-cut-alpha`, is the name of its environment, wh
 its secrets. `job.logins` are the services, such as Vault, to which it logs in with an ID token.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from release.branding.pipelines import scripts

@@ -4,8 +4,6 @@ An *identity*, such as `acme-cut-alpha`, is the deployment environment of some C
 role in Vault or AWS.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterable, Mapping

@@ -4,8 +4,6 @@ GitLab has one form for all pipelines, with at most 20 inputs. Pipelines therefo
 the description of an input such as `version` must fit every pipeline that uses it.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 

@@ -7,8 +7,6 @@ URL of the pipeline's file, then `@` and the branch:
     https://gitlab.com/acme/os//.gitlab-ci.yml@refs/heads/main
 """
 
-from __future__ import annotations
-
 from release.branding.pipelines import github, gitlab
 from release.signing.keys.keyring import Keyless
 from release.signing.sigstore.keyless import covers

@@ -9,8 +9,6 @@ a release can take longer, and the client then reads the file again. So the file
 - GitLab's token lasts as long as the job. It arrives in the variable STRAKE_<CLOUD>_ID_TOKEN.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import tempfile

@@ -4,8 +4,6 @@ The platforms are GitHub Actions and GitLab CI/CD. A pipeline such as `cut` has 
 channel, because each channel has its own key.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The hosted runners of GitHub and GitLab.com, and whether a brand's jobs fit them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass

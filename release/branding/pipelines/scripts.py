@@ -4,8 +4,6 @@ What a user types when starting a pipeline reaches a job only as an environment 
 script quotes. A platform also sets BRANCH, DEFAULT_BRANCH and, for a hotfix, PIPELINE_FILES.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterator, Sequence
 

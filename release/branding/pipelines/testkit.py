@@ -1,7 +1,5 @@
 """Apply the generated roles to a mock of Vault."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -4,8 +4,6 @@ The repository is private, and `main` and the hotfix branches are protected as t
 git reaches it through programs in `PATH` that stand for SSH and HTTPS, so it needs no network.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from email.message import Message

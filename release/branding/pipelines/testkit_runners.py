@@ -11,8 +11,6 @@ files, and signals the test through the FIFO `requests`. The test runs the comma
 and sends the exit status back through the FIFO `replies`.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import select

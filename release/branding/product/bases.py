@@ -4,8 +4,6 @@ A package has no history, so its source tree is imported as a root commit whose 
 the files. No remote has that commit, so the product's repository stores it under a tag.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from contextlib import suppress

@@ -6,8 +6,6 @@ therefore refers to the same commit wherever it is cut, and its release notes ca
 of both the product and the base.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path, PurePosixPath

@@ -7,8 +7,6 @@ The state of the last sync is stored in a JSON file next to the merged tree, bec
 run concurrently or be killed.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os
@@ -336,7 +334,7 @@ def _link(path: Path, target: Path) -> None:
 def _stat(path: Path | None) -> FileStat | None:
     try:
         found = path.lstat() if path else None
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     return [found.st_mtime_ns, found.st_size, found.st_mode] if found else None
 

@@ -1,7 +1,5 @@
 """Create the git repository of a new product."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests of product repositories, using a small fake base."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

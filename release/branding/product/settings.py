@@ -7,8 +7,6 @@ sources = "https://example.org/strake.git"    the git URL of the base; optional
 base = "324.0.1 fa8e0f0c55…"                  the version and commit of the base
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Collect the part of the changelog that a product must read when it moves to a newer base."""
 
-from __future__ import annotations
-
 import difflib
 import re
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ It extends the base's set `dkms`, as the brand's own lock extends `image`. It th
 kernel, and stays valid when the base gets a new one. sources.lock is beside it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from pathlib import Path

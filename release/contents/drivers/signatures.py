@@ -1,7 +1,5 @@
 """Find out which of a brand's kernel modules a cut has to sign."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Keep a brand's directories in line with its `[[kernel_module]]` tables."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator
 from pathlib import Path

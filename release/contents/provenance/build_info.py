@@ -1,7 +1,5 @@
 """Collect the provenance data of a build from the source tree and the build host."""
 
-from __future__ import annotations
-
 import datetime
 import os
 import platform

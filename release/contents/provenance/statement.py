@@ -1,7 +1,5 @@
 """Encode an in-toto Statement v1 with the predicate https://slsa.dev/provenance/v1."""
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

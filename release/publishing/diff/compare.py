@@ -1,7 +1,5 @@
 """Pure functions that compute the changes between two releases."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace

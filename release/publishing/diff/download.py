@@ -1,7 +1,5 @@
 """Determine how many bytes a machine downloads to update from one release to another."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator
 from pathlib import Path

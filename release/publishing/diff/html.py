@@ -1,7 +1,5 @@
 """Render a release diff as HTML: a summary for reviewers, followed by all changes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from release.publishing.diff.model import ReleaseDiff

@@ -1,7 +1,5 @@
 """Line-by-line diffs of small text files, which are read from the root slots of two releases."""
 
-from __future__ import annotations
-
 import difflib
 import hashlib
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Load the JSON artifacts that describe a release, verifying the digest of each."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

@@ -1,7 +1,5 @@
 """The data model of a release diff."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

@@ -1,7 +1,5 @@
 """Summarize a release diff in a few lines, with the changes that reviewers look for first."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Render a release diff as plain text for a terminal."""
 
-from __future__ import annotations
-
 from release.publishing.diff.model import Change, ReleaseDiff
 
 DEFAULT_LIMIT = 30

@@ -7,8 +7,6 @@ In a registry, the tags of a release with several architectures name an index. E
 also has a tag, `VERSION-ARCHITECTURE`, because some registries collect untagged manifests.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 import shutil

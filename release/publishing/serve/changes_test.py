@@ -1,7 +1,5 @@
 """Tests of the changes page, using two releases cut from a small fake tree."""
 
-from __future__ import annotations
-
 import urllib.error
 import urllib.request
 from collections.abc import Iterator

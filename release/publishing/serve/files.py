@@ -3,8 +3,6 @@
 The only I/O here is resolving and stat-ing the file. `server` sends the body.
 """
 
-from __future__ import annotations
-
 import re
 import stat
 import urllib.parse

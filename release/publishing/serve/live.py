@@ -5,8 +5,6 @@ the check has finished. Until then, the pages list the releases without results.
 release in a channel, and a `Supplement` is a signed file beside the releases, such as an advisory.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace

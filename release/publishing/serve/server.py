@@ -1,7 +1,5 @@
 """The HTTP server for a release repository."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys
@@ -137,7 +135,7 @@ class _Handler(BaseHTTPRequestHandler):
                         self.close_connection = True
                         return
                     start, left = start + sent, left - sent
-        except (BrokenPipeError, ConnectionResetError):
+        except BrokenPipeError, ConnectionResetError:
             self.close_connection = True
 
     def log_message(self, *_: object) -> None:

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import datetime
 import http.client
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Verify the served repository in a background thread, and again after each publication."""
 
-from __future__ import annotations
-
 import datetime
 import tempfile
 import threading
@@ -54,7 +52,7 @@ class BackgroundVerifier:
         path = self._directory / "metadata" / "timestamp.json"
         try:
             seen = path.read_bytes() if isinstance(path, BucketPath) else path.stat().st_mtime_ns
-        except (OSError, BucketError):
+        except OSError, BucketError:
             seen = 0
         with self._lock:
             busy = self._thread is not None and self._thread.is_alive()

@@ -1,7 +1,5 @@
 """Test the pages in Chromium, served by a plain static web server."""
 
-from __future__ import annotations
-
 import re
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Read the releases of each channel from the manifests in a repository, for the web pages."""
 
-from __future__ import annotations
-
 import functools
 import hashlib
 from collections.abc import Collection, Iterator, Mapping
@@ -115,7 +113,7 @@ def entries(targets: Path, channel: Channel, supplements: Supplements) -> Iterat
     for offer in channel.offers:
         try:
             manifest = _manifest(targets, channel.name, offer)
-        except (StrakeError, OSError):
+        except StrakeError, OSError:
             problem = (MANIFEST, "is missing or damaged")
             yield Entry(channel.name, offer, (), (problem,))
             continue
@@ -161,7 +159,7 @@ def _advisories(targets: Path, entry: Entry, supplements: Supplements) -> Iterat
         )
         try:
             assessment = _assessment(targets / listed.location)
-        except (StrakeError, OSError):
+        except StrakeError, OSError:
             assessment = None
         yield Advisory(flavor, assessment, tuple(sorted(documents, reverse=True)))
 
@@ -188,7 +186,7 @@ def compare_releases(
     """
     try:
         old, new = (_contents(targets, entry) for entry in (before, after))
-    except (StrakeError, OSError, ValueError, LookupError):
+    except StrakeError, OSError, ValueError, LookupError:
         return None
     sizes: Mapping[Version, int] = new.deltas
     update = None  # The size of the delta from `before` to `after`, if one is published.
@@ -197,7 +195,7 @@ def compare_releases(
     found = diff.compare(old, new, update)
     try:
         return diff.with_line_diffs(found, old, new, read) if read else found
-    except (StrakeError, OSError):
+    except StrakeError, OSError:
         return found
 
 

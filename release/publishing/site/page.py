@@ -1,7 +1,5 @@
 """Render the front page, the release pages and the comparison pages."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field

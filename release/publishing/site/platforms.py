@@ -1,7 +1,5 @@
 """The download options on the web pages, grouped by platform, with installation instructions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 

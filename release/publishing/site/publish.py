@@ -9,8 +9,6 @@ goes into the page of each archived release. If the digest is unchanged and the 
 page is *settled*: it is not rendered again.
 """
 
-from __future__ import annotations
-
 import datetime
 import hashlib
 import re

@@ -1,7 +1,5 @@
 """Tests of the static pages in a repository, using releases cut from a small fake tree."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
 from urllib.parse import unquote

@@ -1,7 +1,5 @@
 """What the templates say about vulnerabilities, their feeds and the support period."""
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Mapping
 

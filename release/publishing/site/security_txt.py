@@ -1,7 +1,5 @@
 """The repository's security.txt (RFC 9116), which tells researchers where to report."""
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """A strict HTML parser for testing the generated pages."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from html.parser import HTMLParser

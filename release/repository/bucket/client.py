@@ -6,8 +6,6 @@ overwrites the object drops that digest, so its presence shows that we wrote the
 The bucket must be strongly consistent, as all three services are: a read sees every earlier write.
 """
 
-from __future__ import annotations
-
 import datetime
 import hashlib
 import html
@@ -269,7 +267,7 @@ class Bucket:
                 return True
             except NoReplyError as error:
                 failure = error
-            except (_ConditionError, FileNotFoundError):
+            except _ConditionError, FileNotFoundError:
                 pass
             try:
                 found = self.get(key)

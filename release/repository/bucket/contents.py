@@ -1,7 +1,5 @@
 """Stream, hash, upload and download files, which are in a directory or in a bucket."""
 
-from __future__ import annotations
-
 import atexit
 import functools
 import hashlib

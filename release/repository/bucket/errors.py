@@ -1,7 +1,5 @@
 """The exceptions of object storage. A missing object raises FileNotFoundError instead."""
 
-from __future__ import annotations
-
 from release.errors import ReleaseError
 
 

@@ -1,7 +1,5 @@
 """A python-tuf fetcher that reads a bucket with the publisher's credentials."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from http import HTTPStatus
 from pathlib import Path

@@ -5,8 +5,6 @@ Connect token. The token is exchanged for an access token (RFC 8693), and that o
 the token of a service account.
 """
 
-from __future__ import annotations
-
 import datetime
 import json
 from collections.abc import Mapping

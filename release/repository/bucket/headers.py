@@ -1,7 +1,5 @@
 """The HTTP headers of a repository's files, which depend only on their names."""
 
-from __future__ import annotations
-
 import re
 from pathlib import PurePosixPath
 

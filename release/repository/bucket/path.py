@@ -1,7 +1,5 @@
 """Paths in a bucket, with the part of `pathlib.Path` that reading a repository needs."""
 
-from __future__ import annotations
-
 import errno
 import fnmatch
 import os

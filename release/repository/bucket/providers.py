@@ -5,8 +5,6 @@ on other hosts. Here that needs `STRAKE_INSTANCE_IDENTITY=1`. The libraries are 
 use, because most commands never open a bucket.
 """
 
-from __future__ import annotations
-
 import datetime
 import json
 import os

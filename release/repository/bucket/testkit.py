@@ -1,7 +1,5 @@
 """Real servers for tests: SeaweedFS for S3, and Azurite for Azure. Neither can call out."""
 
-from __future__ import annotations
-
 import base64
 import email.utils
 import hmac

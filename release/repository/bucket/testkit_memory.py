@@ -3,8 +3,6 @@
 It is obstore's own `MemoryStore`. `servers_test.py` makes the same requests to it and real servers.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ The root metadata lists the keys of the top-level roles. The targets metadata li
 channels and the artifact signing keys. This module does no file I/O.
 """
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

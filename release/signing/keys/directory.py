@@ -16,8 +16,6 @@ Once a key appears in the metadata, its public key is looked up there by name, a
 is needed only for signing. A replacement key must therefore have a new name.
 """
 
-from __future__ import annotations
-
 import copy
 import datetime
 import re
@@ -489,7 +487,7 @@ def _require_old_signers(
 def _has_signed(root: Metadata[Root], key: Key) -> bool:
     try:
         key.verify_signature(root.signatures[key.keyid], root.signed_bytes)
-    except (KeyError, UnverifiedSignatureError):
+    except KeyError, UnverifiedSignatureError:
         return False
     return True
 

@@ -1,7 +1,5 @@
 """Exceptions for unusable keys, keyrings and ceremonies."""
 
-from __future__ import annotations
-
 from release.errors import ReleaseError
 
 

@@ -29,8 +29,6 @@ role `rebuilders` signs statements that a release was reproduced. The role `qual
 results, which the optional table `[qualification]` requires; see `release.rules.policy`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path

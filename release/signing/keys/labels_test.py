@@ -3,8 +3,6 @@
 Version 1 of the default brand's root and targets stores them inside the keys, like release 351.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import shutil

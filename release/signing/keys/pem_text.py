@@ -1,7 +1,5 @@
 """Restores the line breaks of PEM text (RFC 7468), which CI secret stores often change."""
 
-from __future__ import annotations
-
 import re
 
 _ESCAPE = re.compile(rb"\\+[nrt]")

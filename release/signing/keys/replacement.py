@@ -3,8 +3,6 @@
 The root and targets keys are not online keys. They stay where they are unless they are named.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import re
 import tomllib

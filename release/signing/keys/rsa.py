@@ -1,7 +1,5 @@
 """RSA signers for Secure Boot. Keys are identified by the URIs that `source` describes."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable
 from dataclasses import dataclass

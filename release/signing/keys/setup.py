@@ -5,8 +5,6 @@ A *policy* is the table `[qualification]`, which says what a release needs to en
 in a key directory. *Test keys* are publicly known, and have a URI such as `test:root-1`.
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -5,8 +5,6 @@ has already been hashed by the time it is signed. Reading it again would be slow
 have changed since it was checked.
 """
 
-from __future__ import annotations
-
 import hashlib
 
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa

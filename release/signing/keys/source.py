@@ -15,8 +15,6 @@ Generated keys are ECDSA P-256, which tokens, cosign and TUF clients all support
 may be of any type that TUF clients can verify.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import urllib.parse

@@ -5,8 +5,6 @@ trusting any marker. The keys also carry a marker in the metadata, for clients t
 this code.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from functools import cache

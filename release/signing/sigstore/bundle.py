@@ -8,8 +8,6 @@ a hint that refers to a key that the verifier already has.
 The hint is the Base64-encoded SHA-256 of the DER-encoded public key, as in cosign.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import hashlib

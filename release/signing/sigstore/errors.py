@@ -1,7 +1,5 @@
 """Errors from signing and from verifying signatures."""
 
-from __future__ import annotations
-
 from release.errors import ReleaseError
 
 

@@ -8,8 +8,6 @@ private instance.
 sigstore is imported lazily, because it takes as long to import as the rest of the program.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Sign the files and statements of a release. `keyless` provides a signer that needs no key."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Protocol

@@ -1,7 +1,5 @@
 """Parse in-toto v1 statements. A statement makes a claim (predicate) about files (subjects)."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

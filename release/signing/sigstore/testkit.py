@@ -1,7 +1,5 @@
 """Run OpenSSL from the locked tools tree, as an independent implementation to test against."""
 
-from __future__ import annotations
-
 import os
 
 from services.lib.proc import Completed, run

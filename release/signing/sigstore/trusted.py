@@ -1,7 +1,5 @@
 """Who may sign a release, according to the signed targets metadata."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Verify bundles against the keys and the keyless identity that the TUF metadata lists."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ On Debian, a package's script migrates the data or tells the administrator to. H
 during the build, and never see a machine's data.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from typing import Protocol

@@ -13,8 +13,6 @@ A lock puts each package into *sets* by its use, such as `image` for the root fi
 release repository's copy of the packages that cuts have used.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass

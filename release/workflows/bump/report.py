@@ -3,8 +3,6 @@
 The report is used for the terminal, the commit message and the JSON output.
 """
 
-from __future__ import annotations
-
 import difflib
 import textwrap
 from collections.abc import Callable, Iterable, Iterator, Mapping

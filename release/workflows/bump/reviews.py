@@ -4,8 +4,6 @@ The file says for each package what takes the place of its scripts. Packages wit
 added, and those that are gone are removed. A script that nobody has read yet stops the update.
 """
 
-from __future__ import annotations
-
 import re
 import textwrap
 import tomllib

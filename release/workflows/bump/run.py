@@ -8,8 +8,6 @@ maintainer scripts. It is the one file that may have uncommitted edits, and they
 update.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Callable, Sequence

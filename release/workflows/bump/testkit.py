@@ -1,7 +1,5 @@
 """A source tree that is locked against one local Debian archive, and a later one to update to."""
 
-from __future__ import annotations
-
 import gzip
 import shutil
 from collections.abc import Callable, Mapping

@@ -7,8 +7,6 @@ The `Guard` reads published releases and the git checkout. `Contents` has a rele
 packages for each part (image, extension or toolbox), and its vulnerabilities for each flavor.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace

@@ -4,8 +4,6 @@ This lets a cut fail before its long build. A `Loss` is something that a channel
 the new release lacks. The `Guard` has the repository's files and the git checkout.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 

@@ -5,8 +5,6 @@ channel's rules must decide whether to pause 401.0.0 too. For that, they need th
 401.0.0, and its losses.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 

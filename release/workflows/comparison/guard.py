@@ -22,8 +22,6 @@ works, and `checkout.built` is the one whose commits releases name. The two diff
 product, whose own commits are merged with Strake's sources for a build.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import combinations

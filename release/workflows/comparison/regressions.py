@@ -5,8 +5,6 @@ list the packages of each part (image, extension or toolbox), and have an `Asses
 flavor, which lists the vulnerabilities that were known at the time `as_of`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress

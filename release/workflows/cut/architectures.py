@@ -1,7 +1,5 @@
 """What a cut and a promotion have to know about architectures."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

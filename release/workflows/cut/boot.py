@@ -1,7 +1,5 @@
 """The boot test of a release's disk image, in a virtual machine."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

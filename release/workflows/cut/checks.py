@@ -12,8 +12,6 @@ is the partition image with the root file system. A *TUF root* is unrelated to i
 metadata that lists the keys which may sign releases.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

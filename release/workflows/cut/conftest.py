@@ -1,7 +1,5 @@
 """Provides the fake source tree from which the tests of this package cut releases."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -8,8 +8,6 @@ staging and after the gate's tests, so that a refusal comes as early as possible
 publish meanwhile, so the binding decision is made inside the transaction that publishes.
 """
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager

@@ -1,7 +1,5 @@
 """Cuts of a fake source tree: the published result, and failures that must publish nothing."""
 
-from __future__ import annotations
-
 import datetime
 import hashlib
 import json

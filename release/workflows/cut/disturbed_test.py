@@ -1,7 +1,5 @@
 """Cuts that are disturbed by a concurrent cut, a modified file, a signal or a full disk."""
 
-from __future__ import annotations
-
 import datetime
 import errno
 import fcntl

@@ -6,8 +6,6 @@ Imports are then followed statically. An unreachable module wastes space on ever
 has to be kept secure.
 """
 
-from __future__ import annotations
-
 import ast
 import fnmatch
 import itertools
@@ -161,7 +159,7 @@ def _imported(text: bytes, name: str, *, package: bool) -> Iterator[str]:
     """
     try:
         tree = ast.parse(text)
-    except (SyntaxError, ValueError):
+    except SyntaxError, ValueError:
         return
     here = name.split(".") if package else name.split(".")[:-1]
     for node in ast.walk(tree):

@@ -1,7 +1,5 @@
 """Detection of unused Python modules, in small fake images."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

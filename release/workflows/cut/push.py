@@ -1,7 +1,5 @@
 """Push a cut's commits before it publishes, so that no release depends on one runner's disk."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from release.errors import RefusedError

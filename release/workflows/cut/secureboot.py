@@ -5,8 +5,6 @@ brand's directory. Anyone who builds that commit gets the published files, and o
 the key.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterable

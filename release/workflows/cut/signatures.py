@@ -1,7 +1,5 @@
 """Verify a cut's signatures as `verify` will: a sample before the build, and all after it."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager

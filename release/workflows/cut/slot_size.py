@@ -11,8 +11,6 @@ Only each channel's newest release is read. Older releases need not be, because 
 has passed this check too, and so the newest release has the smallest setting.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

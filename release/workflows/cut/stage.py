@@ -1,7 +1,5 @@
 """The staging directory of a cut, which holds the manifest and the renamed artifacts."""
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """A small fake source tree with an instant build, for testing cuts."""
 
-from __future__ import annotations
-
 import datetime
 import hashlib
 import io

@@ -1,7 +1,5 @@
 """The values of brand.toml that say how to sign and where to publish, for an old commit."""
 
-from __future__ import annotations
-
 import datetime
 import re
 import tomllib

@@ -13,8 +13,6 @@ The Secure Boot certificate is not carried. Machines that run the release accept
 certificate, but may not have enrolled a newer one.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable, Iterable, Mapping

@@ -4,8 +4,6 @@ Usually, the user works in the tree from which releases are built. In a product,
 commit of the merged tree, while tags and branches are in the product's repository.
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 from contextlib import suppress

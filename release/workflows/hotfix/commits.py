@@ -17,8 +17,6 @@ compared by their versions elsewhere. The commit with which every hotfix branch 
 subject is `CARRY_SUBJECT`, is ignored too.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 

@@ -1,7 +1,5 @@
 """Provides a vendor whose stable channel has 324.0.0."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

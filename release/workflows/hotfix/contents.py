@@ -1,7 +1,5 @@
 """Read what a published or staged release is made of: its commit and its packages."""
 
-from __future__ import annotations
-
 import json
 import lzma
 import re

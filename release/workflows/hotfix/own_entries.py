@@ -4,8 +4,6 @@ A hotfix branch gets holds.toml and audit.toml from the main branch. For example
 podman and the hotfix branch has added a hold on openssl, the branch ends up with both.
 """
 
-from __future__ import annotations
-
 import datetime
 import json
 import tomllib

@@ -8,8 +8,6 @@ For example, stable offers 400.0.0, and the user runs `./strake hotfix stable`. 
 4. Commits the current keys and channels there (`carry`), since they may have changed.
 """
 
-from __future__ import annotations
-
 import fnmatch
 import itertools
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """A vendor who runs the release commands on a small source tree, with fake builds."""
 
-from __future__ import annotations
-
 import datetime
 import json
 import re

@@ -8,8 +8,6 @@ A `Job` is a check to run. It is *own* if the brand defines it, rather than test
 *foreign* if this checkout lacks the published definition, and then it cannot run here.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The exception of the runner."""
 
-from __future__ import annotations
-
 from services.lib.errors import StrakeError
 
 

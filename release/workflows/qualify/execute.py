@@ -8,8 +8,6 @@ A check finds the release through `STRAKE_SUBJECT`, and leaves consoles and jour
 `STRAKE_EVIDENCE`. It inherits no variable that names the caller's repository or holds a key.
 """
 
-from __future__ import annotations
-
 import codecs
 import os
 import re

@@ -1,7 +1,5 @@
 """Find the logs of each try in a run's directory, and copy those of another host into it."""
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """The capabilities that a check can need from its host, and the probes for them."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Mapping
 from functools import cache

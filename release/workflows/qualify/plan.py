@@ -5,8 +5,6 @@ The *table* is tests/checks.toml, with one *row* for each of Strake's checks. A 
 rows for a channel (`also`), and can define the brand's *own* checks.
 """
 
-from __future__ import annotations
-
 import difflib
 import hashlib
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """Show a run: a status line on a terminal, and otherwise a plain line about once a minute."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager

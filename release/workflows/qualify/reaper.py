@@ -7,8 +7,6 @@ process with that entry in its environment, which finds daemons that have left t
 input means that `qualify` died while the check ran. The group then first gets time to clean up.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

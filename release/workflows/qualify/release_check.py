@@ -6,8 +6,6 @@
 check has a process and a log like any other. `release.workflows.cut.checks` defines the checks.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Write the state of a run as JUnit XML, for a CI server, and as a page, for people."""
 
-from __future__ import annotations
-
 import xml.etree.ElementTree as ET
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -6,8 +6,6 @@ enter a channel. Such a result *counts* only if it is about that very release, a
 *qualifiers* has signed it. Those are the keys that the repository trusts to sign test results.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 from contextlib import suppress

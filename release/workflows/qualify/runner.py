@@ -10,8 +10,6 @@
 A check that is interrupted leaves no result, so the next run starts it again.
 """
 
-from __future__ import annotations
-
 import datetime
 import errno
 import hashlib

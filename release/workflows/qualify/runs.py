@@ -6,8 +6,6 @@ files are built but not yet published. Each `of_*` function returns the `Run`, a
 because it may download or build a whole release.
 """
 
-from __future__ import annotations
-
 import datetime
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """Open the key that signs test results."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 

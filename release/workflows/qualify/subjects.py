@@ -5,8 +5,6 @@ reads that file through `tests.harness.under_test`. The *destination* is the cha
 subject is being qualified, such as stable.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

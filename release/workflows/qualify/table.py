@@ -3,8 +3,6 @@
 The file's opening comment describes a row.
 """
 
-from __future__ import annotations
-
 import shlex
 import tomllib
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Judge a check by its exit status, its JUnit XML and the consoles of its machines."""
 
-from __future__ import annotations
-
 import re
 import xml.etree.ElementTree as ET
 from collections.abc import Collection, Iterable, Sequence

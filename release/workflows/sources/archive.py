@@ -8,8 +8,6 @@ To work on an old release, list the packages of its commit with `locked_at`, and
 `restore`. Builds then find the packages in the *store*, which is this host's cache of packages.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Callable, Collection, Iterable, Mapping

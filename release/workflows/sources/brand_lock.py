@@ -1,7 +1,5 @@
 """Lock the sources of the packages that a brand adds."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from release.branding.brand.packages import FILE

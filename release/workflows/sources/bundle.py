@@ -8,8 +8,6 @@ VERSION appears only when it is complete, or when its gaps were accepted. For a 
 written in the cache and then uploaded, the page last.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import shutil
@@ -193,7 +191,7 @@ def _check_replaceable(target: Path, manifest: str) -> None:
     try:
         if not target.exists() or json.loads((target / INDEX).read_bytes())["manifest"] == manifest:
             return
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         pass
     raise SourcesError(
         f"{target} exists, and does not hold the sources of this release",

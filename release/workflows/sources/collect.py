@@ -4,8 +4,6 @@ The *pool* is a directory in which each file is named by its SHA-256. Each packa
 lock beside it, which lists the files of its source packages. What cannot be found becomes a `Gap`.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace

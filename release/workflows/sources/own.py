@@ -1,7 +1,5 @@
 """The sources that do not come from Debian: the release's commit and its kernel configuration."""
 
-from __future__ import annotations
-
 import gzip
 import io
 import json

@@ -4,8 +4,6 @@ The index is read as PEP 503 specifies. The project's Python lock has the hashes
 a source distribution is checked against the SHA-256 that the index gives for it.
 """
 
-from __future__ import annotations
-
 import configparser
 import hashlib
 import os

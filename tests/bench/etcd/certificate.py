@@ -1,7 +1,5 @@
 """A self-signed TLS certificate for 127.0.0.1, valid for one day."""
 
-from __future__ import annotations
-
 import datetime
 from pathlib import Path
 

@@ -4,8 +4,6 @@ A throughput row holds a cost: our time per call as a percentage of the baseline
 is displayed as "2.00 times as fast".
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import signal

@@ -4,8 +4,6 @@ The client writes raw HTTP/2 frames and only counts markers in the responses. It
 them, so that the client is not the bottleneck.
 """
 
-from __future__ import annotations
-
 import asyncio
 import selectors
 import socket

@@ -1,7 +1,5 @@
 """The fan-out client, tested against our server and with input split at any point."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Bulk loading of keys, in transactions from several concurrent clients."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 

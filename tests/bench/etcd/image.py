@@ -1,7 +1,5 @@
 """The image's etcd, run on this host with the image's Python, libraries and compiled modules."""
 
-from __future__ import annotations
-
 import tarfile
 from pathlib import Path
 

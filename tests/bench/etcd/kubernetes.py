@@ -9,8 +9,6 @@ The work is seeded, and every response is checked. Writers share no keys, so eac
 with the same objects. Only their revisions depend on the timing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import time

@@ -5,8 +5,6 @@ client. This one ignores response headers and flow control of requests, which ar
 that ends without a message has failed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

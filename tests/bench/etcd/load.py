@@ -1,7 +1,5 @@
 """Load generation with h2load, and measurement of the servers' CPU time and memory."""
 
-from __future__ import annotations
-
 import os
 import re
 import urllib.error

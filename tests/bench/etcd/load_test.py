@@ -1,7 +1,5 @@
 """The requests that h2load sends have the effect that the benchmark reports."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from urllib.request import urlopen

@@ -1,7 +1,5 @@
 """10 000 watchers of one key behind `etcd grpc-proxy`, each proxy in front of its own server."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """The requests that Kubernetes, fleet and locks send, on both servers with a filled store."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import time

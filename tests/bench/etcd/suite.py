@@ -1,7 +1,5 @@
 """The entry point of `./strake bench etcd`. Upstream etcd comes from the `peers` package set."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 from dataclasses import dataclass, replace

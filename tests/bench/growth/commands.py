@@ -4,8 +4,6 @@ The time is wall time, because daemons do much of the work. None of the three ha
 runs today.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Run the scenarios on our server and on upstream's, at both sizes, and compare their costs."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from collections.abc import Awaitable, Callable, Iterable, Mapping

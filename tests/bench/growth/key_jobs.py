@@ -1,7 +1,5 @@
 """The scenarios for keys. Each fills a store of one shape, and runs every job on it."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

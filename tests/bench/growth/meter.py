@@ -1,7 +1,5 @@
 """A server under test, and the cost of one job on it."""
 
-from __future__ import annotations
-
 import asyncio
 import resource
 import subprocess

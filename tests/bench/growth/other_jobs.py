@@ -3,8 +3,6 @@
 Each derives its numbers from `size`, which is a number of keys.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 

@@ -1,7 +1,5 @@
 """What the costs at two sizes say about a job."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from tests.harness.measurements import AS_LONG, Row

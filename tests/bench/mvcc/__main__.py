@@ -1,7 +1,5 @@
 """The command-line interface of the MVCC benchmark."""
 
-from __future__ import annotations
-
 import asyncio
 import platform
 import sys

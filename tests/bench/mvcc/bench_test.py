@@ -1,7 +1,5 @@
 """Tests that the MVCC benchmark performs the work that it measures."""
 
-from __future__ import annotations
-
 from services.etcd.mvcc.record import decode
 from tests.bench.mvcc.measurements import StoreBenchmark, key_of, time_per_call
 

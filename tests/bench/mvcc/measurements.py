@@ -1,7 +1,5 @@
 """Benchmarks that fill, read, watch, update, compact, dump and load a single store."""
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Callable, Iterable, Iterator

@@ -1,7 +1,5 @@
 """Print the proposal throughput for several batch sizes and cluster sizes."""
 
-from __future__ import annotations
-
 import platform
 import time
 

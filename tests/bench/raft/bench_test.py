@@ -1,7 +1,5 @@
 """Tests that the Raft benchmark performs the work that it measures."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.bench.raft.group import Group

@@ -1,7 +1,5 @@
 """An in-process Raft group that measures the CPU time of each node."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from random import Random

@@ -1,7 +1,5 @@
 """The command line of the transport benchmark."""
 
-from __future__ import annotations
-
 import multiprocessing
 import sys
 import tempfile

@@ -1,7 +1,5 @@
 """The echo servers under test. Each runs in its own process and sends its port to `ready`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import partial

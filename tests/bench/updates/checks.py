@@ -1,7 +1,5 @@
 """Measure the cost of an update check against a channel with 300 releases."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

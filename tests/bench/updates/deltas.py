@@ -6,8 +6,6 @@ images. ostree works on the extracted file trees, so it does not reproduce the s
 A *limit* must hold, whereas a *target* is only reported as met or missed.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import statistics

@@ -1,7 +1,5 @@
 """Measure the image in a VM: its idle memory, and the cost of an update."""
 
-from __future__ import annotations
-
 import inspect
 import json
 import statistics

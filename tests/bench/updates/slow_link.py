@@ -4,8 +4,6 @@ A request waits for three round trips: the handshakes of TCP and TLS 1.3, and it
 then follows TCP's slow start (RFC 6928), and all connections share the bandwidth. Nothing is lost.
 """
 
-from __future__ import annotations
-
 import socket
 import threading
 import time

@@ -1,7 +1,5 @@
 """Run all update benchmarks in sequence."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack, contextmanager

@@ -4,8 +4,6 @@ The agent's own downloader runs on this host, with files in place of a machine's
 time includes the search for blocks in both slots, and ends before the new slot is written.
 """
 
-from __future__ import annotations
-
 import io
 import time
 from dataclasses import dataclass

@@ -7,8 +7,6 @@ A client writes numbered keys throughout. Each step notes the writes that must s
 the other acknowledged ones to `site.forgiven`, which the later checks allow to be lost.
 """
 
-from __future__ import annotations
-
 from services.lib.machine.identity import PATHS
 from tests.clusters.life import programs, rules, steps
 from tests.clusters.life.site import (

@@ -1,7 +1,5 @@
 """Draw a sequence of steps from a seed. No I/O, so a seed gives the same steps everywhere."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """What must hold after every step. Each function raises ScenarioError."""
 
-from __future__ import annotations
-
 import base64
 import json
 from typing import Any

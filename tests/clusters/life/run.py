@@ -1,7 +1,5 @@
 """Run the steps of a seed, and check the rules after each."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from services.lib.errors import StrakeError

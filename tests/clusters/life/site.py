@@ -6,8 +6,6 @@ into etcd, and logs those that etcd has acknowledged. Each step updates the `Sit
 `rules` then compares the real cluster with it.
 """
 
-from __future__ import annotations
-
 import itertools
 import random
 import time

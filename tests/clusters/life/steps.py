@@ -1,7 +1,5 @@
 """The steps after which no acknowledged write may be missing. They raise ScenarioError."""
 
-from __future__ import annotations
-
 from services.lib.machine.identity import PATHS, PEER_PORT
 from tests.clusters.cluster import POWER_OFF
 from tests.clusters.life import programs, rules

@@ -3,8 +3,6 @@
 Each refusal is compared with the expected reason, because a mistyped command would fail too.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 import time

@@ -7,8 +7,6 @@ The command's report must name what an operator has to review: the keys under /o
 are not granted, the etcd user `planted`, and the units. The writer's keys under /app/ are granted.
 """
 
-from __future__ import annotations
-
 import io
 import tarfile
 import time

@@ -1,7 +1,5 @@
 """Check the services of a secure cluster: the container network, DNS and configs from etcd."""
 
-from __future__ import annotations
-
 from tests.clusters.secure.provisioned import GRANTED_PREFIX, SecureCluster
 from tests.harness.scenario import expect
 from tests.harness.scenario.shell import fail, retry, succeed

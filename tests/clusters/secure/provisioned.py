@@ -1,7 +1,5 @@
 """A cluster as `./strake cluster init` creates it, and a workstation that administers it."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """A secure cluster of three members and two workers, with its network, DNS and group configs."""
 
-from __future__ import annotations
-
 from tests.clusters.secure import access, network, provisioned
 from tests.harness.scenario.context import Context
 

@@ -1,7 +1,5 @@
 """A cluster from `cluster init`, at the smallest useful size. `./strake try secure` does more."""
 
-from __future__ import annotations
-
 from tests.clusters.life import plan, run
 from tests.clusters.secure import access, network, provisioned
 from tools.lab import Backend, Lab

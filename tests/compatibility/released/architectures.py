@@ -4,8 +4,6 @@ An agent's code comes from git, and runs in its own process on a simulated disk.
 every artifact of a real release under its real name, and a delta for each variant.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -5,8 +5,6 @@ keys and its repository, and with the recorded output of some commands. The scri
 compare those outputs, and then publish further releases.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

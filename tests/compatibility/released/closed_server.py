@@ -1,7 +1,5 @@
 """A released update agent updates through this tree's update server, which needs a credential."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Checks of released etcd data and a released fleet registry."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -5,8 +5,6 @@ output of some commands. It never changes, so its users' certificates expire. `l
 issues new ones with the sample's own CA, and adjusts the recorded list of users to the date.
 """
 
-from __future__ import annotations
-
 import json
 from datetime import datetime
 from pathlib import Path

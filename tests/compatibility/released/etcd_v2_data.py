@@ -1,7 +1,5 @@
 """Checks of a released member's v2 keys, users and roles, and of a released discovery service."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

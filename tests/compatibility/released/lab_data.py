@@ -9,8 +9,6 @@ The system runs in a *lab*, a private test network. It must be the first system 
 the certificates in a member's sample name the first system's IP address.
 """
 
-from __future__ import annotations
-
 import lzma
 import time
 from collections.abc import Collection

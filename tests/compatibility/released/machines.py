@@ -1,7 +1,5 @@
 """Boot the disks of released versions, update them to this tree's image, and check their data."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import Iterator

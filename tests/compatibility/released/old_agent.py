@@ -3,8 +3,6 @@
 The agent's code comes from git, and runs in its own process on a simulated disk.
 """
 
-from __future__ import annotations
-
 import datetime
 import json
 import os

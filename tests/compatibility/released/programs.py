@@ -1,7 +1,5 @@
 """Run this tree's programs as a user would, with `./strake`."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """Samples with recorded outputs: a tarball with one top folder, which contains `expected/`."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Collection
 from pathlib import Path

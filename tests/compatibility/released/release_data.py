@@ -5,8 +5,6 @@ with an empty work directory. A check returns a one-line summary, or raises an e
 a vendor's brand in a git repository of its own.
 """
 
-from __future__ import annotations
-
 import datetime
 import json
 import shutil

@@ -1,7 +1,5 @@
 """Open what released versions stored: their data with this tree, their disks with the subject."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable
 from pathlib import Path

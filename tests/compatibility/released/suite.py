@@ -6,8 +6,6 @@ that wrote them, such as `3e2dd32/`. The checks are grouped by what they need, s
 can choose which groups to run, and which of them at the same time.
 """
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor

@@ -8,8 +8,6 @@ The keys of the tables below are the sample, the group of machines and, for a ro
 The values are the JSON fields to replace.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -5,8 +5,6 @@ three API tokens: `admin`, the viewer `vera`, and `revoked`. Each check starts t
 that data, and expects the same outputs. `suite` calls the checks, which return a one-line summary.
 """
 
-from __future__ import annotations
-
 import json
 import lzma
 import re

@@ -9,8 +9,6 @@ around `services.lib.trust` with no verification logic of its own. The only diff
 machine is that the trusted root is read from the metadata directory.
 """
 
-from __future__ import annotations
-
 import argparse
 import datetime
 import shutil

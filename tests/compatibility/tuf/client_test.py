@@ -1,7 +1,5 @@
 """The conformance client's command line, tested over HTTP."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The search through delegated roles: order, termination and path patterns (TUF, 5.6.7)."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

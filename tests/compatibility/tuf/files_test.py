@@ -1,7 +1,5 @@
 """Target downloads: the client stores exactly the signed contents, or nothing (TUF, 5.7)."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

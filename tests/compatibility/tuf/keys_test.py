@@ -1,7 +1,5 @@
 """Signature thresholds and key rotation (TUF, sections 4.2 and 5.3.4)."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

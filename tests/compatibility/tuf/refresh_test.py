@@ -6,8 +6,6 @@ snapshot and targets that the client trusts afterwards. The client keeps the met
 verified before an error.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -9,8 +9,6 @@
 For a repository with the layout of real releases, use `release.testkit`.
 """
 
-from __future__ import annotations
-
 import copy
 import datetime
 import functools

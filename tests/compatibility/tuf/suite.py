@@ -5,8 +5,6 @@
 The exit status is 0 if all tests passed and none was skipped.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

@@ -1,7 +1,5 @@
 """`suite.py`, tested with one-test fake suites because the real suite is not in this tree."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Faults of processes and of the machines that they run on."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 from contextlib import suppress

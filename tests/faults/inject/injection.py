@@ -1,7 +1,5 @@
 """What a fault works with: the cluster under test, and one occasion on which it strikes."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Mapping

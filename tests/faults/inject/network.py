@@ -1,7 +1,5 @@
 """Faults of the network. They need a network namespace for each member."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from services.lib import proc

@@ -1,7 +1,5 @@
 """What an operator does to a running cluster. A step without a response is checked and repeated."""
 
-from __future__ import annotations
-
 import shutil
 
 import grpc

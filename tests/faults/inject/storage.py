@@ -1,7 +1,5 @@
 """Faults of disks. strace injects those that happen while a member runs."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

@@ -8,8 +8,6 @@ serves each repository DIRECTORY/NAME as http://HOST:PORT/NAME, on all of that s
 `start` and `commit` set it up there.
 """
 
-from __future__ import annotations
-
 import base64
 import gzip
 import shlex

@@ -4,8 +4,6 @@ The signatures are made here, because machines have neither cosign nor a gpg tha
 and gpg verify them. The formats are RFC 4880 with Ed25519, and containers-signature(5).
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import gzip

@@ -7,8 +7,6 @@ Secure Boot. Its TPM policy is signed again with the test key, so that it unlock
 machine that trusts that key.
 """
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

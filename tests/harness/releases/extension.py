@@ -1,7 +1,5 @@
 """Derive the system extension of a derived release, without rebuilding it."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path

@@ -5,8 +5,6 @@ public test keys. Any other brand pins keys that a test host does not have, so i
 test root mounted over their own; see `UpdateSetup.trusted_root`. The image itself stays as it is.
 """
 
-from __future__ import annotations
-
 import datetime
 import json
 from pathlib import Path

@@ -4,8 +4,6 @@ Unlike a derived release (see `derived`), it is a real build. It has its own os-
 own Docker extension, and it adds a system user and a CA.
 """
 
-from __future__ import annotations
-
 import shutil
 import time
 from collections.abc import Callable

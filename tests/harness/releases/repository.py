@@ -1,7 +1,5 @@
 """A temporary update repository with releases in the alpha channel, signed with test keys."""
 
-from __future__ import annotations
-
 import datetime
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Serve an update repository on the loopback interface during a scenario."""
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Assertions. Each raises ScenarioError, and none is disabled by `python -O`."""
 
-from __future__ import annotations
-
 import difflib
 import pprint
 from itertools import islice

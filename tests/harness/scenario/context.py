@@ -1,7 +1,5 @@
 """The context of a scenario: what it tests, where it works, and how it reports."""
 
-from __future__ import annotations
-
 import datetime
 import os
 import tempfile

@@ -1,7 +1,5 @@
 """The error of a failed scenario, and the exit status of each outcome."""
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 from services.lib.errors import StrakeError

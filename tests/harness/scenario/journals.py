@@ -5,8 +5,6 @@ running machines are registered here, and their journals are saved at the moment
 Without `STRAKE_EVIDENCE`, this module does nothing. See `tools.vm.evidence`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 The machine is controlled as a user would control it, with `strakectl` over SSH.
 """
 
-from __future__ import annotations
-
 import base64
 import logging
 import os

@@ -1,7 +1,5 @@
 """The setup of update scenarios. tests/updates/update_test.py runs the scenarios themselves."""
 
-from __future__ import annotations
-
 import base64
 from pathlib import Path
 from types import SimpleNamespace

@@ -4,8 +4,6 @@ A script stops at its first failing command. Each function raises ScenarioError,
 its output, if the script does not end as expected.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 

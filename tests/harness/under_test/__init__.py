@@ -22,8 +22,6 @@ The test host has none of a brand's private keys. So a check takes the Secure Bo
 the UKI (`secure_boot_certificate`), and file names from the release (`brand_id`).
 """
 
-from __future__ import annotations
-
 import functools
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The interface of a subject."""
 
-from __future__ import annotations
-
 import json
 from abc import ABC, abstractmethod
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The errors of `tests.harness.under_test`."""
 
-from __future__ import annotations
-
 from services.lib.errors import StrakeError
 
 

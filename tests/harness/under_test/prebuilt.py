@@ -1,7 +1,5 @@
 """A subject with outputs that were built earlier."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path

@@ -14,8 +14,6 @@ A target's outputs are laid out on first use, below `outputs` in the same direct
 processes may share it. Nothing in it comes from the source tree, which only supplies the names.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 Wherever the release records the digest of such a file, the result is checked against it.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import shutil

@@ -1,7 +1,5 @@
 """The work tree as the subject."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from pathlib import Path

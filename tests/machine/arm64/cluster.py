@@ -1,7 +1,5 @@
 """Run etcd and fleet on two x86-64 machines and one arm64 machine."""
 
-from __future__ import annotations
-
 import json
 from functools import partial
 

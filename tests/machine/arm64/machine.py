@@ -1,7 +1,5 @@
 """Provision an arm64 machine, use it, update it by a delta, and roll it back."""
 
-from __future__ import annotations
-
 import json
 import ssl
 from collections.abc import Collection

@@ -1,7 +1,5 @@
 """Run the chosen parts of the arm64 scenario. Those for one machine share its boot."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from tests.harness.scenario.context import Context

@@ -1,7 +1,5 @@
 """Operates MokManager, the shim's key manager, on a machine's serial console."""
 
-from __future__ import annotations
-
 import time
 
 from tests.harness.scenario import wait_until

@@ -1,7 +1,5 @@
 """Turn Secure Boot on as an owner would, and take the encrypted machine through its changes."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

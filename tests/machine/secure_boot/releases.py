@@ -4,8 +4,6 @@ They have another Secure Boot key, or a newer shim and boot loader. A release ca
 programs, its *boot files*, in a section of its unified kernel image (UKI), as an xz-compressed tar.
 """
 
-from __future__ import annotations
-
 import datetime
 import io
 import lzma

@@ -5,8 +5,6 @@ PostgreSQL and a package of its own, `acme-agent`, and no cluster tools. Its sec
 memcached, whose user would take PostgreSQL's UID if the IDs were not locked.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

@@ -5,8 +5,6 @@ often do: it adds a user, makes a key and starts a service. The `[[first_boot]]`
 key out of the image, so that each machine makes its own.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ Each client gets a private daemon with an empty cache, so equal digests show tha
 files, and that the build is reproducible. The daemons have no network. Images start from busybox.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The files of a brand with three drivers: a source directory, a dkms.conf and Debian's package."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 IN_IMAGE, IN_EXTENSION, FROM_DEBIAN = "acme_hello", "acme_device", "acpi_call"

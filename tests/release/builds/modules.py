@@ -1,7 +1,5 @@
 """Build two releases of a brand with kernel modules, and load those under Secure Boot."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from dataclasses import dataclass, replace

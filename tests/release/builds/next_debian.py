@@ -5,8 +5,6 @@ is a barrier that dumps the databases, and the second one restores them. The cut
 be refused until the vendor has said so.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

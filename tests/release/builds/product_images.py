@@ -4,8 +4,6 @@ The product is created and cut with the commands of the manual. Its machine can 
 the update repository, and not even that at the first boot and during the rollback.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The files of a product that has a Containerfile and carries a container image."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 TOOL, AGENT_TAG, AGENT_REPORT = (

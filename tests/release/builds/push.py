@@ -8,8 +8,6 @@ pushed to with the commands of the manual. The machine can reach only the produc
 repository. Some pushes address it by `--host`, like real hardware.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

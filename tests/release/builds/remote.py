@@ -1,7 +1,5 @@
 """A build on an empty worker that is killed twice, compared with the local build."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import tempfile

@@ -1,7 +1,5 @@
 """Lets a check create the example brand in a copy of a vendor's tree, which may already have it."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

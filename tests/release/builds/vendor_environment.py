@@ -1,7 +1,5 @@
 """The environment in which a scenario runs the commands of a vendor that it has made up."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 

@@ -4,8 +4,6 @@ Debian has no such version, so `./strake bump` cannot fetch it. The scenario giv
 package a higher version, and locks that, as a vendor would with a backport of its own.
 """
 
-from __future__ import annotations
-
 import hashlib
 import io
 import tarfile

@@ -1,7 +1,5 @@
 """A rebuilder reproduces the hotfix, and a machine that requires that rebuilder installs it."""
 
-from __future__ import annotations
-
 import datetime
 import json
 import shutil

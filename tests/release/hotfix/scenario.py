@@ -7,8 +7,6 @@ Its keys `stable`, `beta` and `hotfix` are the versions of three releases, and `
 version of the Debian package that fixes the made-up CVE.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import shutil

@@ -3,8 +3,6 @@
 Everything is kept in one directory, so that a later run can go on after the last finished step.
 """
 
-from __future__ import annotations
-
 import datetime
 import json
 import os

@@ -1,7 +1,5 @@
 """The manual's pages, for the tests."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from release.manual import pages

@@ -1,7 +1,5 @@
 """A terminal into which a test types, as a reader of a tutorial does."""
 
-from __future__ import annotations
-
 import os
 import pty
 import re

@@ -7,8 +7,6 @@ Each code block of the page has a mark that says where it is typed:
 - `output` is not typed. It shows what the block before it prints.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

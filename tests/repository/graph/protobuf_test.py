@@ -1,7 +1,5 @@
 """Tests that generated messages, stubs and servicers can be imported and interoperate."""
 
-from __future__ import annotations
-
 from concurrent import futures
 
 import grpc

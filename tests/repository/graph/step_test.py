@@ -1,7 +1,5 @@
 """Tests of `strake_step` that run Pants."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

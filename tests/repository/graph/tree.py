@@ -3,8 +3,6 @@
 The driver only records its inputs. It downloads no packages and does not enter a sandbox.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -4,8 +4,6 @@ The host is a root file system that has only git, Python and certificates, and o
 with a private home. `launcher` runs each command in namespaces, with that directory as its root.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -3,8 +3,6 @@
 The limits that it sets are those of its own user namespace, so the real host's stay as they are.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -12,8 +12,6 @@ Strake reads the URLs of `default` and `old` from its locked debootstrap package
 therefore lock a fake debootstrap, which names the mocks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace

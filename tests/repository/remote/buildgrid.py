@@ -1,7 +1,5 @@
 """A temporary BuildGrid server on the loopback interface."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

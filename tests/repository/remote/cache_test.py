@@ -1,7 +1,5 @@
 """Tests that a second host with an empty local store gets steps from the remote cache."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.repository.graph.tree import create_repository

@@ -1,7 +1,5 @@
 """Tests of real steps on an empty worker, and of the Pants options that send them there."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import sys

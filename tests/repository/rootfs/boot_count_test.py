@@ -1,7 +1,5 @@
 """Boot counting on a machine with a BIOS gives the file names that systemd-boot gives."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

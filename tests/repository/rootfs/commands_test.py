@@ -1,7 +1,5 @@
 """Tests for the overlay's compatibility commands, run against a fake system in a temp directory."""
 
-from __future__ import annotations
-
 import gzip
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Linter for the root file system overlay. Each check yields one line per problem."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Tests for `tests.repository.rootfs.lint`, and a lint run over the real overlay."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Every package's maintainer scripts must have been reviewed, because the build skips them."""
 
-from __future__ import annotations
-
 import json
 import re
 import tomllib

@@ -1,7 +1,5 @@
 """Tests of when the merge-etc script starts Python, run on a fake system in a directory."""
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Check that the conditions of strake-config.service cover every supported config source."""
 
-from __future__ import annotations
-
 import re
 from fnmatch import fnmatchcase
 from pathlib import Path

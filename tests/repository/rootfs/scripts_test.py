@@ -1,7 +1,5 @@
 """Tests for the overlay's shell scripts, run against a fake system in a temporary directory."""
 
-from __future__ import annotations
-
 import gzip
 import shutil
 import subprocess

@@ -4,8 +4,6 @@ The lab has no network, so the package's dependencies are downloaded first, and 
 of the host's own files.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import os

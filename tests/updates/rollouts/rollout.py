@@ -1,7 +1,5 @@
 """Start an update server, roll out a good release, and see a bad release stopped."""
 
-from __future__ import annotations
-
 import threading
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """A good and a bad release are rolled out to simulated machines through the update server."""
 
-from __future__ import annotations
-
 import asyncio
 import datetime
 import time

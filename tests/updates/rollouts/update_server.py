@@ -1,7 +1,5 @@
 """Run an update server for a scenario, and steer it through its REST API as an operator would."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ The machine gets only the documented settings, and reboots by itself. The scenar
 server, and reads `strakectl status` to see that the machine gives the same reasons.
 """
 
-from __future__ import annotations
-
 import json
 import textwrap
 from dataclasses import dataclass

@@ -7,8 +7,6 @@ namespace, without capabilities.
 If the worker exits for any reason, the kernel kills every process of the action.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

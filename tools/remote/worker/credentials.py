@@ -1,7 +1,5 @@
 """A worker's TLS certificate, private key and bearer token, which are created on first use."""
 
-from __future__ import annotations
-
 import ipaddress
 import secrets
 import socket

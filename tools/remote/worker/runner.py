@@ -4,8 +4,6 @@ The command sees its input root, the worker's lasting cache directory, and the h
 libraries, which are read-only. It sees neither the storage nor the worker's credentials.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """The queue of a worker: each action runs once, however many clients ask for it."""
 
-from __future__ import annotations
-
 import threading
 import time
 import uuid

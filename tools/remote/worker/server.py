@@ -3,8 +3,6 @@
 Clients cannot write to the action cache. It holds only the results of actions that ran here.
 """
 
-from __future__ import annotations
-
 import hmac
 import itertools
 import re

@@ -1,7 +1,5 @@
 """Tests of a worker's credentials, isolation and housekeeping."""
 
-from __future__ import annotations
-
 import os
 import time
 from dataclasses import replace

@@ -4,8 +4,6 @@ Files are renamed into place but not synced. A blob is verified when it is store
 becomes an input, so a file that a power failure damaged is deleted and uploaded again.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re
@@ -112,7 +110,7 @@ class Storage:
                 tree = pb.Tree.FromString(b"".join(self.read(output.tree_digest)))
                 blobs += (file.digest for one in (tree.root, *tree.children) for file in one.files)
             return result if all(map(self.has, blobs)) else None
-        except (FileNotFoundError, DecodeError, InvalidRequest, MissingBlob):
+        except FileNotFoundError, DecodeError, InvalidRequest, MissingBlob:
             return None
 
     def remember(self, action: pb.Digest, result: pb.ActionResult) -> None:

@@ -1,7 +1,5 @@
 """Choose the files of an export. They are read through TUF, so only what verifies is copied."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 

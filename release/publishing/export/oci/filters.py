@@ -5,8 +5,6 @@ a copy cannot hold more than its source, and a channel that the command does not
 filter that it has in the destination.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass

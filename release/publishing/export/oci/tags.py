@@ -9,8 +9,6 @@ from the series `TAG-files`, `TAG-files-1`, `TAG-files-2` and so on. These rules
   so a spare one becomes a second name for a current manifest.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass

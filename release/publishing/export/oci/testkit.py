@@ -1,7 +1,5 @@
 """Test helpers: an export in one call, a counting relay, and a token service with a blob store."""
 
-from __future__ import annotations
-
 import base64
 import datetime
 import json

@@ -1,7 +1,5 @@
 """Write an export as an OCI image layout. It needs no links or permissions, so FAT will do."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import json

@@ -1,7 +1,5 @@
 """Push an export to a registry."""
 
-from __future__ import annotations
-
 import json
 import math
 import time

@@ -1,7 +1,5 @@
 """Bring an OSTree repository up to date with the channels of a release repository."""
 
-from __future__ import annotations
-
 import itertools
 import json
 from collections.abc import Callable, Iterator, Mapping, Sequence

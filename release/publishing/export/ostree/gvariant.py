@@ -4,8 +4,6 @@ A type is a signature such as `a(say)`. Numbers are `int`, `s` is `str`, `ay` is
 arrays are lists, structures and dictionary entries are tuples, and `v` is (signature, value).
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Sequence
 from dataclasses import dataclass

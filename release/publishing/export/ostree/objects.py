@@ -1,7 +1,5 @@
 """The formats of OSTree's objects and of its summary, as `ostree-core.h` defines them."""
 
-from __future__ import annotations
-
 import enum
 import hashlib
 import stat

@@ -4,8 +4,6 @@ The content comes from the slot. Owners, modes and extended attributes come from
 list, because an ordinary user cannot extract them.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import stat

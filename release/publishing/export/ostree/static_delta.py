@@ -4,8 +4,6 @@ A delta holds the objects that a commit adds to its parent. Small objects are co
 parts. Large files are only listed, as fallbacks, and the client fetches their ordinary objects.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import lzma

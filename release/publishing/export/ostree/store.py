@@ -5,8 +5,6 @@ complete, also after a power cut, and an interrupted export can be run again. An
 damaged later counts as missing, so adding it again repairs it.
 """
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import os

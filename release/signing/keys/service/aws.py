@@ -1,7 +1,5 @@
 """A key in AWS KMS. boto3 finds the credentials, as the AWS command line does."""
 
-from __future__ import annotations
-
 import os
 import time
 from contextlib import suppress

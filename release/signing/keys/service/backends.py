@@ -1,7 +1,5 @@
 """Open or create the key at a URI."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from release.signing.keys.service import identity, vault

@@ -5,8 +5,6 @@ PROGRAM sign KEY           reads the 32 bytes of a SHA-256 digest, and prints th
 PROGRAM create KEY TYPE    optional: creates an ecdsa-p256 or an rsa-2048 key
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import os

@@ -1,7 +1,5 @@
 """The OpenID Connect token with which a job of GitHub Actions proves who it is."""
 
-from __future__ import annotations
-
 import json
 import os
 from urllib.parse import quote

@@ -1,7 +1,5 @@
 """A key in a key service. Nothing that the service returns is used before it is verified."""
 
-from __future__ import annotations
-
 import enum
 import hashlib
 from typing import Protocol

@@ -11,8 +11,6 @@ The library moto also mocks AWS KMS, but cannot replace `MockKms`. Our signers s
 moto hashes that digest a second time, so its signatures do not verify.
 """
 
-from __future__ import annotations
-
 import base64
 import datetime
 import json

@@ -1,7 +1,5 @@
 """The URI of a key in a key service: `SCHEME:PATH?PARAMETER=VALUE&…`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace

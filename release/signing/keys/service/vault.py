@@ -3,8 +3,6 @@
 The variables are those of the `vault` and `bao` commands, and for a JWT login those of GitLab.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import os
@@ -225,5 +223,5 @@ def _field(document: object, name: str) -> Any:
 def _reasons(error: StatusError) -> str:
     try:
         return one_line("; ".join(json.loads(error.body)["errors"]))
-    except (ValueError, LookupError, TypeError):
+    except ValueError, LookupError, TypeError:
         return ""

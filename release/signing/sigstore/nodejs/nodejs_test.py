@@ -3,8 +3,6 @@
 Its packages come from the npm registry, pinned by version and digest in package-lock.json.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from pathlib import Path

@@ -5,8 +5,6 @@ an empty subject, the identity as a critical subject alternative name, code sign
 lifetime of ten minutes, the token's issuer in two extensions, and an embedded SCT.
 """
 
-from __future__ import annotations
-
 import datetime
 import hashlib
 

@@ -1,7 +1,5 @@
 """Tests of the fake OIDC provider and of the CA's conformance to Fulcio's profile."""
 
-from __future__ import annotations
-
 import datetime
 import hashlib
 import time

@@ -1,7 +1,5 @@
 """Serve the fake Sigstore services over HTTP on loopback, and generate their trust config."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Tests of the HTTP API of the fake Sigstore services."""
 
-from __future__ import annotations
-
 import base64
 import json
 import urllib.error

@@ -1,7 +1,5 @@
 """Fake transparency logs: a certificate log (RFC 6962) and a signature log (Rekor v1)."""
 
-from __future__ import annotations
-
 import base64
 import datetime
 import hashlib

@@ -1,7 +1,5 @@
 """Test the logs with RFC 6962's reference test vectors and an independent proof verifier."""
 
-from __future__ import annotations
-
 import base64
 import datetime
 import hashlib

@@ -1,7 +1,5 @@
 """A fake timestamp authority (RFC 3161)."""
 
-from __future__ import annotations
-
 import datetime
 import hashlib
 import itertools

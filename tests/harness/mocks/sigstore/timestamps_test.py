@@ -1,7 +1,5 @@
 """Test the timestamp authority with OpenSSL, which creates requests and verifies responses."""
 
-from __future__ import annotations
-
 import datetime
 from pathlib import Path
 
