@@ -1,10 +1,13 @@
 """Entry point of `./strake`."""
 
+__lazy_modules__ = ["cli.commands.system"]
+
 import atexit
 import gc
 import os
 import sys
 
+from cli.commands.system import product
 from cli.import_errors import report_damaged_packages
 
 with report_damaged_packages():
@@ -26,9 +29,6 @@ def main() -> int:
 
     def run() -> int:
         if not assembled_product() and (root := calling_product()):
-            # Imported lazily: only calls from inside a product need it.
-            from cli.commands.system import product
-
             if product.needs_assembled_tree(command_name()):
                 return product.run_in_assembled_tree(root, sys.argv[1:])
         strake.main(prog_name=name, complete_var=COMPLETE_ENV, standalone_mode=False)

@@ -1,5 +1,11 @@
 """The top-level click group, which imports each command on first use."""
 
+__lazy_modules__ = [
+    "release.branding.pipelines.login",
+    "release.source_tree",
+    "release.source_tree.git",
+]
+
 import importlib
 import os
 from itertools import groupby
@@ -11,6 +17,9 @@ from cli.command_table import COMMANDS
 from cli.exit_status import PROGRAM_NAME_ENV
 from cli.groups import SuggestingGroup
 from cli.remote import check_options, remote_options
+from release.branding.pipelines.login import logged_in
+from release.source_tree import versions
+from release.source_tree.git import GitError, WorkTree
 from tools.workspace import repo_root
 
 
@@ -58,10 +67,6 @@ def _rename_program_in_help(command: click.Command, name: str) -> None:
 def _print_version(ctx: click.Context, option: click.Parameter, requested: bool) -> None:
     if not requested or ctx.resilient_parsing:
         return
-    # Imported lazily to keep the startup of other commands fast.
-    from release.source_tree import versions
-    from release.source_tree.git import GitError, WorkTree
-
     root = repo_root()
     try:
         commit = f", commit {WorkTree(root).head()[:12]}"
@@ -96,7 +101,4 @@ def strake(context: click.Context) -> None:
     """
     check_options(context)
     if os.environ.get("STRAKE_CLOUD_LOGIN"):
-        # Imported lazily: only the jobs of a release pipeline need it.
-        from release.branding.pipelines.login import logged_in
-
         context.with_resource(logged_in())

@@ -1,5 +1,13 @@
 """Choose a brand's Pants targets, build them with a progress display, and find their files."""
 
+__lazy_modules__ = [
+    "cli.options.release_options",
+    "release.branding.brand",
+    "release.branding.brand.consistency",
+    "release.branding.brand.packages",
+    "release.contents.artifacts",
+]
+
 import os
 import re
 import time
@@ -13,8 +21,13 @@ import click
 from cli import remote
 from cli.caches import scratch_cleanup
 from cli.options.image_variant import flavor_of
+from cli.options.release_options import brand_dir
 from cli.paths import assembled_product
 from cli.progress.builds import Durations, Progress
+from release.branding.brand import find_inconsistencies
+from release.branding.brand.consistency import exposed_files, symlinks
+from release.branding.brand.packages import require_locked
+from release.contents.artifacts import BRANDS, brand_target
 from services.lib.files import sha256
 from services.lib.release import architectures, variants
 from services.lib.release.architectures import Architecture
@@ -57,10 +70,6 @@ def image_target(
     variant = variants.of(architecture, flavor_of(brand, flavor))
     if brand == "strake":
         return IMAGE if variant == variants.LEAN else f"os/image:{variant}"
-    # Imported lazily: booting the default brand does not need the release code.
-    from cli.options.release_options import brand_dir
-    from release.branding.brand import find_inconsistencies
-
     selected = load_brand(brand_dir(brand))
     _check_brand(selected)
     for line in find_inconsistencies(repo_root(), selected):
@@ -88,10 +97,6 @@ def _check_brand(brand: Brand) -> None:
 
     Also warn of files that are private in the overlay, but that all users of a machine could read.
     """
-    # Imported lazily: booting the default brand does not need the release code.
-    from release.branding.brand.consistency import exposed_files, symlinks
-    from release.branding.brand.packages import require_locked
-
     require_locked(repo_root(), brand)
     if links := symlinks(brand):
         raise BrandError("\n".join(links))
@@ -107,9 +112,6 @@ def product_target(address: str) -> str:
     """
     if assembled_product() is None:
         return address
-    # Imported lazily: booting the default brand does not need the release code.
-    from release.contents.artifacts import BRANDS, brand_target
-
     root = repo_root()
     return brand_target(root, load_brand(root / BRANDS / os.environ["STRAKE_BRAND"]), address)
 

@@ -5,6 +5,8 @@ an error or the `command` argument of `suggest`. This module appends the caller'
 `--keys` and `--brand` to it, so that it operates on the same repository and keys.
 """
 
+__lazy_modules__ = ["cli.app"]
+
 import os
 import shlex
 from collections.abc import Callable, Mapping
@@ -14,6 +16,7 @@ from typing import TypeVar, cast
 
 import click
 
+from cli.app import strake
 from cli.paths import with_product_paths
 from services.lib.errors import StrakeError
 
@@ -91,9 +94,6 @@ def with_caller_options(command: str, options: Mapping[str, object]) -> str:
 
 def resolve_command(args: list[str]) -> tuple[click.Command | None, list[str]]:
     """Return the command that the arguments of `./strake` select, and the remaining arguments."""
-    # Imported lazily: only suggested commands need the command table.
-    from cli.app import strake
-
     command: click.Command | None = strake
     context = click.Context(strake)
     remaining = list(args)

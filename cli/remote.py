@@ -4,19 +4,21 @@ The options are stored in their environment variables, so that they apply to eve
 command, in any thread.
 """
 
+__lazy_modules__ = ["cli.caches.protos", "tools.remote", "tools.remote.endpoint"]
+
 import os
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
 import click
 
+from cli.caches.protos import activate
 from cli.paths import resolve_from_caller
 from tools.buildsystem.interpreter import same_python
+from tools.remote import client
+from tools.remote.endpoint import Endpoint, parse_step_timeout
 from tools.workspace import cache_dir, repo_root
-
-if TYPE_CHECKING:
-    from tools.remote.endpoint import Endpoint
 
 URL_ENV = "STRAKE_REMOTE"
 _OPTIONS = (
@@ -73,9 +75,6 @@ def configured() -> Endpoint | None:
     url, ca_file, token_file, platform, timeout = (os.environ.get(row[1], "") for row in _OPTIONS)
     if not url:
         return None
-    # Imported lazily: every command imports this module.
-    from tools.remote.endpoint import Endpoint, parse_step_timeout
-
     return Endpoint(
         url,
         ca_file and str(resolve_from_caller(Path(ca_file))),
@@ -93,8 +92,6 @@ def stay_local(reason: str) -> None:
 
 def load_protocol() -> None:
     """Make `tools.remote` importable, and keep gRPC's own log out of the user's terminal."""
-    from cli.caches.protos import activate
-
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")
     os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
     activate(repo_root(), cache_dir(), _PROTOS)
@@ -107,8 +104,6 @@ def pants_options(endpoint: Endpoint) -> tuple[str, ...]:
         RemoteError: the server is unreachable, or rejects the credentials.
     """
     load_protocol()
-    from tools.remote import client
-
     client.check(endpoint)
     command = [*same_python(), "-P", "-m", _DISPATCHER, "--endpoint", endpoint.dump()]
     env = {"PYTHONPATH": str(repo_root()), "XDG_CACHE_HOME": str(cache_dir().parent)}

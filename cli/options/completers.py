@@ -1,11 +1,24 @@
 """Shell completion callbacks for brands, checks and build targets."""
 
+__lazy_modules__ = [
+    "cli.progress.builds",
+    "release.contents.artifacts",
+    "release.source_tree.versions",
+    "release.workflows.qualify",
+    "tools.brand",
+]
+
 import json
 from collections.abc import Iterable
 from pathlib import Path
 
 import click
 
+from cli.progress.builds import target_address
+from release.contents.artifacts import artifact_set
+from release.source_tree.versions import load
+from release.workflows.qualify import table
+from tools.brand import load_brand
 from tools.workspace import cache_dir, repo_root
 
 
@@ -21,19 +34,12 @@ def complete_brands(context: click.Context, parameter: click.Parameter, prefix: 
 
 def complete_checks(context: click.Context, parameter: click.Parameter, prefix: str) -> list[str]:
     """Complete the last name in a comma-separated list of qualification checks."""
-    from release.workflows.qualify import table
-
     before, comma, _ = prefix.rpartition(",")
     return _with_prefix(prefix, (f"{before}{comma}{check.name}" for check in table.load()))
 
 
 def complete_targets(context: click.Context, parameter: click.Parameter, prefix: str) -> list[str]:
     """Complete a target: a release artifact, or any target that was built on this host."""
-    from cli.progress.builds import target_address
-    from release.contents.artifacts import artifact_set
-    from release.source_tree.versions import load
-    from tools.brand import load_brand
-
     root = repo_root()
     found: set[str] = set()
     for name in brand_names(root):

@@ -8,6 +8,8 @@ The channel's URL comes from the first of these that is set:
 3. The default of rattler, the library behind conda's and pixi's clients.
 """
 
+__lazy_modules__ = ["yaml"]  # `./strake doctor` may run before PyYAML is installed.
+
 import functools
 import hashlib
 import io
@@ -19,6 +21,8 @@ import zipfile
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
+
+import yaml
 
 from services.lib.proc import run
 from services.lib.text import textfile
@@ -89,10 +93,6 @@ def _condarc_paths(env: Mapping[str, str]) -> list[Path]:
 
 
 def _read_condarc(path: Path) -> dict[str, Any]:
-    # Imported here, because `./strake doctor` may run before PyYAML is installed, and only users
-    # with a .condarc need it.
-    import yaml
-
     try:
         document = yaml.safe_load(textfile.read(path, MirrorError)) or {}
     except yaml.YAMLError as error:

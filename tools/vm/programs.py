@@ -5,6 +5,8 @@ They run in place, using the tree's dynamic loader and libraries. They are not s
 they need /dev/kvm, the terminal and the loopback interface. They need no privileges.
 """
 
+__lazy_modules__ = ["tools.vm.tree"]
+
 import errno
 import os
 from collections.abc import Mapping
@@ -14,6 +16,7 @@ from pathlib import Path
 from services.lib.proc import Completed, ProgramFailed, run
 from services.lib.release.architectures import Architecture
 from tools.vm.errors import ToolFailed, VmError
+from tools.vm.tree import materialised
 
 TREE_VARIABLE = "STRAKE_VM_TREE"
 """The environment variable that overrides the tools tree. `/` selects the host's programs."""
@@ -53,8 +56,6 @@ class Programs:
         """
         if self.is_host or (self.root / f"usr/bin/qemu-system-{architecture.kernel}").is_file():
             return self
-        from tools.vm.tree import materialised
-
         return Programs(materialised(architecture))
 
     def argv(self, name: str, *arguments: str | os.PathLike[str]) -> tuple[str, ...]:
@@ -139,7 +140,4 @@ def locate(env: Mapping[str, str] = os.environ) -> Programs:
         if not Path(named).is_dir():
             raise VmError(f"{TREE_VARIABLE} is {named}, which is not a directory")
         return Programs(Path(named))
-    # Imported lazily: the package code is not needed when the tree is overridden.
-    from tools.vm.tree import materialised
-
     return Programs(materialised())

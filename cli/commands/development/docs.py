@@ -1,5 +1,12 @@
 """`./strake docs`: build and serve the manual, and regenerate its reference."""
 
+__lazy_modules__ = [
+    "cli.app",
+    "cli.caches.protos",
+    "cli.commands.testing.try_setup",
+    "tests.recordings.sessions",
+]
+
 import tempfile
 from contextlib import suppress
 from functools import partial
@@ -9,7 +16,10 @@ from typing import Any
 
 import click
 
+from cli.app import strake
 from cli.builds import run_build
+from cli.caches.protos import activate
+from cli.commands.testing.try_setup import scenario
 from cli.groups import SubcommandGroup
 from cli.options.completers import complete_brands
 from cli.options.release_options import brand_dir
@@ -18,6 +28,7 @@ from release.contents.artifacts import DEFAULT_BRAND, brand_target
 from release.manual.pages import ManualError
 from release.manual.step import ARCHIVE, unpack
 from services.lib.files import write
+from tests.recordings.sessions import SESSIONS
 from tools.brand import load_brand
 from tools.workspace import cache_dir, repo_root
 
@@ -132,13 +143,7 @@ def record(sessions: tuple[str, ...]) -> None:
 
     A block whose command fails stays as it was, and the exit status is then 1.
     """
-    # Imported lazily: the other commands need neither machines nor protobuf modules.
-    from cli.caches.protos import activate
-
     activate(repo_root(), cache_dir())
-    from cli.commands.testing.try_setup import scenario
-    from tests.recordings.sessions import SESSIONS
-
     with scenario() as context:
         for name in dict.fromkeys(sessions or SESSIONS):
             with context.step(f"record the session {name}"):
@@ -147,9 +152,6 @@ def record(sessions: tuple[str, ...]) -> None:
 
 def _outdated(root: Path) -> dict[str, str | None]:
     """Return the new text of each outdated file, by its path. None means: delete the file."""
-    from cli.app import strake
-    from cli.caches.protos import activate
-
     activate(root, cache_dir())
     # Pants must not see this import. The generator imports the container service (gear), so each
     # change to gear would run the tests of all commands again.

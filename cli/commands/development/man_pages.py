@@ -1,11 +1,14 @@
 """`./strake man-pages`: generate man pages from the `--help` texts."""
 
+__lazy_modules__ = ["cli.app"]
+
 import re
 from collections.abc import Iterator
 from pathlib import Path
 
 import click
 
+from cli.app import strake
 from cli.command_table import COMMANDS
 from cli.paths import CallerPath
 from services.lib.files import write
@@ -24,9 +27,6 @@ def man_pages(directory: Path | None) -> None:
     ./strake man-pages
     man strake-cut
     """
-    # Imported lazily: `cli.app` loads this module by name.
-    from cli.app import strake
-
     man1 = (directory or Path.home() / ".local/share/man") / "man1"
     man1.mkdir(parents=True, exist_ok=True)
     found = dict(pages(strake, "strake"))

@@ -1,24 +1,25 @@
 """`./strake run`: run a service or client program from the source tree."""
 
+__lazy_modules__ = ["cli.caches", "cli.caches.protos", "tools.workspace"]
+
 import importlib
 import os
 import sys
 
 import click
 
+from cli.caches import compiled
+from cli.caches.protos import activate
 from cli.program_group import ProgramGroup
 from services.fleet.client.options import PROGRAM_PATH_VARIABLE
 from services.programs import Program
+from tools.workspace import cache_dir, repo_root
 
 _INFO_FLAGS = frozenset(("-h", "-help", "--help", "-version", "--version"))
 """Flags that only print information, so the server is not compiled for them."""
 
 
 def _start(program: Program, arguments: list[str]) -> None:
-    from cli.caches import compiled
-    from cli.caches.protos import activate
-    from tools.workspace import cache_dir, repo_root
-
     if program.compiled and not _INFO_FLAGS & set(arguments):
         compiled.activate(repo_root(), cache_dir())
     activate(repo_root(), cache_dir())

@@ -1,5 +1,7 @@
 """`./strake worker`: run the build steps of other hosts."""
 
+__lazy_modules__ = ["tools.remote.worker"]
+
 import os
 import signal
 import socket
@@ -14,6 +16,7 @@ from cli.paths import CallerPath
 from cli.remote import load_protocol
 from tools.debian.settings import config_path
 from tools.remote.endpoint import is_loopback
+from tools.remote.worker import credentials, server
 from tools.workspace import cache_dir
 
 
@@ -78,8 +81,6 @@ def worker(
     It prints its URL when it is ready. Stop it with Ctrl-C.
     """
     load_protocol()
-    from tools.remote.worker import credentials, server
-
     secrets = None
     asks_for_tls = bool(tls or names or keys)
     if asks_for_tls or not is_loopback(host):

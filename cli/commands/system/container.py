@@ -1,5 +1,7 @@
 """`./strake container`: build container images with BuildKit."""
 
+__lazy_modules__ = ["cli.commands.system", "tools.buildkit.daemon"]
+
 import gc
 from collections.abc import Callable
 from functools import partial
@@ -8,8 +10,10 @@ from typing import Any
 import click
 
 from cli.caches.protos import activate
+from cli.commands.system import container_build
 from cli.groups import SubcommandGroup
 from cli.paths import CallerPath
+from tools.buildkit.daemon import remove_state
 from tools.workspace import cache_dir, repo_root
 
 _Function = Callable[..., None]
@@ -136,21 +140,17 @@ def build(**options: Any) -> None:
     activate(repo_root(), cache_dir())
     # The modules create many objects and no garbage, so collecting would only cost time.
     gc.disable()
-    from cli.commands.system import container_build
-
+    run = container_build.run  # This first use imports them.
     gc.freeze()
     gc.enable()
-    container_build.run(container_build.Options(**options))
+    run(container_build.Options(**options))
 
 
 @container.command()
 def prune() -> None:
     """Delete the build cache of the private daemon."""
     activate(repo_root(), cache_dir())
-    from cli.commands.system.container_build import private_state
-    from tools.buildkit.daemon import remove_state
-
-    state = private_state()
+    state = container_build.private_state()
     existed = state.exists()
     remove_state(state)
     click.echo(f"deleted {state}" if existed else "the private daemon has no cache")

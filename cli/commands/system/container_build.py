@@ -1,5 +1,12 @@
 """The work of `./strake container build`: from its options to a daemon, and back to its output."""
 
+__lazy_modules__ = [
+    "cli.progress.builds",
+    "cli.progress.container_builds",
+    "rich.console",
+    "tools.debian",
+]
+
 import base64
 import json
 import os
@@ -12,8 +19,11 @@ from functools import partial
 from pathlib import Path
 
 import click
+from rich.console import Console
 
 from cli.paths import resolve_from_caller
+from cli.progress.builds import spinner
+from cli.progress.container_builds import TerminalProgress
 from services.lib import files
 from services.lib.buildkit import (
     BuildError,
@@ -33,6 +43,7 @@ from services.lib.buildkit import (
 from services.lib.buildkit.llb import Network
 from services.lib.buildkit.plan import is_url
 from tools.buildkit import daemon, flags
+from tools.debian import lock, toolstree
 from tools.workspace import cache_dir, repo_root, store_dir
 
 PRIVATE = "private"
@@ -258,10 +269,6 @@ def _on_some_daemon(
                 if any(_is_load(each) or each.type == "image" for each in outputs) or not outputs:
                     raise
                 reason = f", because {error.message}"
-    # Imported lazily, like the terminal's display: start-up is most of a cached build's time.
-    from cli.progress.builds import spinner
-    from tools.debian import lock, toolstree
-
     with ExitStack() as stack:
         with ExitStack() as waiting:
             if not _is_quiet(options):
@@ -286,10 +293,6 @@ def _display(options: Options) -> Iterator[Callable[[Event], None] | None]:
         mode = "tty" if sys.stderr.isatty() and os.environ.get("TERM") != "dumb" else "plain"
     try:
         if mode == "tty":
-            from rich.console import Console
-
-            from cli.progress.container_builds import TerminalProgress
-
             with TerminalProgress(Console(stderr=True)) as live:
                 yield live
         elif mode == "plain":

@@ -1,5 +1,7 @@
 """`./strake lock` and `./strake mirror`: lock package versions and mirror the packages."""
 
+__lazy_modules__ = ["tools"]
+
 import dataclasses
 import json
 import os
@@ -22,6 +24,7 @@ from release.branding.brand import holds
 from release.branding.brand.hold_check import HoldCheck
 from release.branding.brand.packages import debian_architectures, has_stale_lock, load_brand_lock
 from release.contents.drivers import lock as module_lock
+from tools import pylock
 from tools.brand import Brand, load_brand
 from tools.debian import changeover, commands, local_files, source_lock
 from tools.debian.lock import NATIVE
@@ -212,8 +215,6 @@ def _brands() -> list[Brand]:
 
 
 def _lock_python() -> None:
-    from tools import pylock
-
     status = pylock.main([])
     if status:
         sys.exit(status)

@@ -5,6 +5,8 @@ image has a baseline, the work tree is compared with it, and sending the changed
 enough. Otherwise a whole image is built and sent.
 """
 
+__lazy_modules__ = ["release.branding.product"]
+
 import os
 import time
 from collections.abc import Sequence
@@ -15,6 +17,7 @@ import click
 from cli.machines import find_machine, ssh_destination, vm_programs, wait_for_ssh
 from cli.paths import assembled_product, with_product_paths
 from cli.work_tree_images import baselines_dir, build_development
+from release.branding.product import MergedTree
 from release.source_tree.git import WorkTree
 from services.lib.errors import StrakeError
 from tools.push import baseline
@@ -181,7 +184,4 @@ def _stats(sources: Sources) -> dict[str, tuple[int, int]]:
 def _sync_product() -> None:
     """Copy a product's files into the tree that this command runs in."""
     if product := assembled_product():
-        # Imported lazily: a clone does not need the release code.
-        from release.branding.product import MergedTree
-
         MergedTree.of(product, cache_dir()).sync(repo_root())

@@ -1,5 +1,28 @@
 """`./strake bench`: run benchmarks and print the results next to their limits and targets."""
 
+__lazy_modules__ = [
+    "cli.builds",
+    "cli.caches.compiled",
+    "cli.caches.protos",
+    "cli.commands.testing.try_setup",
+    "cli.machines",
+    "cli.options.release_options",
+    "release.contents.artifacts",
+    "release.source_tree.git",
+    "tests.bench",
+    "tests.bench.etcd",
+    "tests.bench.etcd.image",
+    "tests.bench.fleet",
+    "tests.bench.growth",
+    "tests.bench.updates",
+    "tests.clusters",
+    "tests.faults.processes",
+    "tests.harness.programs",
+    "tools.debian",
+    "tools.lab",
+    "tools.vm",
+]
+
 import json
 import os
 import shlex
@@ -11,13 +34,40 @@ from pathlib import Path
 
 import click
 
+from cli.builds import IMAGE, image_dir, image_target, product_target, run_build
+from cli.caches.compiled import prepare
+from cli.caches.protos import activate
+from cli.commands.testing.try_setup import containers
 from cli.groups import SubcommandGroup
+from cli.machines import vm_programs
 from cli.options.architectures import FLAVOR
+from cli.options.release_options import open_keys, pinned_root
 from cli.paths import CallerPath, assembled_product
 from cli.progress.builds import log
+from release.contents.artifacts import DEFAULT_BRAND
+from release.source_tree.git import WorkTree
 from services.lib.release import flavors
-from tests.bench import builds, results
+from tests.bench import boot as vm_bench
+from tests.bench import builds, edit_loop, features, results
+from tests.bench import cluster as cluster_bench
+from tests.bench import container_build as build_bench
+from tests.bench import containers as gear_bench
+from tests.bench import first_boot as first_boot_bench
+from tests.bench import selinux as selinux_bench
+from tests.bench import update_server as server_bench
+from tests.bench.etcd import suite as etcd_bench
+from tests.bench.etcd.image import from_image
+from tests.bench.fleet import SIZES, ClusterSize, benchmark_placements, simulate_partitions
+from tests.bench.growth import commands as command_growth
+from tests.bench.growth import etcd as etcd_growth
+from tests.bench.updates import suite as update_bench
+from tests.clusters import cluster
+from tests.faults.processes import upstream
 from tests.harness.measurements import Row, table
+from tests.harness.programs import package_tree
+from tools.debian import commands, lock
+from tools.lab import Lab
+from tools.vm import Image
 from tools.workspace import cache_dir, repo_root, store_dir
 
 _UPDATE_PARTS = ("size", "download")
@@ -99,12 +149,6 @@ def image(
     Build and boot times depend on the host, so they have no absolute limit. With --beside, the two
     images are booted alternately, and the ratio of their times to login has a limit and a target.
     """
-    from cli.builds import image_dir, image_target, product_target, run_build
-    from cli.machines import vm_programs
-    from release.contents.artifacts import DEFAULT_BRAND
-    from tests.bench import boot as vm_bench
-    from tools.vm import Image
-
     is_default = flavor == flavors.LEAN
     if cold and not is_default:
         raise click.UsageError(f"--cold compiles a kernel; for {flavor}, use `bench first-boot`")
@@ -140,11 +184,8 @@ def first_boot(rounds: int, as_json: bool) -> None:
     Both build a disk with the metal flavor's Debian packages, a dm-verity root and a UKI. The
     rebuild follows a change to one unit file. mkosi needs a Debian mirror.
     """
-    from cli.machines import vm_programs
-    from tests.bench.first_boot import measure
-
     work = cache_dir() / "bench" / "first-boot"
-    _finish(measure(repo_root(), work, vm_programs(), rounds, log), as_json)
+    _finish(first_boot_bench.measure(repo_root(), work, vm_programs(), rounds, log), as_json)
 
 
 @bench.command()
@@ -159,8 +200,6 @@ def rebuild(rounds: int, earlier: Path | None, as_json: bool) -> None:
 
     This is the second half of `first-boot`, with your caches. mkosi needs a Debian mirror.
     """
-    from tests.bench import edit_loop
-
     work = cache_dir() / "bench" / "rebuild"
     _finish(edit_loop.rebuild(repo_root(), earlier, work, rounds, log), as_json)
 
@@ -176,8 +215,6 @@ def push(rounds: int, as_json: bool) -> None:
 
     The machine has the metal flavor, and runs under emulation. The service is gear's API.
     """
-    from tests.bench import edit_loop
-
     _finish(edit_loop.push(repo_root(), cache_dir() / "bench" / "push", rounds, log), as_json)
 
 
@@ -193,8 +230,6 @@ def presubmit(earlier: Path | None, rounds: int, as_json: bool) -> None:
 
     The line is in fleet, in the shared library, and in a page of the manual.
     """
-    from tests.bench import edit_loop
-
     work = cache_dir() / "bench" / "presubmit"
     _finish(edit_loop.presubmit(repo_root(), earlier, work, rounds, log), as_json)
 
@@ -274,17 +309,11 @@ def etcd(
     With --beside, both checkouts run their server as `./strake run etcd` does, and each case has a
     limit instead of a target: it must be as fast as the other checkout's slowest round.
     """
-    from cli.caches.compiled import prepare
-    from cli.caches.protos import activate
-    from cli.commands.testing.try_setup import containers
-
     activate(repo_root(), cache_dir())
-    from tests.bench.etcd.suite import Checkout, Image, Suite, run
-
     if beside is not None:
         prepare(repo_root(), cache_dir())
-    subject: Image | Checkout = Image(containers().tree) if beside is None else Checkout(beside)
-    suite = Suite(
+    subject = etcd_bench.Image(containers().tree) if beside is None else etcd_bench.Checkout(beside)
+    suite = etcd_bench.Suite(
         seconds=seconds or (2 if quick else 3),
         rounds=rounds,
         sizes=sizes or (1, 3),
@@ -296,7 +325,7 @@ def etcd(
         proxy=not (streams or beside) if proxy is None else proxy,
         kubernetes=not (streams or quick) if kubernetes is None else kubernetes,
     )
-    rows = run(suite, subject, cache_dir() / "bench" / "etcd", log)
+    rows = etcd_bench.run(suite, subject, cache_dir() / "bench" / "etcd", log)
     _finish(rows, as_json)
 
 
@@ -329,19 +358,8 @@ def growth(scenarios: tuple[str, ...], keys: int, as_json: bool) -> None:
     gear and strakectl run on a systemd instance in namespaces, which requires root. The worst rows
     come first.
     """
-    from cli.caches.protos import activate
-    from cli.commands.testing.try_setup import containers
-
     activate(repo_root(), cache_dir())
-    from tests.bench.etcd.image import from_image
-    from tests.bench.growth import commands
-    from tests.bench.growth import etcd as etcd_growth
-    from tests.clusters import cluster
-    from tests.faults.processes import upstream
-    from tests.harness.programs import package_tree
-    from tools.lab import Lab
-
-    known = ("etcd", *etcd_growth.SCENARIOS, *commands.SCENARIOS)
+    known = ("etcd", *etcd_growth.SCENARIOS, *command_growth.SCENARIOS)
     if unknown := sorted({*scenarios} - {*known}):
         raise click.UsageError(f"no scenario {unknown[0]!r}; choose from: {', '.join(known)}")
     chosen = {*(scenarios or known)}
@@ -351,11 +369,11 @@ def growth(scenarios: tuple[str, ...], keys: int, as_json: bool) -> None:
         with tempfile.TemporaryDirectory(prefix="bench-", dir=cache_dir()) as work:
             servers = from_image(backend.tree, Path(work, "image")), upstream(package_tree("peers"))
             rows += etcd_growth.measure(servers, of_etcd, keys, Path(work, "member"), log)
-    if programs := [name for name in commands.SCENARIOS if name in chosen]:
+    if programs := [name for name in command_growth.SCENARIOS if name in chosen]:
         with Lab(backend) as lab:
             systems = cluster.start(lab, 1, cluster.fleet_config(1), log).systems
             cluster.wait_for_fleet(systems)
-            rows += commands.measure(systems[0], programs, log)
+            rows += command_growth.measure(systems[0], programs, log)
     _finish(rows, as_json)
 
 
@@ -397,14 +415,6 @@ def update(
     link with 50 ms of latency, and an update check. It also updates two virtual machines: one is
     idle, and the other serves etcd writes during the update.
     """
-    from cli.builds import image_dir, image_target, product_target, run_build
-    from cli.machines import vm_programs
-    from cli.options.release_options import open_keys, pinned_root
-    from release.contents.artifacts import DEFAULT_BRAND
-    from release.source_tree.git import WorkTree
-    from tests.bench.updates import suite
-    from tools.debian import commands, lock
-
     is_default = flavor == flavors.LEAN
     # An empty `parts` runs the whole benchmark.
     parts = [only] if only else []
@@ -440,7 +450,9 @@ def update(
     rows: list[Row] = []
     try:
         target = product_target(target)
-        measured = suite.rows(earlier, new, target, keys, root, programs, base, log, parts=parts)
+        measured = update_bench.rows(
+            earlier, new, target, keys, root, programs, base, log, parts=parts
+        )
         rows += (_of_flavor(row, flavor) for row in measured)
     finally:  # If one part fails, still print the earlier results.
         if as_json:
@@ -459,11 +471,6 @@ def update(
 @_record_option
 def selinux(boots: int, as_json: bool) -> None:
     """Measure what SELinux adds to idle memory, to the boot and to a container's start."""
-    from cli.builds import IMAGE, image_dir, run_build
-    from cli.machines import vm_programs
-    from tests.bench import selinux as selinux_bench
-    from tools.vm import Image
-
     built = Image.load(image_dir(run_build(IMAGE).artifacts))
     _finish(selinux_bench.rows(built, vm_programs(), boots, log), as_json)
 
@@ -496,9 +503,8 @@ def update_server(machines: int, seconds: int, as_json: bool) -> None:
     is at 10 % with at most 100 updates at once. A million machines take several minutes to
     register.
     """
-    from tests.bench.update_server import measure
-
-    _finish(measure(machines, seconds, cache_dir() / "bench" / "update-server", log), as_json)
+    work = cache_dir() / "bench" / "update-server"
+    _finish(server_bench.measure(machines, seconds, work, log), as_json)
 
 
 @bench.command()
@@ -562,12 +568,8 @@ def gear(rounds: int, as_json: bool) -> None:
     The machine is a systemd instance in namespaces on this host, which requires root. Installs by
     gear alternate with a hand-written Quadlet file and `systemctl daemon-reload`.
     """
-    from cli.commands.testing.try_setup import containers
-    from tests.bench.containers import measure
-    from tools.lab import Lab
-
     with Lab(containers()) as lab:
-        rows = list(measure(lab.start("one"), rounds, log))
+        rows = list(gear_bench.measure(lab.start("one"), rounds, log))
     _finish(rows, as_json)
 
 
@@ -589,13 +591,9 @@ def container_build(rounds: int, files: int, as_json: bool) -> None:
 
     The two commands take turns on one private daemon, which needs no root.
     """
-    from cli.caches.protos import activate
-
     activate(repo_root(), cache_dir())
-    from tests.bench.container_build import measure
-
     with tempfile.TemporaryDirectory(prefix="bench-", dir=cache_dir()) as work:
-        rows = measure(repo_root(), Path(work), rounds, files, log)
+        rows = build_bench.measure(repo_root(), Path(work), rounds, files, log)
     _finish(rows, as_json)
 
 
@@ -619,8 +617,6 @@ def _record(rows: list[Row]) -> None:
     context = click.get_current_context()
     if not context.meta["record"]:
         return
-    from release.source_tree.git import WorkTree
-
     command = shlex.join(["./strake", "bench", str(context.info_name), *_given_options(context)])
     source = f"commit {WorkTree(repo_root()).head()[:8]}"
     title = command.removeprefix("./strake ")
@@ -651,24 +647,14 @@ def _simulated_fleet_rows(machines: int | None, units: int) -> list[Row]:
 
     A size that the user chooses gets the target of the last standard size.
     """
-    from cli.caches.compiled import prepare
-    from cli.caches.protos import activate
-
     activate(repo_root(), cache_dir())
     prepare(repo_root(), cache_dir())
-    from tests.bench.fleet import SIZES, ClusterSize, benchmark_placements, simulate_partitions
-
     sizes = (ClusterSize(machines, units, SIZES[-1].target_rate),) if machines else SIZES
     rows = benchmark_placements(sizes, cache_dir() / "bench" / "fleet", log)
     return rows if machines else [*rows, simulate_partitions(log)]
 
 
 def _real_fleet_rows() -> list[Row]:
-    from cli.commands.testing.try_setup import containers
-    from tests.bench import cluster as cluster_bench
-    from tests.clusters import cluster
-    from tools.lab import Lab
-
     with Lab(containers()) as lab:
         config = cluster.fleet_config(cluster_bench.SYSTEMS)
         systems = cluster.start(lab, cluster_bench.SYSTEMS, config, log).systems
@@ -676,9 +662,5 @@ def _real_fleet_rows() -> list[Row]:
 
 
 def _secure_fleet_rows() -> list[Row]:
-    from cli.commands.testing.try_setup import containers
-    from tests.bench import features
-    from tools.lab import Lab
-
     with Lab(containers()) as lab:
         return list(features.measure(lab, log))

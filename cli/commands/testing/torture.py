@@ -1,14 +1,32 @@
 """`./strake torture`: inject faults into a service under load and check its guarantees."""
 
+__lazy_modules__ = [
+    "cli.caches.compiled",
+    "cli.caches.protos",
+    "tests.faults",
+    "tests.faults.raft",
+    "tests.faults.run",
+    "tests.faults.update_server",
+    "tests.harness.programs",
+]
+
 import secrets
 import tempfile
 from pathlib import Path
 
 import click
 
+from cli.caches.compiled import prepare
+from cli.caches.protos import activate
 from cli.commands.testing.try_setup import scenario
 from cli.groups import SubcommandGroup
 from cli.progress.builds import log
+from tests.faults import processes
+from tests.faults.raft import run as torture_raft
+from tests.faults.run import Plan
+from tests.faults.run import torture as torture_etcd
+from tests.faults.update_server import torture as torture_update_server
+from tests.harness.programs import package_tree
 from tests.harness.scenario import expect
 from tools.workspace import cache_dir, repo_root
 
@@ -81,16 +99,8 @@ def etcd(
         raise click.UsageError(
             "--beside cannot be used with --upstream, whose members do not mix with ours"
         )
-    from cli.caches.compiled import prepare
-    from cli.caches.protos import activate
-
     activate(repo_root(), cache_dir())
     prepare(repo_root(), cache_dir())
-    from tests.faults import processes
-    from tests.faults.run import Plan
-    from tests.faults.run import torture as run
-    from tests.harness.programs import package_tree
-
     where = directory or Path(tempfile.mkdtemp(prefix="strake-torture-"))
     plan = Plan(
         seconds=minutes * 60,
@@ -107,7 +117,7 @@ def etcd(
         program = processes.from_work_tree()
         if upstream:
             program = processes.upstream(package_tree("peers"))
-        report = run(program, plan, log)
+        report = torture_etcd(program, plan, log)
         context.show("\n".join([*report.lines(), f"logs and history: {where}"]))
         expect(report.passed, "etcd has violated a guarantee")
 
@@ -133,10 +143,8 @@ def raft(seeds: int, first: int) -> None:
     The seed determines everything in a run: the members, crashes, partitions, slow disks and
     membership changes.
     """
-    from tests.faults.raft import run
-
     with scenario() as context:
-        run(context, range(first, first + seeds))
+        torture_raft(context, range(first, first + seeds))
 
 
 @torture.command("update-server")
@@ -156,10 +164,8 @@ def update_server(minutes: float, seed: int, sqlite: bool) -> None:
     group's limit, and 10% of 10,000 machines must be the same machines before and after. The
     directory with the logs and the database is printed at the end.
     """
-    from tests.faults.update_server import torture as run
-
     where = Path(tempfile.mkdtemp(prefix="strake-torture-"))
     with scenario() as context:
-        report = run(where, minutes * 60, seed, log, sqlite=sqlite)
+        report = torture_update_server(where, minutes * 60, seed, log, sqlite=sqlite)
         context.show("\n".join([*report.lines(), f"logs and database: {where}"]))
         expect(report.passed, "the update server has violated a guarantee")

@@ -1,5 +1,14 @@
 """The scenarios of `./strake try` that build from the source tree."""
 
+__lazy_modules__ = [
+    "tests.release.builds.appliance",
+    "tests.release.builds.next_debian",
+    "tests.release.builds.push",
+    "tests.release.builds.remote",
+    "tests.release.hotfix.scenario",
+    "tests.updates.device",
+]
+
 from collections.abc import Callable
 from pathlib import Path
 
@@ -14,6 +23,13 @@ from cli.progress.builds import Durations, Progress
 from tests.harness.under_test import IMAGE
 from tests.release.builds import modules as kernel_modules
 from tests.release.builds import product_images as product
+from tests.release.builds.appliance import run as try_appliance
+from tests.release.builds.next_debian import run as try_next_debian
+from tests.release.builds.push import run as try_push
+from tests.release.builds.remote import Digests
+from tests.release.builds.remote import run as try_remote
+from tests.release.hotfix.scenario import run as try_hotfix
+from tests.updates.device import run as try_device
 from tools.buildsystem import pants
 from tools.buildsystem.interpreter import same_python
 from tools.remote.endpoint import Endpoint
@@ -35,10 +51,8 @@ def appliance() -> None:
     row each time, and the second release must be reproducible. The exit status is 1 if any step
     fails.
     """
-    from tests.release.builds.appliance import run
-
     with scenario() as context:
-        run(context)
+        try_appliance(context)
 
 
 @click.command("next-debian")
@@ -49,10 +63,8 @@ def next_debian() -> None:
     database as needing a barrier. The machine must keep its database, a container, etcd and its
     changes in /etc. The exit status is 1 if any step fails.
     """
-    from tests.release.builds.next_debian import run
-
     with scenario() as context:
-        run(context)
+        try_next_debian(context)
 
 
 @click.command("product-images")
@@ -75,10 +87,8 @@ def push() -> None:
     an image with another Debian package, and an image that cannot boot. It returns to its channel,
     and then boots a changed image with --keep. The exit status is 1 if any step fails.
     """
-    from tests.release.builds.push import run
-
     with scenario() as context:
-        run(context)
+        try_push(context)
 
 
 @click.command()
@@ -102,10 +112,8 @@ def device(directory: Path | None) -> None:
     USB stick. CAN and Wi-Fi must work on simulated adapters, and a release that runs only on new
     machines must be refused for stable. The exit status is 1 if any step fails.
     """
-    from tests.updates.device import run
-
     with scenario() as context:
-        run(context, directory)
+        try_device(context, directory)
 
 
 @click.command()
@@ -118,10 +126,8 @@ def hotfix(directory: Path | None) -> None:
     rebuilder has reproduced the hotfix, and the unfixed beta must not reach stable. The exit status
     is 1 if any step fails.
     """
-    from tests.release.hotfix.scenario import run
-
     with scenario() as context:
-        run(context, directory)
+        try_hotfix(context, directory)
 
 
 @click.command()
@@ -136,8 +142,6 @@ def remote(target: str | None) -> None:
     """
     remote_options.stay_local("this scenario starts its own worker")
     remote_options.load_protocol()
-    from tests.release.builds.remote import Digests, run
-
     address = product_target(target or IMAGE)
 
     def digests_of(built: pants.BuildResult) -> Digests:
@@ -157,4 +161,4 @@ def remote(target: str | None) -> None:
             )
 
     with scenario() as context:
-        run(context, [*same_python(), "-m", "cli"], digests_of(run_build(address)), build)
+        try_remote(context, [*same_python(), "-m", "cli"], digests_of(run_build(address)), build)

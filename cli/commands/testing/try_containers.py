@@ -1,5 +1,7 @@
 """The scenarios of `./strake try` with containers."""
 
+__lazy_modules__ = ["tests.release.builds.container_build"]
+
 from pathlib import Path
 
 import click
@@ -13,6 +15,7 @@ from tests.containers import deployment, plain_host
 from tests.containers import isolation as selinux_isolation
 from tests.containers import kubernetes as one_node_kubernetes
 from tests.harness.under_test import IMAGE
+from tests.release.builds.container_build import run
 from tools.workspace import cache_dir, repo_root
 
 
@@ -60,8 +63,6 @@ def container_build() -> None:
     This needs neither root nor a virtual machine. The exit status is 1 if a digest differs.
     """
     activate(repo_root(), cache_dir())
-    from tests.release.builds.container_build import run
-
     with scenario() as context:
         run(context)
 

@@ -6,6 +6,8 @@ overwrites the object drops that digest, so its presence shows that we wrote the
 The bucket must be strongly consistent, as all three services are: a read sees every earlier write.
 """
 
+__lazy_modules__ = ["obstore", "obstore.store"]
+
 import datetime
 import hashlib
 import html
@@ -20,6 +22,9 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, TypeVar
 
+from obstore import exceptions
+from obstore.store import ObjectStore
+
 from release.repository.bucket import headers, providers
 from release.repository.bucket.errors import (
     BucketError,
@@ -30,9 +35,8 @@ from release.repository.bucket.errors import (
 from services.lib.runtime.retry import Backoff
 from services.lib.text.controls import printable
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # These exist only in the stubs.
     from obstore import ObjectMeta, PutMode, UpdateVersion
-    from obstore.store import ObjectStore
 
 PART_SIZE = 8 << 20
 """Larger files are transferred in parts of this size, so that none is held in memory."""
@@ -370,8 +374,6 @@ class Bucket:
 
     @contextmanager
     def _request(self, verb: str, key: str) -> Iterator[ObjectStore]:
-        from obstore import exceptions
-
         with self._mutex:
             if self._opened is None:
                 self._opened = self._connect()

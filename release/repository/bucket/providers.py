@@ -5,6 +5,14 @@ on other hosts. Here that needs `STRAKE_INSTANCE_IDENTITY=1`. The libraries are 
 use, because most commands never open a bucket.
 """
 
+__lazy_modules__ = [
+    "botocore.configprovider",
+    "botocore.exceptions",
+    "botocore.session",
+    "obstore.exceptions",
+    "obstore.store",
+]
+
 import datetime
 import json
 import os
@@ -14,13 +22,19 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+import botocore.session
+from botocore.configprovider import ConfiguredEndpointProvider
+from botocore.exceptions import BotoCoreError, ClientError, MissingDependencyException
+from obstore.exceptions import BaseError
+from obstore.store import AzureStore, GCSStore, ObjectStore, S3Store
+
 from release import aws_login
 from release.repository.bucket import google
 from release.repository.bucket.errors import BucketError
 from services.lib.text.redaction import shown_invalid_url
 
-if TYPE_CHECKING:
-    from obstore.store import GCSCredential, ObjectStore, S3Credential
+if TYPE_CHECKING:  # These exist only in the stubs.
+    from obstore.store import GCSCredential, S3Credential
 
 SCHEMES = ("s3", "gs", "az")
 INSTANCE_IDENTITY = "STRAKE_INSTANCE_IDENTITY"
@@ -68,8 +82,6 @@ def connect(scheme: str, name: str, *, checksums: bool = False) -> ObjectStore:
     Raises:
         BucketError: there are no credentials, or a variable is invalid.
     """
-    from obstore.exceptions import BaseError
-
     try:
         if scheme == "s3":
             return _s3(name, os.environ, checksums)
@@ -95,8 +107,6 @@ def _options(endpoint: str | None) -> dict[str, Any]:
 
 
 def _s3(name: str, env: Mapping[str, str], checksums: bool) -> ObjectStore:
-    from obstore.store import S3Store
-
     endpoint = env.get("AWS_ENDPOINT_URL_S3") or env.get("AWS_ENDPOINT_URL")
     endpoint = endpoint or env.get("AWS_ENDPOINT")
     region = env.get("AWS_REGION") or env.get("AWS_DEFAULT_REGION")
@@ -114,10 +124,6 @@ def _s3(name: str, env: Mapping[str, str], checksums: bool) -> ObjectStore:
 
 def _aws_profile(name: str) -> tuple[str | None, str | None]:
     """Return the S3 endpoint and the region of the profile that AWS's own tools would use."""
-    import botocore.session
-    from botocore.configprovider import ConfiguredEndpointProvider
-    from botocore.exceptions import BotoCoreError
-
     try:
         session = botocore.session.get_session()
         profile = session.get_scoped_config()
@@ -131,9 +137,6 @@ def _aws_profile(name: str) -> tuple[str | None, str | None]:
 
 def _aws_credentials(name: str, env: Mapping[str, str]) -> object:
     """Return a provider of the credentials that AWS's own tools would use."""
-    import botocore.session
-    from botocore.exceptions import BotoCoreError, ClientError, MissingDependencyException
-
     try:
         session = botocore.session.get_session()
         if env.get(INSTANCE_IDENTITY) != "1":
@@ -163,8 +166,6 @@ def _aws_credentials(name: str, env: Mapping[str, str]) -> object:
 
 
 def _google(name: str, env: Mapping[str, str]) -> ObjectStore:
-    from obstore.store import GCSStore
-
     options = _options(env.get("GOOGLE_BASE_URL"))
     token, account = env.get("GOOGLE_OAUTH_ACCESS_TOKEN"), _google_account(env)
 
@@ -201,8 +202,6 @@ def _google_account(env: Mapping[str, str]) -> Mapping[str, Any]:
 
 
 def _azure(name: str, env: Mapping[str, str]) -> ObjectStore:
-    from obstore.store import AzureStore
-
     options = _options(env.get("AZURE_STORAGE_ENDPOINT"))
     account = env.get("AZURE_STORAGE_ACCOUNT_NAME") or env.get("AZURE_STORAGE_ACCOUNT")
     if not account:

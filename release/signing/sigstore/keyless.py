@@ -8,22 +8,46 @@ private instance.
 sigstore is imported lazily, because it takes as long to import as the rest of the program.
 """
 
+__lazy_modules__ = [
+    "requests",
+    "sigstore",
+    "sigstore._internal.fulcio",
+    "sigstore._internal.fulcio.client",
+    "sigstore._internal.rekor",
+    "sigstore.dsse",
+    "sigstore.errors",
+    "sigstore.hashes",
+    "sigstore.models",
+    "sigstore.oidc",
+    "sigstore.sign",
+    "sigstore.verify",
+    "sigstore.verify.policy",
+]
+
 import os
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+import requests
 from cryptography import x509
+from sigstore import models
+from sigstore._internal.fulcio import ExpiredCertificate
+from sigstore._internal.fulcio.client import FulcioClientError
+from sigstore._internal.rekor import RekorClientError
+from sigstore.dsse import Statement
+from sigstore.errors import Error
+from sigstore.hashes import HashAlgorithm, Hashed
+from sigstore.models import ClientTrustConfig, TrustedRoot
+from sigstore.oidc import ExpiredIdentity, IdentityError, IdentityToken, detect_credential
+from sigstore.sign import Signer, SigningContext
+from sigstore.verify import Verifier
+from sigstore.verify.policy import Identity as Policy
 
 from release.signing.sigstore.bundle import Bundle, Envelope
 from release.signing.sigstore.errors import BadSignatureError, SigningError
-
-if TYPE_CHECKING:
-    from sigstore.sign import Signer
-    from sigstore.verify import Verifier
 
 TOKEN_VARIABLE = "SIGSTORE_ID_TOKEN"
 
@@ -36,8 +60,6 @@ def find_token(env: Mapping[str, str] = os.environ) -> str | None:
     """
     if token := env.get(TOKEN_VARIABLE):
         return token
-    from sigstore.oidc import IdentityError, detect_credential
-
     try:
         return detect_credential()
     except IdentityError as error:
@@ -58,10 +80,6 @@ def keyless_signer(token: str, trust_config: str | None = None) -> Iterator[Keyl
     Raises:
         SigningError: the token or the trust config is invalid, or a service rejected a request.
     """
-    from sigstore.models import ClientTrustConfig
-    from sigstore.oidc import IdentityToken
-    from sigstore.sign import SigningContext
-
     with _as_signing_error():
         if trust_config is None:
             config = ClientTrustConfig.production()
@@ -80,8 +98,6 @@ class KeylessSigner:
 
     def sign_digest(self, sha256: str) -> bytes:
         """Return a bundle with a message signature over the file that has this SHA-256."""
-        from sigstore.hashes import HashAlgorithm, Hashed
-
         digest = bytes.fromhex(sha256)
         with _as_signing_error():
             bundle = self._signer.sign_artifact(
@@ -91,8 +107,6 @@ class KeylessSigner:
 
     def sign_statement(self, statement: bytes) -> bytes:
         """Return a bundle with a DSSE envelope around an in-toto statement."""
-        from sigstore.dsse import Statement
-
         with _as_signing_error():
             return self._signer.sign_dsse(Statement(statement)).to_json().encode()
 
@@ -125,11 +139,6 @@ class Identity:
         Raises:
             BadSignatureError: the bundle is invalid, or was signed by a different identity.
         """
-        from sigstore import models
-        from sigstore.errors import Error
-        from sigstore.hashes import HashAlgorithm, Hashed
-        from sigstore.verify.policy import Identity as Policy
-
         try:
             parsed = models.Bundle.from_json(bundle.raw)
             policy = Policy(identity=self._expected(parsed.signing_certificate), issuer=self.issuer)
@@ -152,21 +161,11 @@ class Identity:
 
     @cached_property
     def _verifier(self) -> Verifier:
-        from sigstore.models import TrustedRoot
-        from sigstore.verify import Verifier
-
         return Verifier(trusted_root=TrustedRoot.from_file(str(self.trusted_root)))
 
 
 @contextmanager
 def _as_signing_error() -> Iterator[None]:
-    import requests
-    from sigstore._internal.fulcio import ExpiredCertificate
-    from sigstore._internal.fulcio.client import FulcioClientError
-    from sigstore._internal.rekor import RekorClientError
-    from sigstore.errors import Error
-    from sigstore.oidc import ExpiredIdentity, IdentityError
-
     # sigstore-python does not wrap all failures of its services in its own `Error`.
     try:
         yield

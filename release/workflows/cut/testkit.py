@@ -23,7 +23,7 @@ from release.manifest import describe_file
 from release.repository import Repository
 from release.signing.keys import KeyDirectory, open_rsa
 from release.signing.sigstore import ArtifactSigner, KeySigner
-from release.source_tree.versions import load
+from release.source_tree.versions import load, with_version
 from release.testkit import make_keys
 from release.workflows.cut import Request, SideEffects, published_versions
 from release.workflows.cut.secureboot import load_certificate
@@ -313,9 +313,6 @@ def make_tree(root: Path) -> FakeTree:
 
 def _at(tree: FakeTree, *numbers: int) -> str:
     """Return the text of the version file with another version."""
-    from release.source_tree.versions import with_version
-    from services.lib.release.version import Version
-
     return with_version((tree.root / "release/version.toml").read_text(), Version(*numbers))
 
 

@@ -1,5 +1,7 @@
 """The command-line interface of the MVCC benchmark."""
 
+__lazy_modules__ = ["services.etcd.client.testkit", "tests.bench.etcd.fill"]
+
 import asyncio
 import platform
 import sys
@@ -8,7 +10,9 @@ from pathlib import Path
 
 import click
 
+from services.etcd.client.testkit import cluster
 from services.lib.cli.exits import report_errors
+from tests.bench.etcd.fill import fill
 from tests.bench.mvcc.measurements import KEY, Measurement, StoreBenchmark, resident_mb
 
 
@@ -20,9 +24,6 @@ def format_row(measurement: Measurement) -> str:
 
 def measure_upstream(keys: int, size: int) -> Measurement:
     """Measure upstream etcd's memory use with the same data. Takes 30 s per million keys."""
-    from services.etcd.client.testkit import cluster
-    from tests.bench.etcd.fill import fill
-
     options = {"quota-backend-bytes": str(8 << 30)}
     with (
         tempfile.TemporaryDirectory() as directory,

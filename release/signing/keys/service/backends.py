@@ -1,8 +1,11 @@
 """Open or create the key at a URI."""
 
+__lazy_modules__ = ["release.signing.keys.service.aws"]
+
 from pathlib import Path
 
 from release.signing.keys.service import identity, vault
+from release.signing.keys.service.aws import KmsKey
 from release.signing.keys.service.command import CommandKey
 from release.signing.keys.service.key import Backend, KeyType, NoSuchKeyError, ServiceKey
 from release.signing.keys.service.uri import AWS, COMMAND, VAULT, ServiceUri, is_service_uri
@@ -65,9 +68,6 @@ def command_secrets(uri: ServiceUri) -> tuple[str, ...]:
 
 def _backend(uri: ServiceUri, base: Path, *, newest: bool = False) -> Backend:
     if uri.scheme == AWS:
-        # Imported lazily: boto3 takes a quarter of a second to load.
-        from release.signing.keys.service.aws import KmsKey
-
         return KmsKey(uri)
     if uri.scheme == VAULT:
         return vault.TransitKey(uri, newest)
