@@ -34,7 +34,11 @@ BUNDLE = "share/ca-certificates.crt"
 LIBC = "libc6"
 """Unpacked separately, because the host's C library is used if it is new enough."""
 PAGE = 4096
-PT_LOAD, PT_DYNAMIC, PT_INTERP, PT_NOTE, PF_R = 1, 2, 3, 4, 4
+PT_LOAD = 1
+PT_DYNAMIC = 2
+PT_INTERP = 3
+PT_NOTE = 4
+PF_R = 4
 DT_NULL, DT_STRTAB, DT_RPATH = 0, 5, 15
 """Constants from elf(5)."""
 
@@ -77,7 +81,8 @@ def main(store, lock, name):
 
 def build_tree(tree, python, debs):
     """Unpack the packages and patch the interpreter so that the tree is relocatable."""
-    usr, libc = os.path.join(tree, "usr"), os.path.join(tree, "libc")
+    usr = os.path.join(tree, "usr")
+    libc = os.path.join(tree, "libc")
     for name, deb in sorted(debs.items()):
         if name != LIBC:
             unpack(deb, usr)
@@ -156,7 +161,8 @@ def relinked(program, libraries, loader=""):
     # `headers` maps each type of program header to two positions in the file: that of the header,
     # and that of the segment which it describes. The new strings will be mapped at
     # `strings_address`, the first page after all loaded segments.
-    headers, strings_address = {}, 0
+    headers = {}
+    strings_address = 0
     for position in range(table_offset, table_offset + entry_size * count, entry_size):
         kind, _, offset, address, _, _, memory_size = struct.unpack_from("<IIQQQQQ", data, position)
         headers[kind] = (position, offset)

@@ -121,7 +121,9 @@ def fetch(packages, store, what):
     if not missing:
         return files
     downloader = Downloader(store)
-    total, done, last_report = sum(package["size"] for package in missing), 0, 0.0
+    total = sum(package["size"] for package in missing)
+    done = 0
+    last_report = 0.0
     with ThreadPoolExecutor(WORKERS) as pool:
         jobs = {pool.submit(downloader.download, package): package for package in missing}
         try:
@@ -242,9 +244,11 @@ class Downloader:
                 # Status 416 means that the mirror's file is no longer than what `part` has already.
                 # The digest of `part` then decides.
                 if error.code != RANGE_NOT_SATISFIABLE:
-                    problem, is_refused = str(error), error.code not in BUSY_STATUSES
+                    problem = str(error)
+                    is_refused = error.code not in BUSY_STATUSES
             except (OSError, http.client.HTTPException) as error:
-                problem, is_refused = str(error) or type(error).__name__, url.startswith("file:")
+                problem = str(error) or type(error).__name__
+                is_refused = url.startswith("file:")
             if _publish(part, target, package):
                 return ""
             if is_refused:
@@ -304,7 +308,8 @@ class SnapshotClient:
         """
         for attempt in range(1, SNAPSHOT_ATTEMPTS + 1):
             problem = "it has no file with sha256 " + package["sha256"]
-            attempts, pause = ATTEMPTS, min(2**attempt, LONGEST_PAUSE_S)
+            attempts = ATTEMPTS
+            pause = min(2**attempt, LONGEST_PAUSE_S)
             try:
                 for url in self._file_urls(base, package):
                     _receive(self._opener, url, part)
@@ -375,7 +380,8 @@ def _ar(data):
     while position < len(data):
         # A header has 60 bytes: the name in the first 16, and the decimal size in bytes 48 to 57.
         # Contents are padded to an even length.
-        name, size = data[position : position + 16], int(data[position + 48 : position + 58])
+        name = data[position : position + 16]
+        size = int(data[position + 48 : position + 58])
         yield name.decode().strip().rstrip("/"), data[position + 60 : position + 60 + size]
         position += 60 + size + size % 2
 

@@ -192,7 +192,8 @@ def image_formats(
             boots with a BIOS.
         only: the formats to define, if not all.
     """
-    variant, release = variant or {}, [brand, "release:version"]
+    variant = variant or {}
+    release = [brand, "release:version"]
     templates = "os/image/formats:templates"
     if only is None or "pxe" in only:
         strake_step(  # noqa: F821
@@ -354,8 +355,10 @@ def brand_targets(settings, *, has_containerfile):
     `image`, `qcow2` and the other targets without a prefix are those of the lean flavor, if the
     brand has it, and otherwise those of the metal flavor.
     """
-    add, modules = settings.get("add", {}), settings.get("kernel_module", ())
-    drivers, kernel = unique(add.get("drivers", ())), bool(add.get("kernel_fragments"))
+    add = settings.get("add", {})
+    modules = settings.get("kernel_module", ())
+    drivers = unique(add.get("drivers", ()))
+    kernel = bool(add.get("kernel_fragments"))
     packages = bool(add.get("packages") or drivers)  # Drivers bring the packages of their firmware.
     debs = ["os/packages:image", *add.get("package_sets", ())]
     architectures = unique(add.get("architectures", ()))
@@ -386,7 +389,8 @@ def brand_targets(settings, *, has_containerfile):
     )
     files(name="look", sources=["*.toml"])  # noqa: F821
     manual_step("manual", ":brand", ":look")
-    base, own_kernel = "os/image:base", "os/kernel:kernel"
+    base = "os/image:base"
+    own_kernel = "os/kernel:kernel"
     # Keyword arguments for `container_steps`, which passes them on to the tree step: the output of
     # dpkg's installation, if there is one, and the parts to leave out.
     additions = {"inputs": [], "without": tuple(without)}
@@ -529,11 +533,14 @@ def container_steps(base, containerfile, images, inputs=(), without=()):
     if containerfile:
         # The tree that the Containerfile starts from. It is not complete yet, so it is not checked.
         tree_step("base-tree", base, ["root.tar"], inputs, {**params, "unchecked": True})
-    inputs, carried = list(inputs), {}
+    inputs = list(inputs)
+    carried = {}
     for image in images:
-        name, address = image["name"], image.get("target")
+        name = image["name"]
+        address = image.get("target")
         if not address:  # a directory in images/, which needs a target
-            address, folder = f":image-{name}", f"images/{name}"
+            address = f":image-{name}"
+            folder = f"images/{name}"
             container_image(  # noqa: F821
                 name=f"image-{name}",
                 context=folder,

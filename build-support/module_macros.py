@@ -14,7 +14,8 @@ def module_steps(debs, drivers, base):
         base: the address of the brand's base with Debian's kernel.
     """
     files(name="module-sources", sources=["brand.toml", "modules/**"])  # noqa: F821
-    tools, dkms_packages = ["os/packages:dkms"], []
+    tools = ["os/packages:dkms"]
+    dkms_packages = []
     names = (driver.get("package", "") for driver in drivers)
     has_debian_driver = any(name and not name.endswith(".deb") for name in names)
     if has_debian_driver or any(driver.get("build_packages") for driver in drivers):

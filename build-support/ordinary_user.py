@@ -37,8 +37,13 @@ _CA_VARIABLES = ("SSL_CERT_FILE", "PIP_CERT")
 """Variables that name a CA bundle, which may be in the host's /usr."""
 
 # Constants of linux/mount.h.
-_MS_RDONLY, _MS_REMOUNT, _MS_BIND, _MS_REC = 1, 1 << 5, 1 << 12, 1 << 14
-_MS_UNBINDABLE, _MS_PRIVATE, _MS_SLAVE = 1 << 17, 1 << 18, 1 << 19
+_MS_RDONLY = 1
+_MS_REMOUNT = 1 << 5
+_MS_BIND = 1 << 12
+_MS_REC = 1 << 14
+_MS_UNBINDABLE = 1 << 17
+_MS_PRIVATE = 1 << 18
+_MS_SLAVE = 1 << 19
 _MNT_DETACH = 2
 _SYS_PIVOT_ROOT = 155
 
@@ -97,7 +102,8 @@ def _passwd(uid: int, gid: int) -> str:
     The host's file may lack the user: an LDAP account is found through a library in the host's
     /usr.
     """
-    name, home = "tester", os.environ.get("HOME", "/")
+    name = "tester"
+    home = os.environ.get("HOME", "/")
     with suppress(KeyError):
         account = pwd.getpwuid(os.geteuid())
         home = account.pw_dir
@@ -132,7 +138,9 @@ def _change_root(tree: Path, passwd: str, env: Mapping[str, str]) -> dict[str, s
     A CA bundle in the host's /usr would disappear. So if SSL_CERT_FILE names one, that file is
     bound to /.SSL_CERT_FILE, and the result has this path. The same applies to PIP_CERT.
     """
-    cwd, new = Path.cwd(), tree / "build"  # Any empty directory will do.
+    # Any empty directory will do.
+    cwd = Path.cwd()
+    new = tree / "build"
     _mount("tmpfs", new, 0, b"tmpfs")
     # If the tree is below /home, the loop binds /home into the new root, with all mounts below
     # /home. The new root is one of those mounts. Making it unbindable keeps it out of that copy.

@@ -87,7 +87,8 @@ def _resolve_plugins_on_demand():
                 return ()
             return super()._resolve_plugins(bootstrapper, env, request)
 
-    module.create_bootstrap_scheduler, module.PluginResolver = LazyEngine, Resolver
+    module.create_bootstrap_scheduler = LazyEngine
+    module.PluginResolver = Resolver
 
 
 def _skip_importing_the_daemon():

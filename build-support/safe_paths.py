@@ -13,12 +13,16 @@ import hashlib
 import os
 import sys
 
-CLONE_NEWNS, CLONE_NEWUSER = 0x00020000, 0x10000000
-MS_BIND, MS_REC, MS_SLAVE = 4096, 16384, 1 << 19
+CLONE_NEWNS = 0x00020000
+CLONE_NEWUSER = 0x10000000
+MS_BIND = 4096
+MS_REC = 16384
+MS_SLAVE = 1 << 19
 
 
 def main(clone, cache, script, *arguments):
-    uid, gid = os.getuid(), os.getgid()
+    uid = os.getuid()
+    gid = os.getgid()
     digest = hashlib.sha256(os.fsencode(clone + "\0" + cache)).hexdigest()
     base = f"/tmp/strake-{uid}/{digest[:12]}"
     mounts = {clone: base + "/clone", cache: base + "/cache/strake"}
@@ -40,7 +44,8 @@ def main(clone, cache, script, *arguments):
                 file.write(text if text == "deny" else f"{text} {text} 1")
     check(libc.mount(None, b"/", None, MS_REC | MS_SLAVE, None), "/")
     for path, plain in mounts.items():
-        source, target = os.fsencode(path), os.fsencode(plain)
+        source = os.fsencode(path)
+        target = os.fsencode(plain)
         check(libc.mount(source, target, None, MS_BIND | MS_REC, None), path)
     os.environ["XDG_CACHE_HOME"] = base + "/cache"
     program = f"{base}/clone/{script}"

@@ -133,7 +133,8 @@ def metal_steps(
         )
 
     kernel, tree, slot, uki = (f":{prefix}{name}" for name in ("kernel", "tree", "slot", "uki"))
-    release, layout = [brand, "release:version"], "os/image:layout.toml"
+    release = [brand, "release:version"]
+    layout = "os/image:layout.toml"
     own_modules = [address for address in tree_inputs if address == ":modules"]
     step(
         "base",
@@ -230,14 +231,16 @@ def architecture_steps(
     extensions, and `without` names the optional parts that the brand removes.
     """
     locked = f"os/packages/{architecture}"
-    debs, own = [f"{locked}:image"], {"flavor": "metal", "architecture": architecture}
+    debs = [f"{locked}:image"]
+    own = {"flavor": "metal", "architecture": architecture}
     installed = [install_step(architecture)] if packages else []
     if installed:
         debs.append(f":{architecture}-added-packages")
     own_payload_step(f"{architecture}-payload", "aarch64", without)
     params = {"without": list(without)} if without else {}
     metal_steps(brand, debs, installed, params, architecture=architecture, drivers=drivers)
-    notices, release = f"{locked}:notices.json", [brand, "release:version"]
+    notices = f"{locked}:notices.json"
+    release = [brand, "release:version"]
     rules = ["os/packages:packages.toml", notices]
 
     def step(name, program, sets, dependencies, outputs, params=None, **fields):

@@ -168,7 +168,8 @@ def main() -> int:
 
     def dispatch() -> int:
         # `name` is "" if the arguments have no known command.
-        name, args = command_name(), sys.argv[1:]
+        name = command_name()
+        args = sys.argv[1:]
         if name != "run" and args != ["--version"]:
             asks_for_help = bool(name) and ("-h" in args or "--help" in args)
             if name in STANDALONE_COMMANDS or calling_product() or asks_for_help:

@@ -16,7 +16,8 @@ def run(name: str, brand: str, variant: Variant, config: bytes | None, *, keep: 
     """Return the shell's exit status. STATE is saved at the end, for a later run with `keep`."""
     container.check_allowed()
     with claim(vm_dir(), name) as directory:
-        tree, state = build_tree(brand, variant), directory / f"namespaces-{brand}.tar"
+        tree = build_tree(brand, variant)
+        state = directory / f"namespaces-{brand}.tar"
         if not keep:
             state.unlink(missing_ok=True)
         with Lab(ContainerBackend(tree, state)) as lab:

@@ -154,7 +154,8 @@ def update_served_copies(
         return {}
     served.require_confirmed(store, copies)
     require_current(store, state, ())
-    reports, failures = {}, {}
+    reports = {}
+    failures = {}
     for address in copies.versions:
         try:
             send = partial(send_copy, store, checksum=checksum, is_needed=is_needed)

@@ -41,7 +41,8 @@ def baselines_dir() -> Path:
 def build_disk(brand: str, variant: Variant) -> Path:
     """Build a disk image, and return its directory. Raises BuildError or BrandError."""
     target = _quickest(image_target(brand, variant.flavor, variant.architecture))
-    sources, layer = Sources.of(repo_root(), brand, variant), _sibling(target, "tree-layer")
+    sources = Sources.of(repo_root(), brand, variant)
+    layer = _sibling(target, "tree-layer")
     before = sources.digests()
     directory = image_dir(run_build(target, unnamed=(layer,)).artifacts)
     # If a file was saved during the build, the image may or may not have that edit, so no baseline
@@ -65,7 +66,8 @@ def build_development(sources: Sources, extensions: Collection[str]) -> Developm
     If a source file is saved during the build, the build is repeated, so that the returned digests
     describe the image. Raises BuildError or BrandError.
     """
-    brand, variant = sources.brand, sources.variant
+    brand = sources.brand
+    variant = sources.variant
     disk = image_target(brand.directory.name, variant.flavor, variant.architecture)
     target = _sibling(_quickest(disk), "development")
     layer = _sibling(_quickest(disk), "tree-layer")
@@ -73,7 +75,8 @@ def build_development(sources: Sources, extensions: Collection[str]) -> Developm
     extension_targets = {
         name: _extension(sources, disk, name) for name in sorted(available.intersection(extensions))
     }
-    before_build, digests = None, sources.digests()
+    before_build = None
+    digests = sources.digests()
     while before_build != digests:
         run_build(target, unnamed=(layer, *extension_targets.values()))
         before_build, digests = digests, sources.digests()

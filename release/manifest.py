@@ -291,7 +291,8 @@ def describe_file(path: Path, kind: str) -> Artifact:
 
 
 def _manifest(document: dict[str, Json]) -> Manifest:
-    version, artifacts = document["version"], document["artifacts"]
+    version = document["version"]
+    artifacts = document["artifacts"]
     if not isinstance(version, str) or not isinstance(artifacts, list):
         raise TypeError("version must be a string and artifacts a list")
     fields = {key: value for key, value in document.items() if key not in _RESERVED_KEYS}

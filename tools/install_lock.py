@@ -74,10 +74,12 @@ class InstallLock:
         Raises:
             InstallLockError: all IDs are used.
         """
-        new_users, new_groups = set(users) - self.users.keys(), set(groups) - self.groups.keys()
+        new_users = set(users) - self.users.keys()
+        new_groups = set(groups) - self.groups.keys()
         used = {*self.users.values(), *self.groups.values()}
         free = (number for number in BRAND_IDS if number not in used)
-        uids, gids = dict(self.users), dict(self.groups)
+        uids = dict(self.users)
+        gids = dict(self.groups)
         for name in sorted(new_users | new_groups):
             if (number := next(free, None)) is None:
                 raise InstallLockError(f"{FILE} has no ID left for the account {name}")

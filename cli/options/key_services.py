@@ -42,10 +42,8 @@ def service_uri(text: str, base: Path) -> ServiceUri:
     uri = ServiceUri.parse(text)
     if uri.scheme != COMMAND or "/" not in uri.path or uri.path.startswith("/"):
         return uri
-    program, product = (
-        Path(os.path.normpath(resolve_from_caller(Path(uri.path)))),
-        assembled_product(),
-    )
+    program = Path(os.path.normpath(resolve_from_caller(Path(uri.path))))
+    product = assembled_product()
     if product and program.is_relative_to(product):
         program = repo_root() / BRANDS / os.environ["STRAKE_BRAND"] / program.relative_to(product)
     if not (program.is_relative_to(repo_root()) and base.is_relative_to(repo_root())):

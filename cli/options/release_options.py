@@ -212,8 +212,10 @@ def _with_keys(directory: Path, keys: Path | None, brand: str) -> CommandReposit
         facts        the test results and regressions of a published release. If 402.0.0 is paused,
                      machines get 401.0.0 instead, so the rules ask about 401.0.0
     """
-    key_directory, store = open_keys(keys, brand), Store(directory)
-    checkout, write_pages = open_checkout(repo_root(), brand), _page_writer(directory, brand)
+    key_directory = open_keys(keys, brand)
+    store = Store(directory)
+    checkout = open_checkout(repo_root(), brand)
+    write_pages = _page_writer(directory, brand)
 
     def on_publish(state: State) -> None:
         """Note the new state on this host, so that an old copy is recognised, and write pages."""

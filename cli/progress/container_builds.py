@@ -66,11 +66,14 @@ def _describe(row: _Row) -> list[Text]:
     step = row.step
     name = terminal_line(step.name)
     if step.completed is not None and step.started is not None:
-        outcome, style = f"{step.completed - step.started:.1f}s", "blue"
+        outcome = f"{step.completed - step.started:.1f}s"
+        style = "blue"
         if step.error.endswith("context canceled"):
-            outcome, style = "CANCELED", "yellow"
+            outcome = "CANCELED"
+            style = "yellow"
         elif step.error:
-            outcome, style = "ERROR", "red"
+            outcome = "ERROR"
+            style = "red"
         return [Text(f"{'CACHED' if step.cached else outcome:>8}  {name}", style)]
     details = [
         f"{task.name} {' / '.join(format_size(n) for n in (task.current, task.total) if n)}"

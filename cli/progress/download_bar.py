@@ -34,7 +34,8 @@ def download_bar(title: str) -> Iterator[tuple[StatusCallback, fetch.ProgressCal
         def progress(state: fetch.Progress) -> None:
             nonlocal shown
             if not console.is_terminal and state.bytes_done // _LINE_BYTES > shown:
-                done, total = state.bytes_done / 1e6, state.bytes / 1e6
+                done = state.bytes_done / 1e6
+                total = state.bytes / 1e6
                 click.echo(f"downloaded {done:,.0f} of {total:,.0f} MB", err=True)
             shown = state.bytes_done // _LINE_BYTES
             if state.bytes:

@@ -115,7 +115,8 @@ def _etcd_flags(root: Path) -> str:
 
 def _page(name: str, about: str, helps: Iterator[tuple[Words, str]], title: str = "") -> str:
     """Return a page with one section for each help text. The first text is the program's own."""
-    parts, top = [], ""
+    parts = []
+    top = ""
     for words, text in helps:
         if words:
             parts.append(f"## {' '.join((name, *words))}")

@@ -32,7 +32,8 @@ class _RecordingTable(toml.Table):
 
     def __init__(self, data: Any, prefix: str, keys: dict[str, tuple[str, bool]]) -> None:
         super().__init__(data, "brand.toml", GenerateError)
-        self._prefix, self._keys = prefix, keys
+        self._prefix = prefix
+        self._keys = keys
 
     def _record(self, key: str, kind: str, *, optional: bool) -> None:
         """Merge one access into `keys`: the first known type stays, and so does `optional=True`."""

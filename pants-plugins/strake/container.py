@@ -103,7 +103,8 @@ class ProgramOutputs:
 
 @rule
 async def run_program(request: ProgramRequest) -> ProgramOutputs:
-    module, downloads = f"{_PACKAGE}.{request.program}", request.program == "pull"
+    module = f"{_PACKAGE}.{request.program}"
+    downloads = request.program == "pull"
     owner = await Get(ModuleOwner, ModuleOwnerRequest(module, request.address))
     sources, wheels, host = await MultiGet(
         Get(TransitiveSources, TransitiveSourcesRequest(Addresses([owner.address]))),
@@ -138,7 +139,8 @@ async def run_program(request: ProgramRequest) -> ProgramOutputs:
 
 @rule
 async def build_image(request: ImageRequest) -> StepOutputs:
-    target, address = request.target, request.target.address
+    target = request.target
+    address = request.target.address
     folder = os.path.normpath(os.path.join(address.spec_path, target[fields.ContextField].value))
     own, addresses = await MultiGet(
         Get(HydratedSources, HydrateSourcesRequest(target[fields.ImageSourcesField])),

@@ -87,7 +87,8 @@ def union(sets: Sequence[PackageSet]) -> PackageSet:
         return sets[0]
     packages = {p["name"]: p for each in reversed(sets) for p in json.loads(each.text)}
     lines = ",\n".join(json.dumps(packages[name], sort_keys=True) for name in sorted(packages))
-    name, epoch = "+".join(each.name for each in sets), max(each.epoch for each in sets)
+    name = "+".join(each.name for each in sets)
+    epoch = max(each.epoch for each in sets)
     return PackageSet(name, f"[\n{lines}\n]\n", epoch, sets[0].lock)
 
 

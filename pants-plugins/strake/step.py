@@ -244,7 +244,8 @@ async def run_step(request: StepRequest, remote: RemoteSteps) -> StepOutputs:
     input_targets = [target for target in dependencies if not target.has_field(PythonSourceField)]
     # `packages.sets` has the sets of the field `tools` first, and then those of `debs`.
     tool_sets = len(step.tools.value or ())
-    tools, debs = layout.union(packages.sets[:tool_sets]), packages.sets[tool_sets:]
+    tools = layout.union(packages.sets[:tool_sets])
+    debs = packages.sets[tool_sets:]
     # A step that needs third-party Python packages names their lock, which Pants calls a resolve.
     # The packages become the input `site-packages`, in the builds for the sandbox's Python.
     resolve = step.site_packages.value
@@ -301,7 +302,8 @@ async def run_step(request: StepRequest, remote: RemoteSteps) -> StepOutputs:
         argv = tuple(step.program.value if word == layout.DRIVER else word for word in argv)
         env["LC_ALL"] = "C.UTF-8"
     elif remote.command:
-        argv, env = (*remote.command, *layout.DRIVER_OPTIONS, "--", *declared), remote.env
+        argv = (*remote.command, *layout.DRIVER_OPTIONS, "--", *declared)
+        env = remote.env
     result = await Get(
         FallibleProcessResult,
         Process(

@@ -214,7 +214,8 @@ def _rows_of(brand: Brand, rows: Sequence[_Row]) -> Iterator[_Row]:
             yield row
     for variant in (variant for variant in brand.variants if not variant.is_x86):
         for row in (row for row in rows if row.every_architecture):
-            name, kind = variant.file_name(row.name, "@version@"), variant.kind(row.kind)
+            name = variant.file_name(row.name, "@version@")
+            kind = variant.kind(row.kind)
             yield _Row(
                 role_of(variant, row.target),
                 row.file,
@@ -279,7 +280,8 @@ def _addresses(default: Mapping[str, str], brand: Brand) -> dict[str, str]:
     if brand.directory.name != DEFAULT_BRAND:
         folder = BRANDS / brand.directory.name
         addresses = {role: f"{folder}:{role}" for role in default}
-        addresses["formats"], addresses["bios"] = str(folder), default["bios"]
+        addresses["formats"] = str(folder)
+        addresses["bios"] = default["bios"]
         if not brand.kernel_fragments and brand.has_own_kernel:
             addresses["kernel"] = default["kernel"]
     if not brand.has_own_kernel:

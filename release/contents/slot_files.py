@@ -50,7 +50,9 @@ def extract_slot(slot: Path, directory: Path) -> None:
 
 def listed_node(row: Mapping[str, Any], extracted: Path, error: type[StrakeError]) -> Node:
     """Join a row of the file list with its extracted content. Raises `error` if they differ."""
-    path, kind, blob = extracted / row["path"], Kind(row["kind"]), None
+    path = extracted / row["path"]
+    kind = Kind(row["kind"])
+    blob = None
     if kind is Kind.FILE:
         blob = Blob.of_file(path) if path.is_file() else None
         if blob is None or blob.sha256 != row["sha256"]:

@@ -39,7 +39,8 @@ def make_site(
     docs: Path, look: theme.Theme, version: Version, site_packages: Path, work: Path
 ) -> Path:
     """Build the site below `work`, and return its directory. Raises ManualError."""
-    source, site = work / "source", work / "site"
+    source = work / "source"
+    site = work / "site"
     project.write(docs, look, version, source)
     guest.progress("run Sphinx")
     env = {
@@ -71,7 +72,8 @@ def archive(site: Path, file: Path, epoch: int) -> None:
     ):
         for path in sorted(path for path in site.rglob("*") if path.is_file()):
             member = tarfile.TarInfo(f"docs/{path.relative_to(site)}")
-            member.size, member.mtime = path.stat().st_size, epoch
+            member.size = path.stat().st_size
+            member.mtime = epoch
             with path.open("rb") as data:
                 tar.addfile(member, data)
 

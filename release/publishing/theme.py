@@ -59,14 +59,17 @@ def load(directory: Path, path: Path | None = None) -> Theme:
         TextError: the style sheet is not text.
     """
     brand = load_brand(directory)
-    about, colour = ABOUT, style_sheet.brand_colour(brand.colour)
+    about = ABOUT
+    colour = style_sheet.brand_colour(brand.colour)
     path = path or directory / FILE
     if path.exists():
         with toml.parse(textfile.read(path, ThemeError), str(path), ThemeError) as top:
-            about, colour = top.string("about", LINE, about), top.string("colour", _HEX, colour)
+            about = top.string("about", LINE, about)
+            colour = top.string("colour", _HEX, colour)
     urls = brand.urls
     links = {"Home": urls.home, "Documentation": urls.documentation, "Support": urls.support}
-    logo, rules = brand.logo.read_bytes(), style_sheet.brand_rules(brand.overlay)
+    logo = brand.logo.read_bytes()
+    rules = style_sheet.brand_rules(brand.overlay)
     return Theme(
         brand.name,
         about,

@@ -44,8 +44,10 @@ class BucketTransaction(Transaction):
 
     def __init__(self, directory: BucketPath) -> None:
         super().__init__()
-        self._directory, self._bucket = directory, directory.bucket
-        self._metadata, self._targets = directory / "metadata", directory / "targets"
+        self._directory = directory
+        self._bucket = directory.bucket
+        self._metadata = directory / "metadata"
+        self._targets = directory / "targets"
         self._bucket.probe(self._metadata.key)
         self._base = self._bucket.get((self._metadata / TIMESTAMP).key)
         self._is_marked = self._published = False
@@ -71,7 +73,8 @@ class BucketTransaction(Transaction):
 
     def link(self, old: str, new: str) -> None:
         """Let the server copy an object."""
-        source, target = self._targets / old, self._targets / new
+        source = self._targets / old
+        target = self._targets / new
         self._reserve([new])
         contents.transfer(source, target, digest_in(target.name) or "", source.stat().st_size)
 

@@ -262,7 +262,8 @@ def require_successor(
     Returns:
         the content of the destination's timestamp file, or b"" if it has none.
     """
-    timestamp, problem = b"", ""
+    timestamp = b""
+    problem = ""
     if TIMESTAMP_PATH in present:
         timestamp = destination.read(TIMESTAMP_PATH)
         try:
@@ -336,7 +337,8 @@ def _conflicts(
     data = source.read(name) or b""
     if hashlib.sha256(data).hexdigest() != digest:
         data = destination.read(f"metadata/{name}")
-    snapshot, ours = json.loads(data)["signed"], state.snapshot.signed
+    snapshot = json.loads(data)["signed"]
+    ours = state.snapshot.signed
     same_root = destination.read("metadata/1.root.json") == source.read("1.root.json")
     if not same_root or snapshot.get(IDENTITY) != ours.unrecognized_fields.get(IDENTITY):
         yield "has another repository"

@@ -386,7 +386,8 @@ class Edit:
 
     def _snapshot_is_old(self) -> bool:
         """Return whether the snapshot is due for renewal, or its keys have been replaced."""
-        snapshot, days = self.state.snapshot, self.keys.keyring.lifetime_days("snapshot")
+        snapshot = self.state.snapshot
+        days = self.keys.keyring.lifetime_days("snapshot")
         is_due = self._is_due(snapshot.signed.expires, days)
         return is_due or not _is_signed(self.root, "snapshot", snapshot)
 
@@ -398,7 +399,8 @@ class Edit:
 
     def _empty(self) -> State:
         """Return the state of a new repository. Its versions are 0, so that the first is 1."""
-        timestamp, snapshot = Timestamp(), Snapshot(meta={})
+        timestamp = Timestamp()
+        snapshot = Snapshot(meta={})
         timestamp.version = snapshot.version = 0
         return State(Metadata(timestamp), Metadata(snapshot), self.keys.complete_targets())
 

@@ -80,7 +80,8 @@ def collect_garbage(
         BusyError: another transaction is in progress.
     """
     require_grace_period(repository, keep)
-    store, started = repository.store, time.monotonic()
+    store = repository.store
+    started = time.monotonic()
     roots = [root.signed for root in repository.keys.complete_roots()]
     with store.transaction():
         state = load_state(store, roots)

@@ -61,13 +61,15 @@ def move(
         DamagedError: the source lacks a signed file, or one differs from its digest.
         ConflictError: someone published in either place meanwhile.
     """
-    source, target = repository.store, Store(destination)
+    source = repository.store
+    target = Store(destination)
     places = sorted(f"{path.resolve()}/" for path in (source.directory, destination))
     if places[1].startswith(places[0]):
         raise RefusedError(f"{destination} and {source.directory} overlap", "choose another path")
     # A directory stays locked against publishers. A bucket needs only the right to read.
     with nullcontext() if source.is_bucket else source.transaction():
-        timestamp, state = source.read(TIMESTAMP), repository.state()
+        timestamp = source.read(TIMESTAMP)
+        state = repository.state()
         if timestamp is None or state is None:
             raise RepositoryError(f"no repository in {source.directory}")
         require_current(source, state, repository.publisher.seen_states())
@@ -104,11 +106,14 @@ def restore(repository: Repository, copy: Path) -> list[str]:
     Raises:
         DigestError: a file of the copy is not the signed one. It was not taken.
     """
-    store, restored = repository.store, []
+    store = repository.store
+    restored = []
     with store.transaction():
-        state, present = repository.state(), store.sizes(store.targets)
+        state = repository.state()
+        present = store.sizes(store.targets)
         for name in sorted(set(live_files(state)) - present.keys()) if state else ():
-            origin, path = copy / name, store.directory / name
+            origin = copy / name
+            path = store.directory / name
             sha256 = digest_in(path.name)
             if not (name.startswith("targets/") and sha256 and origin.is_file()):
                 continue
@@ -232,7 +237,8 @@ def _download(source: Store, target: Store, files: dict[str, int], progress: Pro
     """
     path_by_digest: dict[str, Path] = {}
     for name in sorted(files, key=lambda name: (not name.startswith("metadata/"), name)):
-        origin, path = source.directory / name, target.directory / name
+        origin = source.directory / name
+        path = target.directory / name
         sha256 = digest_in(path.name)
         if not (path.is_file() and _is_copy(path, origin, sha256)):
             target.make_directory(path.parent)
@@ -256,7 +262,8 @@ def _create(source: Store, destination: BucketPath, name: str, progress: Progres
 
     `swap` with None writes only if the file is absent. It also succeeds if the file is identical.
     """
-    data, key = (source.directory / name).read_bytes(), (destination / name).key
+    data = (source.directory / name).read_bytes()
+    key = (destination / name).key
     if not destination.bucket.swap(key, data, None):
         raise _published_there(destination)
     if not destination.bucket.has(key, _digest(data).decode()):
@@ -275,9 +282,12 @@ def _copy_all(
     uploaded: dict[tuple[str, str], BucketPath] = {}
 
     def copy(name: str) -> None:
-        path, target, size = source.directory / name, destination / name, files[name]
+        path = source.directory / name
+        target = destination / name
+        size = files[name]
         sha256 = digest_in(path.name) or contents.sha256_of(path)
-        folder, origin = name.partition("/")[0], path
+        folder = name.partition("/")[0]
+        origin = path
         # A copy on the server keeps the original's HTTP headers, which depend on the file's name.
         # So an object is copied only within one of these two folders.
         if size > PART_SIZE and folder in ("targets", "sources"):

@@ -47,7 +47,8 @@ def check(
     Raises:
         NotPublicError: a file is missing or differs, or the server ignores a range.
     """
-    client, base = Client(agent="services.lib.trust"), url.rstrip("/")
+    client = Client(agent="services.lib.trust")
+    base = url.rstrip("/")
     _await_timestamp(store, client, base, log)
 
     def problem(path: Path) -> str:
@@ -112,7 +113,9 @@ def _check_range(client: Client, base: str, relative: str, size: int) -> None:
 
 
 def _await_timestamp(store: Store, client: Client, base: str, log: Callable[[str], None]) -> None:
-    address, waited, failures = f"{base}/metadata/{TIMESTAMP}", 0.0, 0
+    address = f"{base}/metadata/{TIMESTAMP}"
+    waited = 0.0
+    failures = 0
     while True:
         try:
             with client.open(address, headers={"Cache-Control": "no-cache"}) as response:
@@ -125,7 +128,8 @@ def _await_timestamp(store: Store, client: Client, base: str, log: Callable[[str
         else:
             if served == (current := store.read(TIMESTAMP) or b""):
                 break
-            ours, theirs = timestamp_version(current), timestamp_version(served)
+            ours = timestamp_version(current)
+            theirs = timestamp_version(served)
             if not 0 < theirs < ours:
                 raise _error(base, f"{address} is not this repository's timestamp")
             problem = f"{address} has version {theirs} instead of {ours}"

@@ -91,7 +91,8 @@ def take_copy(
         RepositoryError: the copy is damaged or not ours, or the copy and the directory each have
             changes that the other lacks.
     """
-    store, here = repository.store, ShellDirectory(str(repository.store.directory.resolve()))
+    store = repository.store
+    here = ShellDirectory(str(repository.store.directory.resolve()))
     if store.is_bucket:
         raise RepositoryError(
             "a copy can be restored only into a directory", "then move that to the bucket"
@@ -287,7 +288,8 @@ def _require_new_online_keys(repository: Repository) -> None:
     refuses. The user rotates the keys, which makes root 3. The next call passes if none of the
     snapshot and timestamp keys of root 3 is in root 1 or 2.
     """
-    store, roots = repository.store, [root.signed for root in repository.keys.complete_roots()]
+    store = repository.store
+    roots = [root.signed for root in repository.keys.complete_roots()]
     marker = store.directory / RESTORING
     if not marker.is_file():
         store.replace(marker, str(len(roots)).encode())

@@ -273,7 +273,8 @@ def retried(operation: Callable[_Arguments, _Result]) -> Callable[_Arguments, _R
 
     @functools.wraps(operation)
     def wrapper(*args: _Arguments.args, **options: _Arguments.kwargs) -> _Result:
-        call, started = signature.bind(*args, **options), time.monotonic()
+        call = signature.bind(*args, **options)
+        started = time.monotonic()
         now = call.arguments["now"]
         is_bucket = call.arguments["repository"].store.is_bucket
         for delay in _BACKOFF.delays(_ATTEMPTS - 1):

@@ -59,7 +59,8 @@ def change(store: Store, function: Callable[[Settings], Settings]) -> Settings:
 def _parse(store: Store, data: bytes) -> Settings:
     try:
         fields = json.loads(data)
-        url, keep = fields.get("public_url"), fields.get("keep_releases")
+        url = fields.get("public_url")
+        keep = fields.get("keep_releases")
         if type(keep) not in (int, type(None)):
             raise TypeError("keep_releases is not a number")
         return Settings(url, keep)

@@ -145,7 +145,8 @@ class ShellDirectory:
         argv = ["sh", "-ec", f"umask 022; {before}; cd {shlex.quote(self.path)}; {script}"]
         if self.host:
             argv = ["ssh", self.host, shlex.join(argv)]
-        pipe, failure = subprocess.PIPE, ""
+        pipe = subprocess.PIPE
+        failure = ""
         with tempfile.TemporaryFile() as errors:
             try:
                 with subprocess.Popen(argv, stdin=pipe, stdout=pipe, stderr=errors) as process:

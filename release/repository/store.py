@@ -177,7 +177,8 @@ class Store:
         In a group-writable repository, the file is first given the repository's group. If this user
         may not do that, the file keeps another group, and is not made writable for that group.
         """
-        top, status = self.directory.stat(), path.stat()
+        top = self.directory.stat()
+        status = path.stat()
         if top.st_mode & stat.S_IWGRP and status.st_gid != top.st_gid:
             with suppress(PermissionError):
                 os.chown(path, -1, top.st_gid)
@@ -407,7 +408,8 @@ class DirectoryTransaction(Transaction):
 
     def link(self, old: str, new: str) -> None:
         """Hard-link a file within `targets/`, or copy it if the file system refuses the link."""
-        source, target = self._store.targets / old, self._prepare(self._store.targets / new)
+        source = self._store.targets / old
+        target = self._prepare(self._store.targets / new)
         if target.exists():
             return
         part = self._part(target)
@@ -495,7 +497,8 @@ class DirectoryTransaction(Transaction):
             return
         part = self._part(path)
         if copy.allow_hardlink and _link(copy.source, part):
-            size, digest = part.stat().st_size, contents.sha256_of(part, progress)
+            size = part.stat().st_size
+            digest = contents.sha256_of(part, progress)
         else:
             size, digest = _copy(copy.source, part, progress)
         if (size, digest) != (copy.size, copy.sha256):

@@ -67,8 +67,11 @@ class Change:
     def __init__(
         self, store: Store, edit: Edit, transaction: Transaction, channel: str, kind: str
     ) -> None:
-        self._store, self._edit, self._transaction = store, edit, transaction
-        self._channel, self._kind = channel, kind
+        self._store = store
+        self._edit = edit
+        self._transaction = transaction
+        self._channel = channel
+        self._kind = kind
         self.files = listed(edit.state, channel, kind)
 
     def put(self, file: File) -> None:
@@ -89,7 +92,8 @@ class Change:
     def adopt(self, other: TargetFile) -> None:
         """Add a file of another channel, unless it is damaged there."""
         if _is_intact(self._store, other):
-            name, fields = other.path.rpartition("/")[2], custom_fields(other.custom)
+            name = other.path.rpartition("/")[2]
+            fields = custom_fields(other.custom)
             new = self._entry(name, other.hashes["sha256"], other.length, fields)
             self._transaction.link(location(other), location(new))
             self.files[name] = new

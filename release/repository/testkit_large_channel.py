@@ -18,7 +18,8 @@ SHA = "ab" * 32
 
 def offer(version: Version, now: datetime.datetime, barrier: Version | None = None) -> Offer:
     """Return an offer whose metadata has a realistic size."""
-    slot, uki = f"strake_{version}.root", f"strake_{version}.efi"
+    slot = f"strake_{version}.root"
+    uki = f"strake_{version}.efi"
     # The manifest, the root slot and the UKI, with the sizes in bytes of a real release.
     blobs = (Blob(MANIFEST, SHA, 4009), Blob(slot, SHA, 105_472_000), Blob(uki, SHA, 10_124_280))
     return Offer(version, *blobs, now, barrier)

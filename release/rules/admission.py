@@ -347,7 +347,8 @@ def _refusal(
         hint = f"{urgent} the holder of a key with the role rebuilders runs"
         return NotQualifiedError(message, hint, command=f"./strake reproduce {version} --key URI")
     # All other kinds of findings were handled above, so only the days are missing.
-    days, before = blocking[-1].detail, previous_channel(name)
+    days = blocking[-1].detail
+    before = previous_channel(name)
     if _ABSENT in days:
         return NotQualifiedError(message, f"{urgent} promote it to {before} first")
     if _STOPPED in days:

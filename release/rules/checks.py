@@ -137,7 +137,8 @@ def judge_check(
         newest = list(basis.values())[-1]
         return Finding(requirement.name, status, detail or newest.detail, tuple(basis))
 
-    passes, failures = having(Outcome.PASSED, Outcome.RETRIED), having(Outcome.FAILED)
+    passes = having(Outcome.PASSED, Outcome.RETRIED)
+    failures = having(Outcome.FAILED)
     failed_from_current = {
         digest for digest, run in failures.items() if previous and run.previous == previous
     }

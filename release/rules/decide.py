@@ -175,7 +175,8 @@ class _Draft:
 
     def add(self, request: AddRelease) -> ChannelState:
         """Admit a release: accept its losses, judge it by the gate, set its share and barriers."""
-        name, version = request.channel, request.offer.version
+        name = request.channel
+        version = request.offer.version
         channel = self.state.channel(name)
         request.policy.check(version)
         admission.require_unpublished(self.state, name, request.offer)
@@ -215,7 +216,8 @@ class _Draft:
         which sets 0 %. For any other request, even one that leaves 50 % at 50 %, the release's
         losses and its gate are judged again.
         """
-        channel, version = self.state.channel(request.channel), request.version
+        channel = self.state.channel(request.channel)
+        version = request.version
         offer = channel.require(version)
         request.policy.check(version)
         percent = offer.rollout if request.policy.rollout is None else request.policy.rollout
@@ -431,12 +433,14 @@ class _Draft:
 
     def _loosenings(self, name: str) -> str:
         """Describe where the checkout asks less of a channel than is published, or return ""."""
-        published, proposed = self.state.channels[name].gate, self.proposal.gates.get(name)
+        published = self.state.channels[name].gate
+        proposed = self.proposal.gates.get(name)
         return ", ".join(loosenings(published, proposed)) if published and proposed else ""
 
     def _first_rollout(self, request: AddRelease) -> int:
         """Return the percentage at which a release enters: the given one, or an inherited one."""
-        name, version = request.channel, request.offer.version
+        name = request.channel
+        version = request.offer.version
         previous = upgraded_from(self.state.channels[name].listing, version)
         if (
             previous

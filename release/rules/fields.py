@@ -57,7 +57,8 @@ def read_channel(listing: Channel, role: Callable[[str], Targets | None]) -> Cha
         found |= part.unrecognized_fields
     # Each release has a role of its own. That role says whether retention has removed the release's
     # files, and has the *record* of the checks that the release passed to enter the channel.
-    pruned, records = set(), {}
+    pruned = set()
+    records = {}
     for offer in listing.offers:
         release = role(release_role(listing.name, offer.version))
         if release and release.unrecognized_fields.get(PRUNED):
@@ -121,7 +122,8 @@ def channel_fields(channel: ChannelState) -> dict[str, Any]:
 
 def with_fields(channel: ChannelState, found: Mapping[str, Any]) -> ChannelState:
     """Return a channel with what `channel_fields` has encoded."""
-    rules, stored = found[RULES], found.get(HISTORY, {})
+    rules = found[RULES]
+    stored = found.get(HISTORY, {})
     if rules["format"] != _FORMAT:
         raise ValueError(f"format {rules['format']}")
     history = {parse_version(v): _history(past) for v, past in stored.get("releases", {}).items()}

@@ -19,9 +19,14 @@ from services.lib.release import variants
 from services.lib.release.version import Version
 from services.lib.trust.layout import Offer
 
-PACKAGE, VULNERABILITY, COMMIT, UNKNOWN = "package", "vulnerability", "commit", "unknown"
+PACKAGE = "package"
+VULNERABILITY = "vulnerability"
+COMMIT = "commit"
+UNKNOWN = "unknown"
 REGRESSIONS = (PACKAGE, VULNERABILITY, COMMIT, UNKNOWN)
-FLAVOR, ARCHITECTURE, LINE = "flavor", "architecture", "line"
+FLAVOR = "flavor"
+ARCHITECTURE = "architecture"
+LINE = "line"
 LOSS_KINDS = (*REGRESSIONS, FLAVOR, ARCHITECTURE, LINE)
 """The values of KIND. `LINE` is the move of a long-term channel to another BUILD."""
 ANY = "*"

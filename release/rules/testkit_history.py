@@ -114,7 +114,8 @@ class _Team:
     """
 
     def __init__(self, dice: random.Random, counts: Counter[str]) -> None:
-        self.dice, self.counts = dice, counts
+        self.dice = dice
+        self.counts = counts
         self.now = self.backed_up = _START
         never = _START + 36500 * _DAY
         channels = {name: ChannelState(Channel(name, never)) for name in _CHANNELS}
@@ -324,7 +325,8 @@ class _Team:
         """
         if not source or self._chance(0.6):
             self.qualify(version)
-        before, blob = self._channel(name), Blob("file", str(version), 1)
+        before = self._channel(name)
+        blob = Blob("file", str(version), 1)
         barrier = self._pick(name) if before.offers and self._chance(0.35) else None
         policy = Policy(barrier, self.dice.choice((None, None, None, 100, 10, 0)))
         losses = (
@@ -536,7 +538,8 @@ def _stored(channel: ChannelState) -> ChannelState:
 
 def _asks_more(one: GateRules | None, other: GateRules | None) -> bool:
     """Return whether `one` requires anything that `other` does not. Each may ask more."""
-    one, other = one or GateRules(), other or GateRules()
+    one = one or GateRules()
+    other = other or GateRules()
     return (
         bool({*one.checks} - {*other.checks})
         or one.days > other.days

@@ -23,7 +23,9 @@ from tools.image.rootfs.additions import FACTS, IMAGES
 from tools.image.tree import layers
 from tools.image.tree.nodes import Blob, real_path
 
-_DPKG, _DISTROLESS, _APK = "var/lib/dpkg/status", "var/lib/dpkg/status.d/", "lib/apk/db/installed"
+_DPKG = "var/lib/dpkg/status"
+_DISTROLESS = "var/lib/dpkg/status.d/"
+_APK = "lib/apk/db/installed"
 _ABSENT = ("not-installed", "config-files")
 _OS_RELEASE = re.compile(r"""^(ID|VERSION_ID)=["']?([\w.-]+)""", re.MULTILINE | re.ASCII)
 
@@ -33,7 +35,8 @@ def bom(whole: Bom, name: str, archive: Path) -> Bom:
     with tarfile.open(archive) as tar:
         stream = tar.extractfile(f"{IMAGES}/{name}/{FACTS}")
         assert stream is not None
-        facts, tree = json.load(stream), _unpacked(tar, f"{IMAGES}/{name}", archive)
+        facts = json.load(stream)
+        tree = _unpacked(tar, f"{IMAGES}/{name}", archive)
     fields = dict(_OS_RELEASE.findall(_text(tree, "etc/os-release", "usr/lib/os-release")))
     system = None
     if "ID" in fields:
@@ -55,7 +58,8 @@ def bom(whole: Bom, name: str, archive: Path) -> Bom:
 
 
 def _unpacked(tar: tarfile.TarFile, folder: str, archive: Path) -> layers.Tree:
-    tree, members = layers.empty(), {member.name: member for member in tar}
+    tree = layers.empty()
+    members = {member.name: member for member in tar}
     for number in itertools.count(1):
         if (member := members.get(f"{folder}/layer-{number}.tar")) is None:
             break
@@ -79,7 +83,9 @@ def _dpkg_database(
 ) -> tuple[dict[str, debs.PackageInfo], list[dict[str, str]], int]:
     """Return the installed packages, their names with architectures, and the count of bad ones."""
     parts = (path for path in tree if path.startswith(_DISTROLESS) and ".md5sums" not in path)
-    found, entries, unreadable = {}, {}, 0
+    found = {}
+    entries = {}
+    unreadable = 0
     for block in deb822.blocks("\n\n".join(_text(tree, path) for path in (_DPKG, *sorted(parts)))):
         try:
             control = deb822.parse(block)

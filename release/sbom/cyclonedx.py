@@ -13,7 +13,8 @@ from uuid import UUID
 from release.sbom.model import Bom, Component, Role
 from services.lib.text.times import rfc3339
 
-SOURCE_NAME, SOURCE_VERSION = "aquasecurity:trivy:SrcName", "aquasecurity:trivy:SrcVersion"
+SOURCE_NAME = "aquasecurity:trivy:SrcName"
+SOURCE_VERSION = "aquasecurity:trivy:SrcVersion"
 LISTS_STATIC = "sbom:static-code"
 """The document's property which says that it lists statically linked code."""
 

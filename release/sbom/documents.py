@@ -25,7 +25,8 @@ def bom(
     texts: Mapping[str, str],
 ) -> Bom:
     """Return the SBOM of a brand's release."""
-    name, home = brand.pretty_name(version), brand.urls.home
+    name = brand.pretty_name(version)
+    home = brand.urls.home
     return Bom(brand.id, name, str(version), brand.vendor, home, epoch, tuple(components), texts)
 
 

@@ -46,7 +46,8 @@ def components(
 
 def carried_image(facts: Mapping[str, Any], vendor: str) -> Component:
     """Return the component of a carried image, from its image.json."""
-    tag, digest = facts["tag"], facts["digest"]
+    tag = facts["tag"]
+    digest = facts["digest"]
     purl = _purl(tag.rpartition(":")[0], digest)
     return Component(tag, digest, Role.IMAGE, purl, supplier=vendor, hashes=_hashes(digest))
 

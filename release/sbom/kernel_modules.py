@@ -53,7 +53,9 @@ def describe(
     built = module_bundle.load(step.inputs[module_bundle.INPUT])
     offered = built.files(module_bundle.part_of(extension)).values()
     nodes = [node for node in offered if owners.get(node.path, node.origin) == node.origin]
-    components, packages, origins = [], {}, set()
+    components = []
+    packages = {}
+    origins = set()
     for driver in drivers:
         facts = built.facts["drivers"][driver.name]
         own = Component(
@@ -83,7 +85,8 @@ def describe(
 
 
 def _of_package(path: Path, info: debs.PackageInfo, system: Component | None) -> Component:
-    name, digest = info.metadata.name, hashlib.sha256(path.read_bytes()).hexdigest()
+    name = info.metadata.name
+    digest = hashlib.sha256(path.read_bytes()).hexdigest()
     entry = {"name": name, "arch": Deb(path).control().get("architecture", "all"), "sha256": digest}
     (component,) = collect.packages({name: info}, [entry], {}, system)
     return replace(component, links=())

@@ -28,7 +28,8 @@ _TOOLBOX = "toolbox"
 
 def build(step: guest.Step) -> None:
     """Write the output files."""
-    brand, version = load_brand(step.inputs["brand"]), load_version(step.inputs["version"])
+    brand = load_brand(step.inputs["brand"])
+    version = load_version(step.inputs["version"])
     architecture = flavor.architecture(step)
     whole = documents.of_architecture(
         documents.bom(brand, version, step.epoch, (), {}), architecture

@@ -17,7 +17,9 @@ _PERSON = re.compile(r"(.*?)\s*<([^>]*)>")
 def render(bom: Bom) -> str:
     """Return the SPDX document."""
     root = "SPDXRef-Release"
-    packages, files, relations = [_root(bom, root)], [], []
+    packages = [_root(bom, root)]
+    files = []
+    relations = []
     ids = {component: _identifier(component) for component in bom.components}
     named = {name: ids[component] for name, component in bom.named().items()}
     linked = {source: ids[component] for source, component in bom.linked().items()}

@@ -50,7 +50,8 @@ _TOOLS, _EFI_PROGRAMS = "mkimage", "systemd-boot-efi"
 def build(step: guest.Step) -> None:
     """Write the output files."""
     step = flavor.with_plain_inputs(step)
-    brand, version = load_brand(step.inputs["brand"]), load_version(step.inputs["version"])
+    brand = load_brand(step.inputs["brand"])
+    version = load_version(step.inputs["version"])
     removed = removed_packages(brand)
     locked = [p for p in step.packages if _is_shipped(p) and p["name"] not in removed]
     guest.progress(f"read licences and changelogs of {len(locked)} packages")

@@ -45,7 +45,8 @@ def _exported(segment: DynamicSegment, data: bytes) -> Iterator[str]:
     _, strings = segment.get_table_offset("DT_STRTAB")
     if table is None or strings is None:
         return
-    layout, stream = segment.elffile.structs.Elf_Sym, io.BytesIO(data)
+    layout = segment.elffile.structs.Elf_Sym
+    stream = io.BytesIO(data)
     stream.seek(table)
     for _ in range(segment.num_symbols()):
         symbol = struct_parse(layout, stream)

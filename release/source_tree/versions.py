@@ -65,7 +65,8 @@ def next_version(
         VersionTakenError: the tree's version is dated in the future, or see `require_channel`.
     """
     require_channel(tree, channel)
-    branch, current = branch_of(channel), tree.version
+    branch = branch_of(channel)
+    current = tree.version
     build = tree.build_number_for(today) if branch == 0 else current.build
     if build < current.build:
         raise VersionTakenError(

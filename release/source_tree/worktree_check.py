@@ -49,9 +49,11 @@ def _entry(path: Path, digits: int) -> Entry | None:
     except FileNotFoundError, NotADirectoryError:
         return None
     if stat.S_ISLNK(mode):
-        kind, data = "120000", os.fsencode(os.readlink(path))
+        kind = "120000"
+        data = os.fsencode(os.readlink(path))
     elif stat.S_ISREG(mode):
-        kind, data = "100755" if mode & stat.S_IXUSR else "100644", path.read_bytes()
+        kind = "100755" if mode & stat.S_IXUSR else "100644"
+        data = path.read_bytes()
     else:
         return None
     digest = hashlib.new("sha1" if digits == 40 else "sha256", usedforsecurity=False)

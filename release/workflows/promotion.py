@@ -117,7 +117,9 @@ def promote(repository: Repository, promotion: Promotion, effects: PromotionEffe
         RefusedError: the rules refuse the release, or a check failed.
         ReleaseError: the promotion failed for another reason. Nothing was published.
     """
-    version, source, destination = promotion.version, promotion.source, promotion.destination
+    version = promotion.version
+    source = promotion.source
+    destination = promotion.destination
     guard = promotion.guard
     # Outside alpha, refuse a private Secure Boot key that is committed to git. A brand that
     # declares its key to be a test key is left to the check `keys`.
@@ -242,7 +244,8 @@ def _find(
     A dry run only looks the release up. A real promotion also checks that the keys for the
     destination can be opened, and that the destination does not have the release yet.
     """
-    version, source = promotion.version, promotion.source
+    version = promotion.version
+    source = promotion.source
     if repository.dry_run and (state := repository.state()):
         return state, repository.published(state, now).channel(source).require(version)
     return check_promotion(repository, version, source, promotion.destination, now)

@@ -21,5 +21,6 @@ async def run_module(
     TimeoutError.
     """
     path = os.pathsep.join(filter(None, (str(_SOURCE_ROOT), os.environ.get("PYTHONPATH"))))
-    argv, env = (sys.executable, "-P", "-m", module, *arguments), os.environ | {"PYTHONPATH": path}
+    argv = (sys.executable, "-P", "-m", module, *arguments)
+    env = os.environ | {"PYTHONPATH": path}
     return await run_process(argv, stdin, timeout=timeout, stderr=stderr, env=env)

@@ -22,10 +22,12 @@ from services.lib.machine import identity
 from services.lib.machine.identity import API_PORT, PATHS, Paths
 from services.lib.runtime.tasks import cancel
 
-_CONNECT_TIMEOUT_S, _TIMEOUT_S = 5.0, 15.0
+_CONNECT_TIMEOUT_S = 5.0
+_TIMEOUT_S = 15.0
 _HEAD_START_S = 0.5
 """A member that has not completed the handshake in this time competes with the next one."""
-_NOT_FOUND, _UNAVAILABLE = 404, 503
+_NOT_FOUND = 404
+_UNAVAILABLE = 503
 
 
 class MemberError(StoreError):
@@ -42,7 +44,9 @@ class MemberClient:
     def __init__(
         self, paths: Paths = PATHS, etcd: GatewayClient | None = None, port: int = API_PORT
     ) -> None:
-        self._paths, self._etcd, self._port = paths, etcd, port
+        self._paths = paths
+        self._etcd = etcd
+        self._port = port
         self._tls = ClientTls(str(paths.ca), str(paths.certificate), str(paths.key))
         self._preferred = ""
 
@@ -74,7 +78,8 @@ class MemberClient:
 
         The caller must close the connection. Raises StoreError.
         """
-        hosts, errors = self._hosts(), dict[str, str]()
+        hosts = self._hosts()
+        errors = dict[str, str]()
         while found := await self._connect([h for h in hosts if h not in errors], errors):
             host, connection = found
             try:

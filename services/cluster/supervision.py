@@ -24,7 +24,9 @@ _RECOVERED_S = 30.0
 
 async def supervise(name: str, work: Callable[[], Awaitable[None]]) -> None:
     """Run `work`, and run it again after each error. A repeated error is logged once."""
-    loop, delays, logged = asyncio.get_running_loop(), _BACKOFF.delays(), set[str]()
+    loop = asyncio.get_running_loop()
+    delays = _BACKOFF.delays()
+    logged = set[str]()
     while True:
         started = loop.time()
         try:
@@ -33,7 +35,8 @@ async def supervise(name: str, work: Callable[[], Awaitable[None]]) -> None:
             if (task := asyncio.current_task()) and task.cancelling():
                 raise asyncio.CancelledError from raised
             if loop.time() - started > _RECOVERED_S:
-                delays, logged = _BACKOFF.delays(), set()
+                delays = _BACKOFF.delays()
+                logged = set()
             error = _first(raised)
             if (cause := _MEMBER.sub("", str(error))) not in logged:
                 logged.add(cause)

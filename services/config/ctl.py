@@ -231,7 +231,8 @@ def status_lines(state: dict[str, Any]) -> list[str]:
 
 def cluster_json(store: Store) -> dict[str, Any]:
     """Describe the cluster's config, or return nothing if the machine has never been given one."""
-    state, result = store.state(), store.result()
+    state = store.state()
+    result = store.result()
     if not (state.layers or result or store.undo()):
         return {}
     return {

@@ -50,7 +50,8 @@ def memory_limit() -> int:
 
 def too_large(remote: Remote) -> LimitError:
     """Return the error for content that exceeds `remote.max_bytes`."""
-    url, size = redact_url(remote.url), max(remote.max_bytes, 0) >> 20
+    url = redact_url(remote.url)
+    size = max(remote.max_bytes, 0) >> 20
     return LimitError(f"{url} is larger than the {size} MiB that remain of the config's size limit")
 
 

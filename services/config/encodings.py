@@ -136,7 +136,8 @@ def to_text(data: bytes, notes: list[Finding]) -> str:
     if result.startswith("\ufeff"):
         notes.append(warning("begins with a byte-order mark: save it as UTF-8 without one"))
     if controls := [offset for offset in map(result.find, _CONTROLS) if offset >= 0]:
-        line, control = result.count("\n", 0, min(controls)) + 1, result[min(controls)]
+        line = result.count("\n", 0, min(controls)) + 1
+        control = result[min(controls)]
         raise DecodeError(f"not text: it contains the character U+{ord(control):04X}", line)
     result = result.removeprefix("\ufeff")
     return result.replace("\r\n", "\n").replace("\r", "\n") if "\r" in result else result

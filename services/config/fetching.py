@@ -67,10 +67,13 @@ def fetch(
     Raises:
         ConfigError: the download failed, or the content cannot be decompressed or verified.
     """
-    url, transport = redact_url(remote.url), remote.transport
+    url = redact_url(remote.url)
+    transport = remote.transport
     total_s = transport.total_s or math.inf
     retry_s = min(max_retry_s, math.inf if transport.retry_s is None else transport.retry_s)
-    elapsed, next_progress, delays = 0.0, 0.0, _BACKOFF.delays()
+    elapsed = 0.0
+    next_progress = 0.0
+    delays = _BACKOFF.delays()
     while True:
         start = time.monotonic()
         try:

@@ -50,7 +50,8 @@ def _parts(data: memoryview, depth: int, count: RemainingLimit) -> Iterator[Part
     end = match.end() if match else 0
     if end > _MAX_HEADER_BYTES:
         raise LimitError(f"the headers of a MIME part are longer than {_MAX_HEADER_BYTES} bytes")
-    headers, body = BytesHeaderParser().parsebytes(bytes(data[:end])), data[end:]
+    headers = BytesHeaderParser().parsebytes(bytes(data[:end]))
+    body = data[end:]
     part = Part(headers.get_content_type(), headers.get_filename() or "")
     if part.content_type == "message/rfc822":
         yield from _parts(body, depth + 1, count)

@@ -45,11 +45,13 @@ class Notice:
 
 def _find(clue: str, source: str, start: int) -> int:
     """Return where `clue` names an entry, or else where it is a whole word, or else `start`."""
-    words, position = [], start
+    words = []
+    position = start
     for _ in range(_MAX_OCCURRENCES):
         if (position := source.find(clue, position)) < 0:
             break
-        before, end = source[max(position - 16, 0) : position], position + len(clue)
+        before = source[max(position - 16, 0) : position]
+        end = position + len(clue)
         if not re.match(r"[\w/.-]", source[end : end + 1]):
             if _ENTRY.search(before):
                 return position
@@ -76,7 +78,8 @@ def misspelling_of(word: str, known: Iterable[str]) -> str:
 def _differs_by(slips: int, one: str, other: str) -> bool:
     """Return whether so many added, omitted, wrong or swapped letters turn one into the other."""
     while one and one[0] == other[:1]:
-        one, other = one[1:], other[1:]
+        one = one[1:]
+        other = other[1:]
     if one == other or not slips:
         return one == other
     rests = [(one[1:], other), (one, other[1:]), (one[1:], other[1:])]

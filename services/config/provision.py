@@ -338,7 +338,9 @@ class Provisioner:
         steps: list[Step] = [*self._commands, *script_plan.steps]
         if self._ends_adoption:
             steps.append(Remove(str(record.ADOPTED)))
-        self._commands, self._recurring, self._ends_adoption = [], DesiredState(), False
+        self._commands = []
+        self._recurring = DesiredState()
+        self._ends_adoption = False
         for step in steps:
             # If the config has a script or `runcmd`, the status shows "in progress" during every
             # step. If it only starts units, the status shows the final outcome at once, because

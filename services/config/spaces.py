@@ -73,7 +73,8 @@ class _YamlLines:
         syntax = _SYNTAX.match(line)
         assert syntax is not None
         value = line[syntax.end() :]
-        self._in_flow, self._pasted = value.startswith(("{", "[")), plain != indent
+        self._in_flow = value.startswith(("{", "["))
+        self._pasted = plain != indent
         column = len(syntax[1].translate(_PLAIN)) if syntax[2] else len(plain)
         self._parent = column if value and not value.startswith("#") else None
         if self._in_flow:

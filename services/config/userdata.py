@@ -78,7 +78,8 @@ class _LinePattern:
     """
 
     def __init__(self, pattern: str) -> None:
-        self._first, self._later = re.compile(pattern), re.compile(f"\n(?:{pattern})")
+        self._first = re.compile(pattern)
+        self._later = re.compile(f"\n(?:{pattern})")
 
     def matches(self, text: str, end: int = sys.maxsize) -> Iterator[re.Match[str]]:
         if match := self._first.match(text, 0, end):
@@ -134,7 +135,8 @@ def _detect_format(text: str, notes: list[Finding], expected: Kind | None = None
             line = text.count("\n", 0, header.end()) + 1
             notes.append(encodings.warning(f"{UNRECOGNISED}: line {line} is used as the header"))
     elif not content:
-        kind, text = Kind.EMPTY, ""
+        kind = Kind.EMPTY
+        text = ""
     elif (kind := expected or _kind(text)) is Kind.CLOUD_CONFIG and not expected:
         notes.append(encodings.warning(f"{UNRECOGNISED}: the first line is missing"))
     if kind is Kind.CLOUD_CONFIG and "variant" in _keys(text):

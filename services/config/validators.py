@@ -23,7 +23,9 @@ def path_length_problem(path: str) -> str:
 
 def is_plausible_mode(mode: int) -> bool:
     """Return whether a mode is plausible: owner-readable, and no wider for group or others."""
-    owner, group, others = mode >> 6 & 7, mode >> 3 & 7, mode & 7
+    owner = mode >> 6 & 7
+    group = mode >> 3 & 7
+    others = mode & 7
     nested = group & ~owner == 0 and others & ~group == 0
     return nested and owner & 4 != 0 and mode < 0o1000
 

@@ -27,7 +27,8 @@ _POLL_S = 0.05
 _COMMAND_TIMEOUT_S = 1800.0
 _NOT_LOADED = 69
 """The exit status of `strakectl console` without the extension."""
-_USAGE, _NOT_FOUND = 2, 127
+_USAGE = 2
+_NOT_FOUND = 127
 _OVERRIDES = ("-oControlPersist=no", "-oRemoteCommand=none", "-oRequestTTY=no")
 """Settings in the user's ssh_config that would detach the connection or replace the commands."""
 _PATH = re.compile(r"/[\x21-\x7e]*")
@@ -73,8 +74,10 @@ class Tunnel:
     def __init__(
         self, machine: SshTarget, master: subprocess.Popen[bytes], control: Path, port: int
     ) -> None:
-        self.machine, self.port = machine, port
-        self._master, self._control = master, control
+        self.machine = machine
+        self.port = port
+        self._master = master
+        self._control = control
         self._forwarding = False
 
     @property
@@ -131,7 +134,8 @@ def connected(machine: SshTarget, port: int = 0) -> Iterator[Tunnel]:
         TunnelError: ssh is missing, or failed to connect.
     """
     with tempfile.TemporaryDirectory(prefix="console-") as directory:
-        control, log = Path(directory, "s"), Path(directory, "log")
+        control = Path(directory, "s")
+        log = Path(directory, "log")
         argv = (*machine.program, "-M", "-N", "-S", str(control), *_OVERRIDES, *machine.arguments)
         try:
             with log.open("wb") as output:

@@ -24,7 +24,8 @@ def name_server(records: Records) -> Iterator[None]:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as listening:
         listening.bind(("127.0.0.1", 0))
         resolver = dns.resolver.Resolver(configure=False)
-        resolver.nameservers, resolver.port = ["127.0.0.1"], listening.getsockname()[1]
+        resolver.nameservers = ["127.0.0.1"]
+        resolver.port = listening.getsockname()[1]
         dns.resolver.default_resolver = resolver
         thread = threading.Thread(target=_serve, args=(listening, records))
         thread.start()

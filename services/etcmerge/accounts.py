@@ -13,14 +13,20 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 
-GROUP, GSHADOW, SHADOW, PASSWD = "/etc/group", "/etc/gshadow", "/etc/shadow", "/etc/passwd"
-SUBUID, SUBGID = "/etc/subuid", "/etc/subgid"
+GROUP = "/etc/group"
+GSHADOW = "/etc/gshadow"
+SHADOW = "/etc/shadow"
+PASSWD = "/etc/passwd"
+SUBUID = "/etc/subuid"
+SUBGID = "/etc/subgid"
 FILES = {GROUP: 4, GSHADOW: 4, SHADOW: 9, PASSWD: 7, SUBUID: 3, SUBGID: 3}
 """The number of fields in each file. In this order, a user is written after all that it needs."""
 
 REGULAR_IDS = range(1000, 60001)
 _SYSTEM_IDS = range(999, 100, -1)
-_ID, _GID, _MEMBERS = 2, 3, 3
+_ID = 2
+_GID = 3
+_MEMBERS = 3
 _COMMENT_HOME_SHELL = (4, 5, 6)
 
 Row = list[str]
@@ -105,7 +111,9 @@ class _Merger:
         local: Mapping[str, Table],
         history: MergeHistory,
     ) -> None:
-        self.base, self.image, self.local = base, image, local
+        self.base = base
+        self.image = image
+        self.local = local
         self.history = MergeHistory(history.offered | _optional(base), set(history.own))
         self.notes: dict[str, list[str]] = {}
         self._groups_changed = local[GROUP].text() != image[GROUP].text()
@@ -127,7 +135,8 @@ class _Merger:
         self.history.offered |= _optional(self.image)
 
     def _account(self, path: str, row: Row, *, damaged: bool) -> None:
-        name, wanted = row[0], row[_ID]
+        name = row[0]
+        wanted = row[_ID]
         kind, id_kind = ("user", "UID") if path == PASSWD else ("group", "GID")
         table = self.local[path]
         if existing := table.get(name):
@@ -160,7 +169,8 @@ class _Merger:
         return next(str(free) for free in (*candidates, *REGULAR_IDS) if str(free) not in used)
 
     def _user_fields(self, row: Row) -> None:
-        local, old = self.local[PASSWD].get(row[0]), self.base[PASSWD].get(row[0])
+        local = self.local[PASSWD].get(row[0])
+        old = self.base[PASSWD].get(row[0])
         if local is None:
             return
         if old is not None:
@@ -181,7 +191,8 @@ class _Merger:
     def _memberships(self) -> None:
         wanted = set(_memberships(self.image))
         for group, user in sorted(wanted | set(_memberships(self.base))):
-            key, row = _membership_key(group, user), self.local[GROUP].get(group)
+            key = _membership_key(group, user)
+            row = self.local[GROUP].get(group)
             if row is None or self.local[PASSWD].get(user) is None:
                 continue
             member = user in _members(row)

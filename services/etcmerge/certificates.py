@@ -242,7 +242,8 @@ def _write_links(
 
 
 def _write_bundle(machine: LocalFiles, sources: Iterable[Source], report: CaStoreReport) -> None:
-    current, content = machine.read(BUNDLE), ca_store.bundle(sources)
+    current = machine.read(BUNDLE)
+    content = ca_store.bundle(sources)
     if current and current.kind is Kind.SYMLINK and _content(machine, BUNDLE):
         report.errors.append(f"{BUNDLE} is a symlink to {current.text}, so it is not updated")
     elif current != EtcFile(content):

@@ -29,7 +29,8 @@ def find(machine: LocalFiles, image: Snapshot) -> Iterator[tuple[str, str]]:
     """Yield the path and state of every file that differs from the image's, sorted by path."""
     conflicts = record.load(machine).conflicts
     for path in sorted({*paths(machine), *image}):
-        file, shipped = machine.path(path), image.get(path)
+        file = machine.path(path)
+        shipped = image.get(path)
         if shipped is None and not file.is_symlink():
             if not file.is_dir():
                 yield path, "added"

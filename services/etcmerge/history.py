@@ -72,9 +72,12 @@ class HistoryEntry:
 
 def capture(machine: LocalFiles) -> Changes:
     """Read the current changes. Raises SnapshotError or OSError."""
-    image, older = record.load_image(machine), record.load(machine).bases
+    image = record.load_image(machine)
+    older = record.load(machine).bases
     changed = [path for path, _ in changes.find(machine, image) if path not in _LEFT_OUT]
-    found, skipped, room = {}, [], _MAX_TOTAL_SIZE
+    found = {}
+    skipped = []
+    room = _MAX_TOTAL_SIZE
     for size, path in sorted((_size(machine.path(path)), path) for path in changed):
         entry = machine.read(path) if size <= min(room, MAX_FILE_SIZE) else EtcFile(b"", Kind.OTHER)
         if entry is not None and entry.kind is Kind.OTHER:
@@ -82,7 +85,8 @@ def capture(machine: LocalFiles) -> Changes:
                 skipped.append(path)
                 continue
             entry = None  # a directory has replaced the image's file
-        found[path], room = entry, room - size
+        found[path] = entry
+        room = room - size
     bases = {path: older.get(path, image.get(path)) for path in found}
     return Changes(found, bases, dict(_directories(machine)), tuple(sorted(skipped)))
 
@@ -108,7 +112,8 @@ def take(machine: LocalFiles, reason: str) -> HistoryEntry:
             return last
     directory = machine.path(DIRECTORY)
     directory.mkdir(0o700, parents=True, exist_ok=True)
-    path, temporary = _path(machine, saved.number), directory / ".new"
+    path = _path(machine, saved.number)
+    temporary = directory / ".new"
     with files.atomic_writer(path, mode=0o600, temporary=temporary) as file:
         file.write(gzip.compress(json.dumps(_as_json(saved)).encode(), compresslevel=6))
     if len(known) >= _NEWEST:

@@ -53,7 +53,9 @@ def merge_table(base: str, image: str, local: str) -> str | None:
 
 def merge(base: str, image: str, local: str) -> str | None:
     """Apply the changes from `base` to `image` to `local`. Return None on a conflict."""
-    old, new, own = _split(base), _split(image), _split(local)
+    old = _split(base)
+    new = _split(image)
+    own = _split(local)
     local_hunks = _hunks(old, own)
     local_keys = {key for hunk in local_hunks for key in _keys(hunk.settings)}
     rewritten = 2 * len(set(_settings(old)) - set(_settings(own))) > len(set(_settings(old)))

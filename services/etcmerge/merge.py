@@ -54,7 +54,8 @@ def merge(machine: LocalFiles, *, at_boot: bool = False) -> MergeOutcome:
 
 class _Merger:
     def __init__(self, machine: LocalFiles, *, at_boot: bool) -> None:
-        self.machine, self.at_boot = machine, at_boot
+        self.machine = machine
+        self.at_boot = at_boot
         self.image = record.load_image(machine)
         self.base = record.load_base(machine)
         self.record: Record = record.load(machine)
@@ -84,7 +85,8 @@ class _Merger:
             )
 
     def files(self) -> None:
-        base, stored = self.base or self.image, self.record
+        base = self.base or self.image
+        stored = self.record
         added = self.image.keys() - {*base, *stored.departed}
         unwanted = units.unwanted_links(self.machine, base, added)
         result = plan.make(
@@ -95,7 +97,8 @@ class _Merger:
                 self._change(path, entry)
             except (FileExistsError, NotADirectoryError):
                 self.messages.append(f"{path} is left out, because its directory was replaced")
-        stored.bases, stored.conflicts = result.bases, result.conflicts
+        stored.bases = result.bases
+        stored.conflicts = result.conflicts
         departed = {*stored.departed, *base} - {*self.image, *result.changes}
         stored.departed = {path for path in departed if not plan.is_generated(path)}
 

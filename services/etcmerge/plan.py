@@ -60,7 +60,8 @@ def make(
     """
     plan = MergePlan()
     for path in sorted({*base, *image, *older}):
-        old, new = older.get(path, base.get(path)), image.get(path)
+        old = older.get(path, base.get(path))
+        new = image.get(path)
         if old == new or is_generated(path):
             continue
         local = read(path)

@@ -71,7 +71,8 @@ def revert(machine: LocalFiles, saved: Changes) -> Reverted:
     """
     if machine.has_files_in_memory():
         merge.merge(machine)
-    image, now = record.load_image(machine), history.capture(machine)
+    image = record.load_image(machine)
+    now = history.capture(machine)
     skipped = {*saved.skipped, *now.skipped} - saved.files.keys()
     wanted = {
         path: entry

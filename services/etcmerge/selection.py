@@ -31,7 +31,8 @@ def update(text: str, base: str, image: str, distrust: Collection[str] = ()) -> 
     A CA whose line was deleted is distrusted, unless the file has only `!` lines. A CA that is new
     in the image is trusted, unless all others are distrusted.
     """
-    shipped, known = names(image), names(base)
+    shipped = names(image)
+    known = names(base)
     by_stem = {PurePosixPath(name).stem: name for name in shipped}
 
     def resolve(line: str) -> str:
@@ -49,7 +50,8 @@ def update(text: str, base: str, image: str, distrust: Collection[str] = ()) -> 
     denied |= {_name(line) for line in image.splitlines() if _is_denied(line)} - listed
     denied |= set(distrust)
 
-    result, unknown = [], []
+    result = []
+    unknown = []
     for line in [*lines, *sorted(shipped - listed)]:
         name = resolve(line)
         if name in shipped:

@@ -61,5 +61,6 @@ class Unlabelled:
                     self._in_use = self._in_use or name == architectures.ARM64.name
         if not self._in_use:
             return []
-        found, self._waiting = sorted(self._waiting), set()
+        found = sorted(self._waiting)
+        self._waiting = set()
         return found

@@ -86,7 +86,8 @@ def sources(hosts: Iterable[str]) -> list[str]:
 
 def _interface_addresses() -> list[str]:
     """Return the addresses of all interfaces, IPv4 first, without loopback and link-local ones."""
-    ipv4, ipv6 = _read(Path("/proc/net/fib_trie")), _read(Path("/proc/net/if_inet6"))
+    ipv4 = _read(Path("/proc/net/fib_trie"))
+    ipv6 = _read(Path("/proc/net/if_inet6"))
     found = [ip_address(text) for text in _LOCAL_IPV4.findall(ipv4)]
     found += [IPv6Address(int(line.split()[0], 16)) for line in ipv6.splitlines()]
     return [str(ip) for ip in found if not (ip.is_loopback or ip.is_link_local)]

@@ -41,7 +41,8 @@ class Metrics:
 
     def add(self, name: str, amount: float = 1, **labels: str) -> None:
         """Add `amount` to the sample with these labels."""
-        series, key = self._values[name], tuple(sorted(labels.items()))
+        series = self._values[name]
+        key = tuple(sorted(labels.items()))
         series[key] = series.get(key, 0) + amount
 
     def set(self, name: str, value: float, **labels: str) -> None:

@@ -17,12 +17,14 @@ class TaskScope(Generic[T]):
     def __init__(self) -> None:
         self.current: T | None = None
         """The value of the current period, or None between periods."""
-        self._began, self._ended = asyncio.Event(), asyncio.Event()
+        self._began = asyncio.Event()
+        self._ended = asyncio.Event()
 
     def begin(self, value: T) -> None:
         """End the current period, if there is one, and begin the next."""
         self.end()
-        self.current, self._ended = value, asyncio.Event()
+        self.current = value
+        self._ended = asyncio.Event()
         self._began.set()
 
     def end(self) -> None:

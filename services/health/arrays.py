@@ -50,7 +50,8 @@ def _md_array(md: Path, path: str) -> Iterator[Problem]:
     details = f"sudo mdadm --detail {path}"
     members = ", ".join(f"/dev/{name}" for name in states)
     if_left_over = f"if you need none of the data on {members}, erase it; otherwise "
-    array_state, missing = _text(md / "array_state"), int(_text(md / "degraded") or 0)
+    array_state = _text(md / "array_state")
+    missing = int(_text(md / "degraded") or 0)
     # A firmware RAID has a *container*, an md device that only groups the disks and is always
     # inactive. Its metadata_version is like `external:imsm`. The arrays in a container have one
     # like `external:/md127/0` or `external:-md127/0`.
@@ -126,7 +127,8 @@ def judge_mappings(status: str) -> Iterator[Problem]:
         _, _, target, *fields = *rest.split(), "", "", ""
         path = f"/dev/mapper/{name}"
         if target == "multipath" and "F" in fields:
-            lost, total = fields.count("F"), fields.count("F") + _working_paths(fields)
+            lost = fields.count("F")
+            total = fields.count("F") + _working_paths(fields)
             message = f"the multipath device {path} has lost {lost} of its {total} paths"
             severity: Severity = "critical" if lost == total else "warning"
             yield Problem(KIND, message, "see which: sudo multipath -ll", severity, path)

@@ -35,7 +35,8 @@ def degraded(root: Path, networks: Sequence[Settings]) -> Iterator[Problem]:
         is_up = int(_text(interfaces / bond / "flags") or "0", 16) & 1  # IFF_UP
         members = _text(interfaces / bond / "bonding/slaves").split()
         down = [name for name in members if not _carries_traffic(interfaces, bond, name)]
-        total, working = max(len(members), _configured(bond, networks)), len(members) - len(down)
+        total = max(len(members), _configured(bond, networks))
+        working = len(members) - len(down)
         if not is_up or working == total:
             continue
         reasons = [f"{name} is down" for name in down]

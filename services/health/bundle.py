@@ -126,7 +126,8 @@ def write(output: BinaryIO, name: str, parts: Iterable[tuple[str, str]], known: 
         for file, text in parts:
             data = secrets.redact(text, known).encode(errors="replace")
             member = tarfile.TarInfo(f"{name}/{file}")
-            member.size, member.mode = len(data), 0o600
+            member.size = len(data)
+            member.mode = 0o600
             member.mtime = int(datetime.datetime.now(datetime.UTC).timestamp())
             archive.addfile(member, io.BytesIO(data))
 

@@ -130,7 +130,8 @@ def _blocked_job(name: str, trigger: str, manager: ServiceManager) -> Iterator[P
     """
     was_triggered = manager[trigger].get("LastTriggerUSecMonotonic", "0") != "0"
     if cause := _obstacle(name, manager):
-        what, hint = f"cannot be started by {trigger}: it {cause.text}", "repair that, and run it"
+        what = f"cannot be started by {trigger}: it {cause.text}"
+        hint = "repair that, and run it"
     elif manager[trigger].get("SubState") == "elapsed" and not was_triggered:
         if "OnUnit" not in manager[trigger].get("TimersMonotonic", ""):
             return
@@ -230,7 +231,8 @@ def stopped_along_with(
     name: str, stop: UnitEvent | None, manager: ServiceManager, events: Sequence[UnitEvent]
 ) -> str:
     """Return the dependency that has stopped a unit, or "" if the owner has."""
-    needed, bound = manager.related(name, *_STOPPED_WITH), manager.related(name, *_BOUND_TO)
+    needed = manager.related(name, *_STOPPED_WITH)
+    bound = manager.related(name, *_BOUND_TO)
     if stop and (
         other := unit_history.stopped_along_with(stop, events, needed=needed, bound=bound)
     ):

@@ -16,14 +16,16 @@ from services.lib.text.plural import noun_for
 
 KIND = "kernel-modules"
 
-_LISTS, _RESULTS = "usr/lib/strake/kernel-modules", "run/strake/kernel-modules"
+_LISTS = "usr/lib/strake/kernel-modules"
+_RESULTS = "run/strake/kernel-modules"
 _ENROL = "enrol the vendor's certificate, and reboot: sudo strakectl secure-boot enroll"
 _MAX_NAMES = 5
 
 
 def missing(root: Path) -> Iterator[Problem]:
     """Yield a problem for each reason that keeps modules from loading."""
-    untrusted, fingerprint = list[str](), ""
+    untrusted = list[str]()
+    fingerprint = ""
     for path in sorted((root / _LISTS).glob("*")):
         rows = [line.partition(" ") for line in path.read_text("utf-8").splitlines()]
         fields = {key: value for key, _, value in rows}

@@ -19,7 +19,8 @@ from services.lib.metrics import GAUGE, Family, Registry
 from services.update import client as updates
 
 _CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
-_MAX_LINE_BYTES, _MAX_HEADERS = 8192, 100
+_MAX_LINE_BYTES = 8192
+_MAX_HEADERS = 100
 
 Samples = list[tuple[Mapping[str, str], float]]
 
@@ -28,7 +29,8 @@ def render(
     snapshot: updates.Snapshot, found: Sequence[Problem], space: Mapping[str, tuple[int, int]]
 ) -> str:
     """Return the metrics. `space` has the available and the total bytes of each file system."""
-    state, settings = snapshot.state, snapshot.settings
+    state = snapshot.state
+    settings = snapshot.settings
     release = {
         "version": snapshot.version,
         "flavor": snapshot.flavor,
@@ -92,13 +94,18 @@ def respond(request: BinaryIO, content: Callable[[], str]) -> bytes:
     is_complete = any(not request.readline(_MAX_LINE_BYTES).strip() for _ in range(_MAX_HEADERS))
     extra = ""
     if len(words) != 3 or not words[2].startswith(b"HTTP/1.") or not is_complete:
-        status, text = "400 Bad Request", "This port speaks HTTP/1.1, without TLS.\n"
+        status = "400 Bad Request"
+        text = "This port speaks HTTP/1.1, without TLS.\n"
     elif words[0] not in (b"GET", b"HEAD"):
-        status, text, extra = "405 Method Not Allowed", "Use GET.\n", "Allow: GET, HEAD\r\n"
+        status = "405 Method Not Allowed"
+        text = "Use GET.\n"
+        extra = "Allow: GET, HEAD\r\n"
     elif words[1].partition(b"?")[0] != b"/metrics":
-        status, text = "404 Not Found", "The metrics are at /metrics.\n"
+        status = "404 Not Found"
+        text = "The metrics are at /metrics.\n"
     else:
-        status, text = "200 OK", content()
+        status = "200 OK"
+        text = content()
     body = text.encode(errors="replace")
     header = (
         f"HTTP/1.1 {status}\r\nContent-Type: {_CONTENT_TYPE}\r\nContent-Length: {len(body)}\r\n"

@@ -79,7 +79,8 @@ def ignored_lines(root: Path, complaints: Iterable[Mapping[str, Any]]) -> Iterat
     """
     lines: dict[str, set[int]] = {}
     for entry in complaints:
-        path, line = str(entry.get("CONFIG_FILE")), str(entry.get("CONFIG_LINE"))
+        path = str(entry.get("CONFIG_FILE"))
+        line = str(entry.get("CONFIG_LINE"))
         is_ignored = "ignoring" in str(entry.get("MESSAGE")).lower()
         if not (is_ignored and path.startswith(f"/{DIRECTORY}/") and line.isdecimal()):
             continue
@@ -96,7 +97,8 @@ def ignored_lines(root: Path, complaints: Iterable[Mapping[str, Any]]) -> Iterat
 
 def _pending(root: Path, interface: Path, path: str, settings: Settings) -> Iterator[Problem]:
     """Yield the address or the routes that networkd is still waiting to set up."""
-    name, state = interface.name, _state(root, interface)
+    name = interface.name
+    state = _state(root, interface)
     if state.get("ADMIN_STATE") != "configuring":
         return
     if state.get("OPER_STATE") in ("no-carrier", "dormant"):
@@ -125,10 +127,12 @@ def _is_unused_gateway(root: Path, gateway: str) -> bool:
     """
     try:
         if ":" in gateway:
-            table, word = "ipv6_route", socket.inet_pton(socket.AF_INET6, gateway).hex()
+            table = "ipv6_route"
+            word = socket.inet_pton(socket.AF_INET6, gateway).hex()
         else:
             number = int.from_bytes(socket.inet_pton(socket.AF_INET, gateway), sys.byteorder)
-            table, word = "route", f"{number:08X}"
+            table = "route"
+            word = f"{number:08X}"
         return word not in (root / "proc/self/net" / table).read_text().split()
     except (OSError, ValueError):
         return False

@@ -46,7 +46,8 @@ _OWN_WORDS = (
 )
 """Messages of systemd that look as if they quoted something, and do not."""
 _STORED = ("state/recovery-key", "etc/luks/*", "etc/cryptsetup-keys.d/*", "etc/credstore/*")
-_MIN_LENGTH, _MAX_BYTES = 6, 4096
+_MIN_LENGTH = 6
+_MAX_BYTES = 4096
 
 
 def stored(root: Path) -> Iterator[str]:

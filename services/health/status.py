@@ -26,10 +26,12 @@ def main(arguments: Sequence[str]) -> int:
     # The two valid forms skip argparse, which is slow to load. It handles help and errors.
     if list(arguments) not in ([], ["--json"]):
         _parser().parse_args(arguments)
-    manager, now = ServiceManager(), datetime.datetime.now(datetime.UTC)
+    manager = ServiceManager()
+    now = datetime.datetime.now(datetime.UTC)
     snapshot = updates.read_snapshot(manager.active_units())
     update_problems = list(updates.problems(snapshot))
-    found, secure_boot = report.collect(lambda: update_problems, manager=manager), Firmware().state
+    found = report.collect(lambda: update_problems, manager=manager)
+    secure_boot = Firmware().state
     if arguments:  # --json
         document = updates.as_json(snapshot, now) | {"problems": report.as_json(found)}
         document["secure_boot"] = secure_boot

@@ -25,8 +25,10 @@ _ON_DEMAND = (_ESP, "/oem")
 """These are mounted only while they are in use. /boot is the EFI system partition (ESP)."""
 _ESP_HEADER = "/run/strake/esp-header"
 """The first sectors of the ESP, which strake-esp-usage.service copies after each unmount."""
-_FULL_BYTES, _LOW_BYTES = 64 << 20, 10 << 30
-_FULL_FILES, _LOW_FILES = 1000, 1_000_000
+_FULL_BYTES = 64 << 20
+_LOW_BYTES = 10 << 30
+_FULL_FILES = 1000
+_LOW_FILES = 1_000_000
 _CLEAN_UP = (
     "remove what you do not need, for example with `sudo podman rm`, `sudo podman system prune` or"
     " `sudo journalctl --vacuum-size=50M`; to see what uses the space: sudo du -xh -d2 /var"
@@ -110,7 +112,8 @@ def fat32_usage(header: bytes) -> os.statvfs_result | None:
         return None
     if signature != b"rrAa" or not per_cluster:
         return None
-    size, clusters = sector * per_cluster, (sectors - reserved - tables * per_table) // per_cluster
+    size = sector * per_cluster
+    clusters = (sectors - reserved - tables * per_table) // per_cluster
     if free > clusters:
         return None  # 0xFFFFFFFF means that the number is unknown.
     return os.statvfs_result((size, size, clusters, free, free, 0, 0, 0, 0, 255))
@@ -128,8 +131,10 @@ def judge(path: str, usage: os.statvfs_result) -> Problem | None:
     So a disk of 1 TiB with 50 GiB free is no problem, although that is only 5%. In addition, /run
     is full whenever less than 16 MiB are free.
     """
-    size, free = usage.f_blocks * usage.f_frsize, usage.f_bavail * usage.f_frsize
-    files, free_files = usage.f_files, usage.f_favail
+    size = usage.f_blocks * usage.f_frsize
+    free = usage.f_bavail * usage.f_frsize
+    files = usage.f_files
+    free_files = usage.f_favail
     bytes_left = f"{mebibytes(free)} of {mebibytes(size)} are free"
     files_left = f"{free_files} of {files} inodes are free, and each file needs one"
     if free >= size // 10 and free_files >= files // 10 and free >= _RELOAD_BYTES:

@@ -149,7 +149,8 @@ def _agrees(wanted: str, present: str) -> bool:
     87380 6291456`, because the kernel keeps the fields that were not given. A value with a comma is
     a list of ports, so `80,81,82` agrees with `80-82`.
     """
-    given, shown = wanted.split(), present.split()
+    given = wanted.split()
+    shown = present.split()
     if "," in wanted or "," in present:
         return _ports(wanted) == _ports(present)
     return [_number(word) for word in given] == [_number(word) for word in shown[: len(given)]]

@@ -68,7 +68,8 @@ def failing(manager: ServiceManager, settled: Container[str] = ()) -> Iterator[P
     stopped it. Only the journal tells who did, and reading it needs root, so such units are judged
     separately, by `enabled_units.failed_stops`.
     """
-    failed, suspects = [], []
+    failed = []
+    suspects = []
     for name, unit in manager.listed.items():
         if re.fullmatch(HEALTH_CHECK, name):
             continue  # One failed run is not podman's verdict; see `containers.unhealthy`.

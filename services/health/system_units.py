@@ -35,7 +35,8 @@ def collect_unprivileged(root: Path, manager: ServiceManager) -> Iterator[Proble
     yield from system.failing(manager, set(system.started_long_ago(root)))
     # `wanted` has the enabled units that are inactive. `triggers` has the owner's active timers,
     # path units and sockets.
-    wanted, triggers = unit_links.wanted(root, manager), unit_links.own_triggers(root, manager)
+    wanted = unit_links.wanted(root, manager)
+    triggers = unit_links.own_triggers(root, manager)
     if wanted or triggers:  # Otherwise `enabled_units`, which is imported lazily, is not loaded.
         yield from enabled_units.waiting(wanted, manager)
         yield from enabled_units.blocked_jobs(triggers, manager)

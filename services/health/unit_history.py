@@ -53,9 +53,11 @@ def read(units: Collection[str], uid: int | None = None) -> list[UnitEvent]:
 def _events(entries: Iterable[Mapping[str, Any]], field: str) -> list[UnitEvent]:
     events = []
     for entry in entries:
-        unit, kind = str(entry.get(field)), entry.get("JOB_TYPE")
+        unit = str(entry.get(field))
+        kind = entry.get("JOB_TYPE")
         if kind in ("start", "stop", "restart"):
-            job, result = int(str(entry.get("JOB_ID", 0))), str(entry.get("JOB_RESULT", ""))
+            job = int(str(entry.get("JOB_ID", 0)))
+            result = str(entry.get("JOB_RESULT", ""))
             events.append(UnitEvent(unit, kind, job, result))
         elif entry.get("MESSAGE_ID") in _UNIT_ENDED:
             events.append(UnitEvent(unit, "end"))

@@ -22,7 +22,8 @@ def request() -> None:
     output, pipe = os.pipe()
     actions = [(os.POSIX_SPAWN_DUP2, pipe, 1), (os.POSIX_SPAWN_OPEN, 2, os.devnull, os.O_WRONLY, 0)]
     try:
-        argv, env = ("/usr/bin/systemctl", *WORDS), {"LC_ALL": "C.UTF-8"}
+        argv = ("/usr/bin/systemctl", *WORDS)
+        env = {"LC_ALL": "C.UTF-8"}
         _requests.append((os.posix_spawn(argv[0], argv, env, file_actions=actions), output))
     except OSError:
         os.close(output)

@@ -121,7 +121,8 @@ def _targets(wanted: Settings, medium: Path) -> tuple[list[Path], list[str]]:
     # If the ISO was found on a partition, `pkname` names the whole disk.
     parent = _block_devices(medium)[0]["pkname"]
     installer = Path("/dev", parent) if parent else medium
-    disks, missing = [], []
+    disks = []
+    missing = []
     for choices in (wanted.disks, *((name,) for name in wanted.mirrors)):
         others = [Path(name) for name in choices if Path(name).resolve() != installer]
         disk = _wait_for(*others) if others else None

@@ -72,7 +72,8 @@ class Settings:
                 *((_FACTORY + path, mode, data) for path, mode, data in self.factory),
             ):
                 member = tarfile.TarInfo(name)
-                member.size, member.mode = len(data), mode
+                member.size = len(data)
+                member.mode = mode
                 tar.addfile(member, io.BytesIO(data))
         if 0 < size < len(archive.getvalue()):
             subject = (
@@ -103,7 +104,8 @@ def read(iso: BinaryIO) -> Settings | None:
                 for member in tar
                 if member.name.startswith(_FACTORY)
             )
-        fields, config = json.loads(members["settings.json"]), members["config"]
+        fields = json.loads(members["settings.json"])
+        config = members["config"]
         if fields["version"] not in (_FORMAT, _EXTENDED_FORMAT):
             raise ValueError(f"they have format {fields['version']}, which is of a newer release")
         digests = [hashlib.sha256(data).hexdigest() for *_, data in factory]
@@ -130,7 +132,8 @@ def locate(iso: BinaryIO) -> tuple[int, int]:
         raise SettingsError("it is not an ISO image")
     _, sector, size, _ = _RECORD.unpack_from(descriptor, _ROOT_RECORD)
     iso.seek(sector * _SECTOR)
-    records, at = iso.read(min(size, MAX_BYTES)), 0
+    records = iso.read(min(size, MAX_BYTES))
+    at = 0
     while at + _RECORD.size <= len(records):
         length, sector, size, name_length = _RECORD.unpack_from(records, at)
         name = records[at + _RECORD.size :][:name_length]

@@ -30,7 +30,8 @@ class StrakeError(Exception):
 
     @hint.setter
     def hint(self, text: str) -> None:
-        self.advice, self.command = text, ""
+        self.advice = text
+        self.command = ""
 
     def render(self) -> str:
         """Return the `error:` line, followed by the `hint:` line if there is a hint."""

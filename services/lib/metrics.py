@@ -12,7 +12,9 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import NamedTuple
 
-GAUGE, COUNTER, HISTOGRAM = "gauge", "counter", "histogram"
+GAUGE = "gauge"
+COUNTER = "counter"
+HISTOGRAM = "histogram"
 
 Labels = Mapping[str, str]
 Sample = tuple[str, Labels, float]
@@ -66,7 +68,8 @@ class ObservedFamily:
     """A family that accumulates observations. Without labels, it is exported from the start."""
 
     def __init__(self, names: tuple[str, ...], bounds: tuple[float, ...]) -> None:
-        self._names, self._bounds = names, bounds
+        self._names = names
+        self._bounds = bounds
         self._values = defaultdict[tuple[str, ...], float](float)
         self.histograms = defaultdict[tuple[str, ...], Histogram](partial(Histogram, bounds))
         """The histograms by label values, if the family has bucket bounds."""

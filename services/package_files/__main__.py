@@ -39,7 +39,8 @@ def main() -> int:
 
     listed = json.loads(_LIST.read_bytes()) if _LIST.exists() else {}
     entries = entries_from(listed.get("entries", {}))
-    shipped, mounts = Shipped.load(_STATE / "shipped.json"), Mounts()
+    shipped = Shipped.load(_STATE / "shipped.json")
+    mounts = Mounts()
     shipped.paths.update(entries)
     if _LAST_ETC.exists():
         with tarfile.open(_LAST_ETC) as archive:

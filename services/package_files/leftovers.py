@@ -108,7 +108,8 @@ class Cleanup:
         return entry.kind if entry else ""
 
     def _is_outdated_copy(self, path: Path) -> bool:
-        old, new = (self.before or {}).get(str(path)), self.entries.get(str(path))
+        old = (self.before or {}).get(str(path))
+        new = self.entries.get(str(path))
         return self.shipped.is_outdated_copy(path, old, new)
 
     def _resolve_clashes(self, directories: set[Path]) -> None:

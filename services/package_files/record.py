@@ -13,7 +13,9 @@ from typing import Any, NamedTuple
 
 from services.lib import files
 
-DIRECTORY, FILE, LINK = "dir", "file", "link"
+DIRECTORY = "dir"
+FILE = "file"
+LINK = "link"
 PREFIX = "packages: "
 
 

@@ -14,7 +14,9 @@ from services.package_files.record import DIRECTORY, FILE, Entries, Shipped, set
 def follow(entries: Entries, shipped: Shipped, aside: Path) -> None:
     """Apply what differs from the entries of the last boot. Raises OSError."""
     for name in entries.keys() | shipped.followed.keys():
-        path, old, new = Path(name), shipped.followed.get(name), entries.get(name)
+        path = Path(name)
+        old = shipped.followed.get(name)
+        new = entries.get(name)
         # A service may have put a link in the place of one of its directories.
         if old == new or path.parent.resolve() != path.parent:
             continue

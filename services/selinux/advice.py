@@ -111,7 +111,8 @@ def explain(denial: Denial, data_path: str = "") -> Advice:
 
     `data_path` is the target's path, if that is a place for the owner's data.
     """
-    source, target = type_of(denial.source), type_of(denial.target)
+    source = type_of(denial.source)
+    target = type_of(denial.target)
     if data_path and target in _ORIGINS:
         return Advice(
             f"It has kept the label of {_ORIGINS[target]}, from where it was moved or copied.",

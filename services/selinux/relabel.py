@@ -49,7 +49,9 @@ class Relabeller:
     """Works on the machine whose files are below `root`."""
 
     def __init__(self, table: Sequence[Rule], root: Path, *, dry_run: bool = False) -> None:
-        self._table, self._root, self._dry_run = table, root, dry_run
+        self._table = table
+        self._root = root
+        self._dry_run = dry_run
 
     def run(self, tops: Iterable[str]) -> Iterator[Change]:
         """Correct the labels in and below paths that have no symlinks."""
@@ -122,7 +124,8 @@ def as_problems(changes: Iterable[Change]) -> list[Problem]:
     failed = [change for change in changes if change.error]
     if not failed:
         return []
-    first, more = failed[0], f", and so have {len(failed) - 1} more" if failed[1:] else ""
+    first = failed[0]
+    more = f", and so have {len(failed) - 1} more" if failed[1:] else ""
     message = f"{first.path} has the label {first.old} instead of {first.new} ({first.error}){more}"
     hint = "free some space or undo `chattr +i`, and then run: sudo strakectl relabel"
     return [Problem("wrong-labels", message, hint, subject=first.path)]

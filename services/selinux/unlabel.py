@@ -34,7 +34,8 @@ def without_labels(document: bytes) -> bytes | None:
         nonlocal found
         for key, value in members.items():
             if key.lower() in _LABEL_KEYS and isinstance(value, str) and value.count(":") >= 3:
-                members[key], found = "", True
+                members[key] = ""
+                found = True
         return members
 
     parsed = json.loads(document, object_hook=blank)

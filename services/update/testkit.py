@@ -46,7 +46,8 @@ def small_release(
 
     `arguments` is appended to the kernel command line, and so has to begin with a space.
     """
-    common, own = random.Random(0), random.Random(version + arguments)
+    common = random.Random(0)
+    own = random.Random(version + arguments)
     path = directory / f"{version}.slot"
     blocks = [common.randbytes(verity.BLOCK) for _ in range(BLOCKS)]
     for at in own.sample(range(BLOCKS), changed):
@@ -88,7 +89,8 @@ class SmallMachine:
         self.esp = directory / "esp"
         (self.esp / UKI_DIR).mkdir(parents=True)
         (self.esp / UKI_DIR / f"strake_{release.version}.efi").write_bytes(release.kernel)
-        self._parts, at = [], 1
+        self._parts = []
+        at = 1
         slot_mib = max(4, 2 * len(release.slot) // _MIB)
         sizes = {"ESP": 1, "ROOT-A": slot_mib, "ROOT-B": slot_mib, "STATE": 1}
         for number, (label, size) in enumerate(sizes.items(), 1):

@@ -44,7 +44,9 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 async def _run(task: options.Task) -> None:
-    source, target, say = task.source, task.target, partial(print, flush=True)
+    source = task.source
+    target = task.target
+    say = partial(print, flush=True)
     if task.name == "backup":
         await commands.backup(source, Path(target), say)
     elif task.name == "restore":

@@ -50,7 +50,8 @@ class App:
 
     def __init__(self, server: Server, options: Options, cache: Path) -> None:
         """`cache` is a directory for the repository's verified metadata."""
-        self._server, self._options = server, options
+        self._server = server
+        self._options = options
         self._credentials = MachineCredentials(server.db)
         self._admission = Admission(options.new_machines_per_minute, options.max_machines)
         self._ticker = Ticker(server)
@@ -120,7 +121,9 @@ class App:
         async with self._server.db.write() as conn:
             await closed.end_needless_opening(conn, has_login=self._has_login)
         await self._tick()
-        db, clock, options = self._server.db, self._server.clock, self._options
+        db = self._server.db
+        clock = self._server.clock
+        options = self._options
         retention = Retention(options.gone_after, options.forget_after, options.audit_retention)
         work = [
             self._batches.run(),

@@ -84,7 +84,8 @@ async def require_own_database(directory: Path, db: Database, *, start_empty: bo
     async with db.read() as conn:
         loaded_at = (await restore_history.require_current(conn, db.name)).loaded_at
         has_data = await is_used(conn)
-    on_sqlite, last = db.engine.dialect.name == "sqlite", _remembered(directory)
+    on_sqlite = db.engine.dialect.name == "sqlite"
+    last = _remembered(directory)
     # The SQLite file was left behind when the data moved to another database.
     if has_data and on_sqlite and (other := moved_to(directory)):
         raise ConflictError(

@@ -39,7 +39,8 @@ class Health:
         return PlainTextResponse(f"{problem or 'ok'}\n", 503 if problem else 200, headers)
 
     async def _is_writable(self) -> bool:
-        probe, age = self._probe, time.monotonic() - self._probed
+        probe = self._probe
+        age = time.monotonic() - self._probed
         if probe is None or (probe.done() and age > _REUSED_FOR):
             probe = self._probe = asyncio.create_task(self._write())
             self._probed = time.monotonic()

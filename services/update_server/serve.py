@@ -46,8 +46,10 @@ class _OneWrite:
     """
 
     def __init__(self, transport: asyncio.Transport) -> None:
-        self._write, self._head = transport.write, b""
-        self.close, self.is_closing = transport.close, transport.is_closing
+        self._write = transport.write
+        self._head = b""
+        self.close = transport.close
+        self.is_closing = transport.is_closing
 
     def write(self, data: bytes) -> None:
         if data.startswith(b"HTTP/1.1 200 "):
@@ -88,7 +90,8 @@ class _Protocol(HttpToolsProtocol):
             self.cycle.transport = cast(asyncio.Transport, _OneWrite(self.transport))
 
     def on_message_complete(self) -> None:
-        self._head_bytes, self._in_body = 0, False
+        self._head_bytes = 0
+        self._in_body = False
         if not self.cycle.response_complete:
             self._idle_since = None
         super().on_message_complete()
@@ -195,7 +198,8 @@ def _tls_context(options: Options) -> ssl.SSLContext | None:
 
 
 def _url(listener: socket.socket, options: Options) -> str:
-    host, port = options.listen[0], listener.getsockname()[1]
+    host = options.listen[0]
+    port = listener.getsockname()[1]
     if host in ("", "::", "0.0.0.0"):  # - it is only compared
         host = "localhost"
     scheme = "https" if options.tls_cert else "http"

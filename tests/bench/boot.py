@@ -24,8 +24,10 @@ from tools.vm.programs import Programs
 from tools.vm.spec import Accel, Credential
 
 _BASE = Options(name="bench", memory=512, accel=Accel.TCG)
-IDLE_LIMIT_MIB, IDLE_TARGET_MIB = 95.0, 80.0
-SLOT_LIMIT_MB, SLOT_TARGET_MB = 170.0, 140.0
+IDLE_LIMIT_MIB = 95.0
+IDLE_TARGET_MIB = 80.0
+SLOT_LIMIT_MB = 170.0
+SLOT_TARGET_MB = 140.0
 METAL_IDLE_TARGET_MIB = 105.0
 LOGIN_RATIO_LIMIT, LOGIN_RATIO_TARGET = 1.25, 1.0
 """The time from power-on to login, as a multiple of the baseline image's."""
@@ -76,7 +78,10 @@ def rows(
     direct_boot = dataclasses.replace(_BASE, direct=True)
     credentials = (Credential("strake.user-data", TEN_KEY_CONFIG),)
     config_boot = dataclasses.replace(direct_boot, credentials=credentials)
-    earlier, uefi, plain, configured = [], [], [], []
+    earlier = []
+    uefi = []
+    plain = []
+    configured = []
     # Interleave the configurations, so that a change in the host's load affects all of them.
     for index in range(boots):
         progress = f"{index + 1} of {boots}"
@@ -113,7 +118,8 @@ def metal_rows(
     baseline: Path | None = None,
 ) -> list[Row]:
     """Like `rows`, for the metal flavor. It boots only with UEFI, and has no limits of its own."""
-    earlier, uefi = [], []
+    earlier = []
+    uefi = []
     for index in range(boots):
         progress = f"{index + 1} of {boots}"
         if baseline is not None:
@@ -163,7 +169,8 @@ def _boot_rows(
         name = f"power-on to login, {mode}"
         rows.append(median_row(name, logins, "s"))
     if used:
-        name, note = f"idle memory, {mode}", "512 MiB minus available memory"
+        name = f"idle memory, {mode}"
+        note = "512 MiB minus available memory"
         rows.append(median_row(name, used, "MiB", idle_limit, note, idle_target))
     rows.append(_none_allowed(f"problems, {mode}", problems, "; ".join(problems)))
     return rows
@@ -221,7 +228,8 @@ def _search_cost(log: str) -> Row:
     if len(times) != 2 or "ConditionResult=yes" in log:
         raise VmError("cannot time the datasource search", f"the machine logged: {log}")
     start, end = map(float, times)
-    name, note = "datasource search, none present", "a second boot, from dmesg"
+    name = "datasource search, none present"
+    note = "a second boot, from dmesg"
     return Row(name, round((end - start) * 1000, 1), "ms", note=note, target=SEARCH_TARGET_MS)
 
 

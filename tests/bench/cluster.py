@@ -49,7 +49,8 @@ def measure(systems: Sequence[System], log: Callable[[str], object]) -> Iterator
     log(f"idling for {_IDLE_S} s")
     yield from _idle_rows(systems)
     log("powering off a machine")
-    victim, since = others[-1], time.time()
+    victim = others[-1]
+    since = time.time()
     ran = unit_history.running(unit_history.gather([victim]))
     lost = [unit for unit in units if ran[unit]]
     victim.run(POWER_OFF, check=False)

@@ -84,7 +84,8 @@ def _timed(run: Callable[[], None]) -> tuple[float, float]:
         usage = resource.getrusage(resource.RUSAGE_CHILDREN)
         return usage.ru_utime + usage.ru_stime
 
-    started, used = time.monotonic(), cpu()
+    started = time.monotonic()
+    used = cpu()
     run()
     return time.monotonic() - started, cpu() - used
 

@@ -100,7 +100,8 @@ def _project(copies: int) -> str:
 
 def install(rounds: int) -> tuple[list[float], list[float]]:
     """Return the seconds of each install by gear, and of each one by hand."""
-    gear, by_hand = [], []
+    gear = []
+    by_hand = []
     for _ in range(rounds + 1):
         gear.append(_run(_INSTALL.format(1)))
         _wait_for_server()

@@ -159,7 +159,8 @@ class _Background:
     """A command that keeps running, and the file with its output."""
 
     def __init__(self, process: subprocess.Popen[bytes], file: Path) -> None:
-        self._process, self._file = process, file
+        self._process = process
+        self._file = file
 
     def output(self) -> str:
         """Return all that the command has printed."""

@@ -112,7 +112,9 @@ def simulate_partitions(progress: Callable[[str], None]) -> Row:
     does not converge.
     """
     progress(f"{PARTITIONS} network partitions, mixed with crashes and unit updates")
-    count, seed, violations = 0, 0, list[str]()
+    count = 0
+    seed = 0
+    violations = list[str]()
     while count < PARTITIONS:
         scenario = Scenario(seed)
         scenario.play(60)
@@ -120,7 +122,8 @@ def simulate_partitions(progress: Callable[[str], None]) -> Row:
             f"seed {seed}: {violation}"
             for violation in (*scenario.convergence_errors(), *scenario.world.violations)
         ]
-        count, seed = count + scenario.partitions, seed + 1
+        count = count + scenario.partitions
+        seed = seed + 1
     name = f"{count} simulated partitions: violations"
     return Row(name, len(violations), "", 0, "".join(violations[:1]), decimals=0)
 
@@ -173,8 +176,11 @@ async def _measure(
     with closing(GatewayClient(GatewayConfig((url,), request_timeout=60.0))) as client:
         registry = Registry(GatewayStore(client))
         await registry.open()
-        placed, tenths = 0, []
-        etcd, engine, began = cpu_seconds(pid), time.process_time(), time.monotonic()
+        placed = 0
+        tenths = []
+        etcd = cpu_seconds(pid)
+        engine = time.process_time()
+        began = time.monotonic()
         mark = etcd + engine
         writing: asyncio.Task[object] | None = None
         decisions: list[Decision] = []

@@ -91,7 +91,8 @@ def measure(
         rates: tuple[list[float], list[float]] = ([], [])
         for turn in range(rounds):
             for path in (0, 1) if turn % 2 else (1, 0):
-                namespace, address = sources[path].namespace, targets[path].address
+                namespace = sources[path].namespace
+                address = targets[path].address
                 command = f"ip netns exec {namespace} python3 - {address} {seconds}"
                 rates[path].append(float(sender.run(command, stdin=_SENDER.encode()).text))
     # Each pair ran under nearly the same load of the host.

@@ -91,7 +91,11 @@ class _Run:
     def __init__(
         self, count: int, seconds: float, work: Path, db: Postgres, log: Callable[[str], object]
     ) -> None:
-        self._count, self._seconds, self._work, self._db, self._log = count, seconds, work, db, log
+        self._count = count
+        self._seconds = seconds
+        self._work = work
+        self._db = db
+        self._log = log
         self._url = db.create_database()
         # Full load starts with the machines that the paced load leaves out.
         self._numbers = itertools.cycle(reversed(range(count)))

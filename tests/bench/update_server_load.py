@@ -13,7 +13,9 @@ from services.lib.errors import StrakeError
 from services.lib.omaha import Event, EventKind
 
 APP_ID = "0b5e4c1a-0000-4000-8000-000000000001"
-GROUP, OLD, NEW = "fleet", "1.0.0", "2.0.0"
+GROUP = "fleet"
+OLD = "1.0.0"
+NEW = "2.0.0"
 
 _MARK = "m" * 32
 """Stands for the machine's ID in the prepared requests."""
@@ -45,7 +47,8 @@ class Machines:
 
     async def flood(self, numbers: Iterator[int], clients: int, seconds: float) -> int:
         """Check as fast as the server answers, until time or numbers run out. Return the count."""
-        deadline, done = time.monotonic() + seconds, 0
+        deadline = time.monotonic() + seconds
+        done = 0
 
         async def client(tasks: asyncio.TaskGroup) -> None:
             nonlocal done

@@ -29,7 +29,8 @@ class RunningProxy(NamedTuple):
 @contextlib.contextmanager
 def nginx(work: Path, upstream_port: int, certificate: Path, key: Path) -> Iterator[RunningProxy]:
     """Run the example with other ports and files. Raises StrakeError."""
-    port, example = reserve_one(), (repo_root() / _EXAMPLE).read_text()
+    port = reserve_one()
+    example = (repo_root() / _EXAMPLE).read_text()
     for documented, own in {
         "listen 443": f"listen 127.0.0.1:{port}",
         "127.0.0.1:8000": f"127.0.0.1:{upstream_port}",

@@ -34,7 +34,8 @@ class Cluster:
 
     def run(self, command: str, names: Sequence[str] = ()) -> tuple[str, int]:
         """Run a command on the named systems, or on all; return the output and highest status."""
-        lines, worst = [], 0
+        lines = []
+        worst = 0
         for system in self.systems:
             if names and system.name not in names:
                 continue

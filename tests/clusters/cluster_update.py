@@ -25,7 +25,8 @@ from tests.harness.scenario.context import Context
 from tests.harness.scenario.machines import UPDATE_TIMEOUT_S, Log
 from tools.lab import ByName, Lab, System, VmBackend
 
-MACHINES, MEMBERS = 5, 3
+MACHINES = 5
+MEMBERS = 3
 CLIENT = "client"
 """The name of the system that runs the etcd client. It is not part of the cluster."""
 
@@ -38,7 +39,8 @@ _TAKE_LOCK = "locksmithctl lock && echo taken"
 _FREE = "locksmithctl status | grep -x 'Available: 1'"
 _ROLLED_BACK = "strakectl history | grep 'rolled back'"
 _WEB_UNIT = b"[Service]\nExecStart=/usr/bin/sleep infinity\n"
-_STOP_FILE, _RESULT_FILE = "/run/stop-client", "/run/client.json"
+_STOP_FILE = "/run/stop-client"
+_RESULT_FILE = "/run/client.json"
 
 _NO_UPDATE_CHECKS = rb"""
   - name: update-engine-check.service
@@ -134,7 +136,8 @@ class ClusterUpdate:
             f" python3 /run/client.py {_STOP_FILE} {self._pace.write_interval_s} {addresses}",
             stdin=Path(cluster_update_client.__file__).read_bytes(),
         )
-        boots, started = self._boot_ids(self._systems), time.monotonic()
+        boots = self._boot_ids(self._systems)
+        started = time.monotonic()
         version = self._releases.good if self._releases else None
         self._on_all(self._systems, f"strakectl update --to {version}" if version else _NEED_REBOOT)
         self._await_reboots(boots)
@@ -254,7 +257,8 @@ class ClusterUpdate:
 def run(context: Context, *, reboots_only: bool) -> None:
     """Run the scenario in virtual machines, or with `reboots_only` in namespaces."""
     if reboots_only:
-        backend, releases = context.namespaces(), None
+        backend = context.namespaces()
+        releases = None
     else:
         first = context.release()
         good, bad = first.successors(context.work, 2)

@@ -40,8 +40,10 @@ def _post(address: str, method: str, timeout: float, **fields: str) -> Any:
 def write(addresses: list[str], stop: Path, interval: float) -> tuple[set[str], float]:
     """Write until `stop` exists, and return the acknowledged keys and the longest pause."""
     members = itertools.cycle(addresses)
-    address, keys = next(members), set()
-    last, longest = time.monotonic(), 0.0
+    address = next(members)
+    keys = set()
+    last = time.monotonic()
+    longest = 0.0
     for number in itertools.count():
         if stop.exists():
             break

@@ -42,7 +42,8 @@ _DROP_INBOUND = (
 _DROP_OUTBOUND = (
     f'chain out {{ type filter hook output priority 0; oifname != "lo" ip daddr {_SUBNET} drop; }};'
 )
-_PARTITION, _HEAL = "nft 'table inet cut {{ {} }}'", "nft delete table inet cut"
+_PARTITION = "nft 'table inet cut {{ {} }}'"
+_HEAL = "nft delete table inet cut"
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,7 +19,8 @@ from tools.lab import System
 
 _DATA = "/var/lib/writers"
 _FLEETCTL = "fleetctl --request-timeout=120"
-_TIMEOUT_S, _POLL_S = 300.0, 2.0
+_TIMEOUT_S = 300.0
+_POLL_S = 2.0
 _CLOCK_SAMPLES = 3
 
 # The image is made of the system's own programs, so that no registry is needed.
@@ -67,13 +68,15 @@ def cut_off_single_writers(
         ScenarioError: a container did not start in time.
     """
     *others, victim = systems
-    first, partition = others[0], MACHINE_FAULTS[0]
+    first = others[0]
+    partition = MACHINE_FAULTS[0]
     wait_for_fleet(systems)
     for system in systems:
         system.run(_PREPARE)
     for name, text in _UNITS.items():
         first.run(f"cat >/run/{name}.service", stdin=text.encode())
-    names, addresses = " ".join(_UNITS), " ".join(system.address for system in others)
+    names = " ".join(_UNITS)
+    addresses = " ".join(system.address for system in others)
     first.run(f"cd /run && {_FLEETCTL} cordon {addresses} && {_FLEETCTL} start {names}")
     first.run(f"{_FLEETCTL} uncordon {addresses}")
     _wait_for_writes([victim], list(_UNITS))

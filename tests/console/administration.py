@@ -49,7 +49,9 @@ class _Administrator:
         self, stack: ExitStack, context: Context, machine: SshTarget, pictures: Path
     ) -> None:
         self._connection = stack.enter_context(ExitStack())
-        self._context, self._machine, self._pictures = context, machine, pictures
+        self._context = context
+        self._machine = machine
+        self._pictures = pictures
         self.tunnel: Tunnel = self._connection.enter_context(connected(machine))
         self.console = Console(
             stack.enter_context(chromium()),
@@ -132,7 +134,8 @@ def run_in_namespaces(context: Context, pictures: Path) -> None:
 
 def run_in_machine(context: Context, pictures: Path) -> None:
     """Run the scenario on a virtual machine, and save screenshots in `pictures`."""
-    log, release = context.log, context.release(["cockpit"])
+    log = context.log
+    release = context.release(["cockpit"])
     # A release of another day needs its own build of the extension.
     target = replace(release.version, build=release.version.build + 1)
     context.publish([release, release.derive(context.work, target)], deltas=False)

@@ -59,7 +59,8 @@ def refuse_bad_tokens(console: Console) -> None:
 
 def log_in_with_password(console: Console) -> None:
     """Log in through the form, as a user without sudo, who gets limited access."""
-    password, browser = secrets.token_hex(8), console.browser
+    password = secrets.token_hex(8)
+    browser = console.browser
     console.run(f"echo trial-guest:{password} | chpasswd")
     console.follow(f"{console.origin}/")
     browser.wait_for_text("#brand", console.run('. /etc/os-release; echo "$NAME"').strip())

@@ -195,7 +195,8 @@ def update(trial: Trial) -> None:
 
 
 def move(trial: Trial) -> None:
-    one, two = trial.host(trial.one), trial.host(trial.two)
+    one = trial.host(trial.one)
+    two = trial.host(trial.two)
     command = f"deploy shop/compose.yaml {one} {two} --move shop={two}"
     trial.refused(command, "(?s)back from.*was rolled back", "WORKER=crash")
     trial.check("a move has failed, and the data has come back")
@@ -227,7 +228,8 @@ def restore(trial: Trial) -> None:
 
 
 def worst_sequences(trial: Trial) -> None:
-    one, two = trial.host(trial.one), trial.host(trial.two)
+    one = trial.host(trial.one)
+    two = trial.host(trial.two)
 
     def write(volume: str, prefix: str = "", worker: str = "") -> None:
         database = {

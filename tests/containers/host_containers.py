@@ -202,12 +202,14 @@ _END_TUTORIAL = Step(
 
 def _content(layer: bytes) -> registry.Content:
     content = registry.Content()
-    cosign, gpg = signed_images.SigstoreKey("team"), signed_images.GpgKey("team")
+    cosign = signed_images.SigstoreKey("team")
+    gpg = signed_images.GpgKey("team")
     content.add("open/base", layer, ExposedPorts={"80/tcp": {}})
     for kind in ("cosign", "gpg"):
         content.add(f"{kind}/unsigned", layer, Labels={"name": f"{kind}/unsigned"})
         for image, signer in ((f"{kind}/signed", "team"), (f"{kind}/forged", "stranger")):
-            digest, name = content.add(image, layer, Labels={"name": image}), f"{_REGISTRY}/{image}"
+            digest = content.add(image, layer, Labels={"name": image})
+            name = f"{_REGISTRY}/{image}"
             if kind == "cosign":
                 signed = signed_images.SigstoreKey(signer).image_signature(name, digest)
                 content.attach(image, digest, *signed)

@@ -107,7 +107,8 @@ def without_selinux(image: Image) -> Image:
 
 def run(context: Context) -> None:
     """Make all attempts on a machine with SELinux and on the control, and compare the outcomes."""
-    image, outcomes = context.image(), []
+    image = context.image()
+    outcomes = []
     for name, chosen in (("selinux", image), ("control", without_selinux(image))):
         context.log(f"booting the machine {name}")
         with context.machine(chosen, name, direct=True) as machine:
@@ -152,7 +153,8 @@ def compare(
 ) -> tuple[str, bool]:
     """Return a table of the outcomes, and whether they are all as expected."""
     width = max(len(attempt.description) for attempt in ATTEMPTS)
-    lines, all_expected = [f"{'attempt':{width}}  SELinux  without"], True
+    lines = [f"{'attempt':{width}}  SELinux  without"]
+    all_expected = True
     for attempt, one, other in zip(ATTEMPTS, confined, control, strict=True):
         is_expected = (one, other) == (attempt.expected, attempt.control)
         verdict = "ok" if is_expected else f"EXPECTED {attempt.expected} and {attempt.control}"

@@ -16,7 +16,8 @@ from tools.vm import VirtualMachine
 _TIMEOUT_S = 2400.0
 """An emulated control plane takes many minutes to start."""
 _POLL_S = 10.0
-_MEMORY_MIB, _DISK_MIB = 3072, 8192
+_MEMORY_MIB = 3072
+_DISK_MIB = 8192
 _SERVICE = "10.96.0.80"
 _KUBECTL = "/opt/bin/kubectl --kubeconfig /etc/kubernetes/admin.conf --request-timeout 5m"
 _PROGRAMS = "[{name: bin, hostPath: /opt/bin, mountPath: /usr/local/bin, readOnly: true}]"
@@ -72,7 +73,8 @@ _DIAGNOSIS = "journalctl -b -n 40 -u kubelet -u containerd -u etcd; tail -n 15 /
 
 def run(context: Context) -> None:
     """Run the scenario."""
-    log, archive = context.log, context.work / "files.tar"
+    log = context.log
+    archive = context.work / "files.tar"
     first = context.release(["kubernetes"])
     log(f"get Kubernetes {VERSION}")
     binaries = kubernetes_files.download()

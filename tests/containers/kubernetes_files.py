@@ -92,7 +92,8 @@ def _tar(members: Iterable[Member]) -> bytes:
             if stat.S_ISDIR(member.mode):
                 info.type = tarfile.DIRTYPE
             elif stat.S_ISLNK(member.mode):
-                info.type, info.linkname = tarfile.SYMTYPE, member.data.decode()
+                info.type = tarfile.SYMTYPE
+                info.linkname = member.data.decode()
             else:
                 info.size = len(member.data)
             archive.addfile(info, io.BytesIO(member.data))

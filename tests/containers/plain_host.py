@@ -71,7 +71,8 @@ _API = "curl -fsS --unix-socket /run/gear.sock http://gear"
 def run(context: Context, wheel: Wheel) -> None:
     """Boot the host in namespaces, install the package, and check it."""
     context.require_namespaces()
-    root, log = context.work / "plain.tar", context.log
+    root = context.work / "plain.tar"
+    log = context.log
     packages = lock.load(repo_root() / "os/packages/packages.lock").subset("plainhost")
     debs = fetch.ensure(packages, store_dir(), None)
     write_root(root, debs.values())
@@ -91,7 +92,8 @@ def write_root(path: Path, debs: Iterable[Path]) -> None:
                 if name in _LINKS or name.startswith(layout.SKIPPED):
                     continue
                 content = source.extractfile(member) if member.isreg() else None
-                member.name, member.pax_headers = name, {}
+                member.name = name
+                member.pax_headers = {}
                 if member.islnk():
                     member.linkname = clean_path(member.linkname, deb.name)
                 root.addfile(member, content)
@@ -104,7 +106,9 @@ def write_root(path: Path, debs: Iterable[Path]) -> None:
 
 def _member(name: str, kind: bytes, mode: int, target: str = "") -> tarfile.TarInfo:
     member = tarfile.TarInfo(name)
-    member.type, member.mode, member.linkname = kind, mode, target
+    member.type = kind
+    member.mode = mode
+    member.linkname = target
     return member
 
 

@@ -26,11 +26,13 @@ def _stored(data: bytes, kind: str) -> dict[str, object]:
 
 
 def _manifest() -> bytes:
-    version, archive = Path("/var/tmp/registry.version").read_bytes(), io.BytesIO()
+    version = Path("/var/tmp/registry.version").read_bytes()
+    archive = io.BytesIO()
     with tarfile.open(fileobj=archive, mode="w") as tar:
         for name in ("bin", "lib", "lib64"):
             link = tarfile.TarInfo(name)
-            link.type, link.linkname = tarfile.SYMTYPE, f"usr/{name}"
+            link.type = tarfile.SYMTYPE
+            link.linkname = f"usr/{name}"
             tar.addfile(link)
         file = tarfile.TarInfo("version")
         file.size = len(version)

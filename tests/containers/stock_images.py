@@ -100,7 +100,8 @@ def _import(
 ) -> None:
     def entry(path: str, kind: bytes, mode: int = 0o755) -> tarfile.TarInfo:
         info = tarfile.TarInfo(path)
-        info.type, info.mode = kind, mode
+        info.type = kind
+        info.mode = mode
         return info
 
     def kept(info: tarfile.TarInfo) -> tarfile.TarInfo | None:

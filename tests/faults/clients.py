@@ -15,8 +15,10 @@ from tests.faults.stubs import Stub
 from tests.faults.v2_stub import V2Stub
 from tests.faults.workload import PREFIX, Recorder, Worker
 
-_KEYS, _PAUSE = 4, 0.01
-_TRANSACTION_CLIENTS, _LEASE_CLIENTS = 3, 6
+_KEYS = 4
+_PAUSE = 0.01
+_TRANSACTION_CLIENTS = 3
+_LEASE_CLIENTS = 6
 _SHOWN = 5
 
 Work = Coroutine[None, None, None]
@@ -26,7 +28,8 @@ class Clients:
     """The clients. They use v2 only with our server, because upstream keeps it in another store."""
 
     def __init__(self, cluster: LocalCluster, stubs: Sequence[Stub]) -> None:
-        self._cluster, self._stubs = cluster, stubs
+        self._cluster = cluster
+        self._stubs = stubs
         self._registers = Recorder()
         self._transactions: list[transactions.RangeTxn] = []
         self._leases: list[leases.HeldLease] = []

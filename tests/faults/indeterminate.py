@@ -33,7 +33,8 @@ def resolve(
     unexplained: list[int] = []
     values: dict[str, str] = {}
     for revision, (key, value) in sorted(events.items()):
-        previous, values[key] = values.get(key, ""), value
+        previous = values.get(key, "")
+        values[key] = value
         if revision in acknowledged:
             continue
         end = deadlines[bisect_left(known, revision, key=_revision)]

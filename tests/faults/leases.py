@@ -21,7 +21,8 @@ from tests.faults.stubs import Stub
 
 TTL = 5
 _LOCK = b"/leases/lock"
-_TIMEOUT, _PAUSE = 1.0, 0.3
+_TIMEOUT = 1.0
+_PAUSE = 0.3
 
 
 @dataclass(slots=True)
@@ -63,7 +64,8 @@ class LeaseClient:
             await asyncio.sleep(_PAUSE)
 
     async def _grant(self) -> HeldLease:
-        sent, request = time.monotonic(), rpc_pb2.LeaseGrantRequest(TTL=TTL)
+        sent = time.monotonic()
+        request = rpc_pb2.LeaseGrantRequest(TTL=TTL)
         granted = await self._stub.call(methods.LEASE_GRANT, request, _TIMEOUT)
         lease = HeldLease(granted.ID, sent + granted.TTL)
         put = rpc_pb2.PutRequest(key=lease.key.encode(), value=b"held", lease=lease.id)

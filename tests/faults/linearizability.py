@@ -89,12 +89,14 @@ class _Search:
     """
 
     def __init__(self, key: str, operations: list[Operation]) -> None:
-        self._key, self._operations = key, operations
+        self._key = key
+        self._operations = operations
         self._best = 0
 
     def run(self) -> Violation | None:
         start: tuple[int, frozenset[int], str] = (0, frozenset(), "")
-        stack, seen = [start], {start}
+        stack = [start]
+        seen = {start}
         while stack:
             prefix, beyond, value = stack.pop()
             if self._finished(prefix, beyond):

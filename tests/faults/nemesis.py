@@ -94,7 +94,8 @@ class Nemesis:
     async def run_round(self) -> None:
         """Inject one or two faults, and wait for the recovery. Raises ScenarioError."""
         await asyncio.sleep(_CALM_SECONDS)
-        random, members = self._random, self._bed.cluster.members
+        random = self._random
+        members = self._bed.cluster.members
         names = self._draw()
         leader = await self._bed.leader()
         victims = random.sample(members, len(members))
@@ -103,7 +104,8 @@ class Nemesis:
         has_majority = len(names) < len(members) / 2 and all(
             FAULTS[name].reach is Reach.MEMBER for name in names
         )
-        injections, labels = [], []
+        injections = []
+        labels = []
         for name, victim in zip(names, victims, strict=False):
             seconds = random.choice((0, leases.TTL)) + random.uniform(1, 3)
             fault = Injection(self._bed, victim, Random(random.random()), seconds, has_majority)

@@ -202,7 +202,9 @@ class LocalCluster:
         With `certificate`, the client URLs use HTTPS, and `extra` must pass the same certificate.
         """
         self.certificate = certificate.read_bytes() if certificate is not None else b""
-        self.program, self.directory, self.extra = program, directory, list(extra)
+        self.program = program
+        self.directory = directory
+        self.extra = list(extra)
         directory.mkdir(parents=True, exist_ok=True)
         self._peer_scheme = peer_scheme
         self.members = [self._member(f"n{index}") for index in range(1, size + 1)]

@@ -150,7 +150,8 @@ def _new_cluster(program: Program, plan: Plan) -> LocalCluster:
 
 def _new_certificate(plan: Plan) -> tuple[Path, Path]:
     """Write a self-signed certificate for all members, and its key."""
-    certificate, key = plan.directory / "member.crt", plan.directory / "member.key"
+    certificate = plan.directory / "member.crt"
+    key = plan.directory / "member.key"
     key.write_text(pki.new_key())
     hosts = ("127.0.0.1", *map(namespaces.address, range(1, plan.members + 1)))
     validity = time.time() - 60, time.time() + plan.seconds + 86400
@@ -169,7 +170,8 @@ async def _run(
         for member in cluster.members:
             opened = await stack.enter_async_context(channel(member.endpoint, cluster.certificate))
             stubs[member.name] = Stub(opened)
-        clients, stop = Clients(cluster, list(stubs.values())), asyncio.Event()
+        clients = Clients(cluster, list(stubs.values()))
+        stop = asyncio.Event()
         stack.callback(clients.save, plan.directory)
         bed = Testbed(
             cluster, stubs, has_disks, plan.other_release, clients.watched, clients.renewed_at

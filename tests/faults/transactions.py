@@ -23,7 +23,8 @@ from tests.faults.stubs import Stub, may_be_applied, prefix_end
 
 PREFIX = "/transactions/"
 _KEYS = [f"{PREFIX}{number}" for number in range(6)]
-_TIMEOUT, _PAUSE = 2.0, 0.03
+_TIMEOUT = 2.0
+_PAUSE = 0.03
 
 Versions = dict[str, tuple[str, int]]
 """The value and the modification revision of each key that exists."""
@@ -53,9 +54,11 @@ async def run(
     client: int, stubs: Sequence[Stub], random: Random, history: list[RangeTxn], stop: asyncio.Event
 ) -> None:
     """Send random requests to random members until `stop` is set."""
-    last, serials = RangeTxn(0.0), count()
+    last = RangeTxn(0.0)
+    serials = count()
     while not stop.is_set():
-        request, stub = RangeTxn(time.monotonic()), random.choice(stubs)
+        request = RangeTxn(time.monotonic())
+        stub = random.choice(stubs)
         read = rpc_pb2.RangeRequest(key=PREFIX.encode(), range_end=prefix_end(PREFIX))
         kind = random.choice(("write", "write", "write", "linearizable", "serializable", "past"))
         try:

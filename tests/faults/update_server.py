@@ -34,7 +34,9 @@ from tests.harness.scenario.waiting import wait_until_async
 from tools.buildsystem.interpreter import same_python
 from tools.workspace import repo_root
 
-_APP, _OLD, _NEW = "torture", "1.0.0", "2.0.0"
+_APP = "torture"
+_OLD = "1.0.0"
+_NEW = "2.0.0"
 _LIMIT = 100
 _BUSY_MACHINES = 1000
 _SHARE_MACHINES = 10_000
@@ -76,7 +78,8 @@ class Report:
 
 class _Replica:
     def __init__(self, directory: Path, database: str | None) -> None:
-        self.directory, port = directory, reserve_one()
+        self.directory = directory
+        port = reserve_one()
         self.url = f"http://127.0.0.1:{port}"
         self.log = directory / "server.log"
         self._command = [*same_python(), "-m", "services.update_server"]
@@ -147,7 +150,8 @@ async def _run(
         acknowledged.append(event.id)
         if machine.version != _OLD:
             # A new machine takes its place, because a return to the old version is a rollback.
-            machine.id, machine.version = f"machine-{len(acknowledged)}", _OLD
+            machine.id = f"machine-{len(acknowledged)}"
+            machine.version = _OLD
 
     behavior = Behavior("busy", _APP, _OLD, min_sleep_s=0.2, max_sleep_s=2, error_percent=5)
     machines = [SimulatedMachine(behavior, number) for number in range(_BUSY_MACHINES)]
@@ -184,7 +188,8 @@ def _configure(replicas: Sequence[_Replica]) -> None:
     (token,) = re.findall(r"Admin token: (\S+)", "".join(r.log.read_text() for r in replicas))
     busy = {"max_concurrent": _LIMIT, "retry_after": 0, "plan": {"stop_above_percent": 100}}
     share = {"plan": {"stages": [{"percent": 10}]}}
-    app, headers = f"/api/v1/apps/{_APP}", {"Authorization": f"Bearer {token}"}
+    app = f"/api/v1/apps/{_APP}"
+    headers = {"Authorization": f"Bearer {token}"}
     with httpx.Client(
         base_url=replicas[0].url, headers=headers, timeout=_TIMEOUT_S, trust_env=False
     ) as http:
@@ -233,7 +238,8 @@ async def _kill(
 
 async def _read_timeline(location: str | Path) -> tuple[Counter[str], int]:
     """Return how often each event is stored, and the most machines that were updating at once."""
-    events, db = schema.events, await Database.open(location)
+    events = schema.events
+    db = await Database.open(location)
     query = sa.select(events).where(events.c.group_id == "busy").order_by(events.c.id)
     try:
         async with db.read() as conn:

@@ -43,7 +43,8 @@ class V2Stub:
         query = {"wait": "true", "stream": "true", "recursive": "true", "waitIndex": str(since)}
         try:
             connection, _ = await asyncio.wait_for(self._send("GET", key, query), idle)
-            parts, rest = connection.body(), b""
+            parts = connection.body()
+            rest = b""
             while (part := await asyncio.wait_for(anext(parts, None), idle)) is not None:
                 *lines, rest = (rest + part).split(b"\n")
                 for line in lines:

@@ -18,7 +18,8 @@ from tests.faults.processes import Member
 from tests.harness.scenario import ScenarioError, expect
 
 _CLONE_NEWNS = 0x20000
-_EXT4_IOC_SHUTDOWN, _NO_LOG_FLUSH = 0x8004587D, 2
+_EXT4_IOC_SHUTDOWN = 0x8004587D
+_NO_LOG_FLUSH = 2
 _LOOP_MAJOR = 7
 
 

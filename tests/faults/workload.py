@@ -23,7 +23,9 @@ from tests.faults.v2_stub import V2Stub
 PREFIX = "/torture/"
 _TIMEOUT = 3.0
 _RETRY_DELAY = 0.2
-_NOT_FOUND, _COMPARE_FAILED, _EXISTS = 100, 101, 105
+_NOT_FOUND = 100
+_COMPARE_FAILED = 101
+_EXISTS = 105
 
 
 @dataclass(slots=True)
@@ -55,9 +57,12 @@ class Worker:
         recorder: Recorder,
         seed: int,
     ) -> None:
-        self._client_id, self._keys, self._recorder = client_id, keys, recorder
+        self._client_id = client_id
+        self._keys = keys
+        self._recorder = recorder
         self._random = Random(seed * 1000 + client_id)
-        self._stubs, self._v2_stubs = stubs, v2_stubs
+        self._stubs = stubs
+        self._v2_stubs = v2_stubs
         self._member_index = client_id % len(stubs)
         self._serial = 0
         self._last: dict[str, str] = {}
@@ -116,7 +121,8 @@ class Worker:
 
         A failed comparison is recorded as a read.
         """
-        start, expected = time.monotonic(), self._last.get(key, "")
+        start = time.monotonic()
+        expected = self._last.get(key, "")
         compare = rpc_pb2.Compare(
             key=key.encode(),
             target=rpc_pb2.Compare.VALUE if expected else rpc_pb2.Compare.CREATE,
@@ -149,7 +155,8 @@ class Worker:
 
     async def _run_v2_operation(self, key: str, value: str) -> bool:
         """Run a quorum get, set, delete, create, compare-and-swap or compare-and-delete."""
-        choice, expected = self._random.random(), self._last.get(key, "")
+        choice = self._random.random()
+        expected = self._last.get(key, "")
         if choice < 0.3:
             return await self._v2(key, Kind.READ, "GET", {"quorum": "true"})
         if choice < 0.5:
@@ -165,12 +172,14 @@ class Worker:
     async def _v2(self, key: str, kind: Kind, method: str, parameters: dict[str, str]) -> bool:
         """Send a v2 request. An error that reveals the key's value is recorded as a read."""
         start = time.monotonic()
-        value, expected = parameters.get("value", ""), parameters.get("prevValue", "")
+        value = parameters.get("value", "")
+        expected = parameters.get("prevValue", "")
         try:
             stub = self._v2_stubs[self._member_index]
             answer, index = await stub.call(method, key, parameters, _TIMEOUT)
         except OSError:
-            answer, index = {}, 0
+            answer = {}
+            index = 0
         code = answer.get("errorCode")
         if "node" in answer:
             value = answer["node"].get("value", "")

@@ -52,7 +52,8 @@ class Browser:
     def __init__(self, pipe: socket.socket) -> None:
         self.errors: list[str] = []
         """The current page's uncaught exceptions, failed requests and CSP violations."""
-        self._pipe, self._received = pipe, b""
+        self._pipe = pipe
+        self._received = b""
         self._ids = itertools.count(1)
         self._session: dict[str, str] = {}
         target = self.call("Target.createTarget", url="about:blank")

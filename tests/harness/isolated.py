@@ -88,7 +88,8 @@ def _make_tmp_private(*needed: str) -> None:
 
 
 def _leave_network() -> None:
-    uid, gid = os.geteuid(), os.getegid()
+    uid = os.geteuid()
+    gid = os.getegid()
     if enter.libc.unshare(enter.CLONE_NEWNET):
         enter.check(enter.libc.unshare(enter.CLONE_NEWUSER | enter.CLONE_NEWNET), "unshare")
         maps = {"setgroups": "deny", "uid_map": f"{uid} {uid} 1", "gid_map": f"{gid} {gid} 1"}

@@ -9,7 +9,8 @@ from services.lib.errors import StrakeError
 
 # Stay below Linux's ephemeral port range. Otherwise an outgoing connection could take a server's
 # port while the server restarts.
-_FIRST, _LAST = 12_000, 32_000
+_FIRST = 12_000
+_LAST = 32_000
 _next = itertools.count(os.getpid() * 37)
 _claims: list[socket.socket] = []
 

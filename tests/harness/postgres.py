@@ -61,7 +61,8 @@ class Postgres:
 
     def __init__(self, directory: Path) -> None:
         self.port = reserve_one()
-        self._data, self._log = directory / "data", directory / "log"
+        self._data = directory / "data"
+        self._log = directory / "log"
         self._bin = _install(package_tree("postgres"), directory / "prefix")
         self._process: subprocess.Popen[bytes] | None = None
         self._numbers = itertools.count(1)

@@ -34,7 +34,8 @@ def docker_registry(directory: Path, **settings: dict[str, object]) -> Iterator[
         "http": {"addr": f"127.0.0.1:{port}", **settings.get("http", {})},
     }
     directory.mkdir(parents=True, exist_ok=True)
-    file, log = directory / f"{port}.yml", directory / f"{port}.log"
+    file = directory / f"{port}.yml"
+    log = directory / f"{port}.log"
     file.write_text(json.dumps(config))
     argv = [str(programs("registries") / "docker-registry"), "serve", str(file)]
     with log.open("wb") as out, subprocess.Popen(argv, stdout=out, stderr=out, env={}) as process:

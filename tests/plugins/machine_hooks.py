@@ -48,7 +48,8 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> 
     """In qualification, retry a failed test that uses machines once, and report only the retry."""
     if not _runs_machines(item) or not os.environ.get("STRAKE_EVIDENCE"):
         return None
-    log, stash = item.ihook, item.config.stash
+    log = item.ihook
+    stash = item.config.stash
     log.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)
     reports = runtestprotocol(item, log=False, nextitem=nextitem)
     failure = next((report for report in reports if report.failed), None)

@@ -64,7 +64,8 @@ def _limited(item: pytest.Item) -> Generator[None, object, object]:
     """Run one phase of a test under the limit."""
     if _is_debugged(item.config):
         return (yield)
-    seconds, stderr = _limit(item), item.config.stash[_STDERR]
+    seconds = _limit(item)
+    stderr = item.config.stash[_STDERR]
     message = f"{item.nodeid} exceeded its time limit of {seconds:g} s"
 
     def interrupt(number: int, frame: FrameType | None) -> None:

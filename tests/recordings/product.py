@@ -23,7 +23,8 @@ class ProductScene(StrEnum):
 
 def record(context: Context, root: Path) -> None:
     """Record the scene. A command's working directory is the one that the command before left."""
-    clone, directory = context.work / "strake", context.work / "directory"
+    clone = context.work / "strake"
+    directory = context.work / "directory"
     run(["git", "clone", "--quiet", root, clone])
     directory.write_text(str(clone))
 

@@ -55,7 +55,8 @@ def first_release(
     run(root, "git", "config", "user.name", "Acme releases")
     run(root, "git", "config", "user.email", "releases@acme.example.org")
     try:
-        title, domain = ("--title", "Acme OS"), ("--domain", "acme.example.org")
+        title = ("--title", "Acme OS")
+        domain = ("--domain", "acme.example.org")
         run(root, "./strake", "brand", "new", "acme", *title, *domain, *options)
         add_extension(root)
         run(root, "./strake", "keys", "init", "--generate", *BRAND)

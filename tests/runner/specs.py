@@ -29,7 +29,9 @@ class Specs:
     @classmethod
     def parse(cls, arguments: Sequence[str], root: Path = Path()) -> Specs:
         """Read the arguments of Pants. `--changed-since` counts as the whole tree."""
-        trees, directories, named = [], [], []
+        trees = []
+        directories = []
+        named = []
         for word in takewhile(lambda word: word != "--", arguments):
             if word.startswith("--changed-since"):
                 trees.append(".")

@@ -19,7 +19,8 @@ from tests.storage.encrypted_machine import PROMPT, EncryptedMachine, wait_conso
 from tools.vm import VirtualMachine, tpm
 from tools.vm.prompt import LOGIN
 
-_DISK, _DATA = "/dev/disk/by-id/virtio-data", "/var/mnt/data"
+_DISK = "/dev/disk/by-id/virtio-data"
+_DATA = "/var/mnt/data"
 _DISK_BYTES = 256 << 20
 _RUN = "podman run --network none -v /usr:/usr:ro"
 _IMAGE = "tar -C / -c bin lib lib64 | podman import - localhost/base"

@@ -43,7 +43,8 @@ class Medium(StrEnum):
 
 def run(context: Context, medium: Medium, *, bios: bool, secure_boot: bool) -> None:
     """Run the scenario."""
-    subject, first = context.subject, context.release(target=METAL)
+    subject = context.subject
+    first = context.release(target=METAL)
     files = subject.outputs(f"{METAL}-{'iso' if medium is Medium.USB else 'pxe'}")
     uefi_loader = subject.file(f"{METAL}-uki", "systemd-boot.efi")
     second = first.successors(context.work, 1)[0].signed()
@@ -70,9 +71,11 @@ def install(setup: UpdateSetup, medium: Medium, files: Path, log: Log) -> Update
     if not setup.bios:  # A BIOS cannot boot from such a disk.
         setup = replace(setup, qemu_args=(*setup.qemu_args, *server.LARGE_SECTORS))
     if medium is Medium.USB:
-        stick, devices = files / "system.iso", _SCREEN
+        stick = files / "system.iso"
+        devices = _SCREEN
     else:
-        stick, devices = setup.directory / "empty.raw", _boot_server(files, setup)
+        stick = setup.directory / "empty.raw"
+        devices = _boot_server(files, setup)
         stick.write_bytes(bytes(1 << 20))
     live = replace(
         setup,

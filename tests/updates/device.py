@@ -204,7 +204,8 @@ def _update_and_roll_back(vendor: Vendor) -> None:
 
 
 def _update_from_stick(vendor: Vendor) -> None:
-    export, stick = vendor.context.work / "export", vendor.context.work / "stick.img"
+    export = vendor.context.work / "export"
+    stick = vendor.context.work / "stick.img"
     vendor.strake("export", "oci", export, "--channel", "alpha", "--updates-only")
     with stick.open("wb") as image:
         image.truncate(4 << 30)

@@ -34,7 +34,9 @@ _PEAK_MEMORY = "sudo grep VmHWM /proc/$(systemctl show -P MainPID update-engine)
 
 def run(context: Context) -> None:
     """Run the scenario with the subject and three releases that are derived from it."""
-    log, server, first = context.log, context.server, context.release()
+    log = context.log
+    server = context.server
+    first = context.release()
     releases = [first, *first.successors(context.work, 3)]
     last = releases[-1]
     setup = registry_updates.with_stick(context.update_setup(disk_size=_DISK_MIB))
@@ -98,7 +100,8 @@ def _check_diff(machine: VirtualMachine, version: Version, log: Log) -> None:
 
 
 def _refuse_damage(machine: VirtualMachine, version: Version, log: Log) -> None:
-    delta, entries = HistoryStore().delta(version, ROOT), "sudo ls /boot/EFI/Linux"
+    delta = HistoryStore().delta(version, ROOT)
+    entries = "sudo ls /boot/EFI/Linux"
     before = machine.ssh(entries).text
     machine.ssh(f"printf x | sudo tee -a {delta}")
     command = f"sudo strakectl update --to {version} 2>&1"

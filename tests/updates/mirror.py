@@ -28,7 +28,9 @@ from tools.vm.firmware import uefi
 from tools.vm.prompt import FATAL, LOGIN, wait_login
 from tools.vm.spec import Bus
 
-FIRST, SECOND, NEW = "first", "second", "new"
+FIRST = "first"
+SECOND = "second"
+NEW = "new"
 _CONFIG = f"""\
 variant: fcos
 version: 1.5.0
@@ -126,7 +128,8 @@ class _Scenario:
 
     def cuts(self) -> None:
         """Cut the power while the second disk is written. The disks take turns at booting."""
-        chance, order = random.Random(self.seed), [NEW, SECOND]
+        chance = random.Random(self.seed)
+        order = [NEW, SECOND]
         intact = self.versions
         for number in range(self.power_cuts):
             with self.server.powered(*order) as machine:

@@ -84,7 +84,8 @@ def run_with_cuts(
         ScenarioError: the machine was unhealthy after a cut, or an update failed.
         VmError: the machine did not boot.
     """
-    remaining, completed = deque(planned), 0
+    remaining = deque(planned)
+    completed = 0
     while remaining:
         completed += _update_one_machine(setup, route, remaining, durations, log)
     return completed
@@ -98,7 +99,8 @@ def _update_one_machine(
     log: Log,
 ) -> int:
     """Update one machine until the route ends or `remaining` is empty; return the update count."""
-    completed, interrupted = 0, None
+    completed = 0
+    interrupted = None
     while True:
         with setup.machine(fresh=interrupted is None) as machine:
             booted = wait_booted(machine)

@@ -51,7 +51,8 @@ def exists(context: Context) -> bool:
 
 def update_and_roll_back(context: Context, *, bios: bool) -> None:
     """Run the check `update`. The machine has only the data that the brand's services make."""
-    new, old = context.subject, context.subject.previous()
+    new = context.subject
+    old = context.subject.previous()
     assert isinstance(new, PublishedSubject) and isinstance(old, PublishedSubject)
     setup, _ = choose_setup(context, Image.load(old.outputs(IMAGE)), old, new)
     with replace(setup, bios=bios).machine(fresh=True) as machine:
@@ -101,7 +102,8 @@ def run(context: Context, *, encrypted: bool) -> None:
     Raises:
         NotApplicable: there is no previous release from which a machine could make this update.
     """
-    new, old = context.subject, context.subject.previous()
+    new = context.subject
+    old = context.subject.previous()
     assert isinstance(new, PublishedSubject) and isinstance(old, PublishedSubject)
     if old.version == new.version:
         raise NotApplicable(f"{new} is already the current release of {new.channel}")
@@ -132,11 +134,13 @@ def choose_setup(
 ) -> tuple[UpdateSetup, str]:
     """Return the setup of a machine on a channel with `new`, and a channel that has `old`."""
     if new.repository and new.root and new.repository.is_dir():
-        root, source = new.root.read_bytes(), trust.Source.at(str(new.repository))
+        root = new.root.read_bytes()
+        source = trust.Source.at(str(new.repository))
         now = datetime.datetime.now(datetime.UTC)
         with trust.session(context.work / "trust", root, source, now) as session:
             channels = {name: session.channel(name) for name in session.channel_names()}
-        with_old, with_new = _offers(channels, old), _offers(channels, new)
+        with_old = _offers(channels, old)
+        with_new = _offers(channels, new)
         if with_old and with_new:
             channel, offer = next(iter(with_new.items()))
             if offer.barrier is not None and offer.barrier > old.version:

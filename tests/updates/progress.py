@@ -15,7 +15,8 @@ from tests.harness.scenario.machines import UPDATE_TIMEOUT_S
 from tools.vm import VirtualMachine, probe
 from tools.vm.lines import Line
 
-_SUCCEEDED, _FAILED = "STRAKECTL-SUCCEEDED", "STRAKECTL-FAILED"
+_SUCCEEDED = "STRAKECTL-SUCCEEDED"
+_FAILED = "STRAKECTL-FAILED"
 _MONITOR = "busctl monitor --json=short --match member=StatusUpdate 2>/dev/null"
 
 

@@ -25,7 +25,9 @@ from tools.vm.spec import HostServer
 
 STICK_AGE = datetime.timedelta(days=60)
 
-_STICK, _SERIAL, _STICK_BYTES = "stick.img", "stick", 1 << 30
+_STICK = "stick.img"
+_SERIAL = "stick"
+_STICK_BYTES = 1 << 30
 _DEVICE = f"/dev/disk/by-id/virtio-{_SERIAL}"
 _MOUNT = "/media/stick"
 
@@ -53,7 +55,8 @@ def run(
         ScenarioError: an update did not behave as the manual says.
     """
     running, on_stick, in_registry = releases
-    work, log = context.work, context.log
+    work = context.work
+    log = context.log
     then = _now() - STICK_AGE
     repository = context.publish((running, on_stick), then)
     with oci.DirectoryDestination.opened(work / "export") as directory:

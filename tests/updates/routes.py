@@ -53,7 +53,8 @@ def from_repository(
         ReleaseError: the repository lacks one of them.
     """
     channel, version = old
-    disk, now = context.work / f"{brand_id}_{version}.raw.zst", datetime.datetime.now(datetime.UTC)
+    disk = context.work / f"{brand_id}_{version}.raw.zst"
+    now = datetime.datetime.now(datetime.UTC)
     with trust.session(context.work / "trust", root, source_at(source), now) as session:
         if session.channel(new[0]).offer(new[1]) is None:
             raise _missing(f"{new[0]} has no version {new[1]}")
@@ -61,7 +62,8 @@ def from_repository(
         if target is None:
             raise _missing(f"{channel} has no {disk.name}")
         session.fetch(target, disk)
-    image, server = Image(disk, None, None, None, ""), context.serve(source, root)
+    image = Image(disk, None, None, None, "")
+    server = context.serve(source, root)
     setup = context.update_setup(image, server=server, channel=new[0], bios=bios)
     return Route(setup, (version, new[1]))
 

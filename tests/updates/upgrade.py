@@ -68,12 +68,14 @@ def run(context: Context, earlier: Subject | None = None) -> None:
     The next release is built from the work tree. For a published subject it is derived instead,
     because only the brand's keys and commit could build it. It then adds no user and no CA.
     """
-    log, start = context.log, BootableRelease.of(earlier or context.subject, ["docker"])
+    log = context.log
+    start = BootableRelease.of(earlier or context.subject, ["docker"])
     first = Generation.EARLIER if earlier else Generation.THIS
     target = replace(start.version, build=start.version.build + 1, branch=0, patch=0)
     if isinstance(context.subject, PublishedSubject) and not earlier:
         target = replace(start.version, build=target.build)
-        following, last = start.derive(context.work, target), Generation.THIS
+        following = start.derive(context.work, target)
+        last = Generation.THIS
     else:
         following = next_release.build(repo_root(), target, context.work, log)
         last = Generation.NEXT

@@ -130,14 +130,18 @@ def load_for_image(directory: Path, version_file: Path) -> tuple[Brand, Version]
     Raises:
         BrandError, VersionError: a file is missing or invalid.
     """
-    brand, file = load_brand(directory), load_version_file(version_file)
+    brand = load_brand(directory)
+    file = load_version_file(version_file)
     return replace(brand, line=file.line if file.line in brand.lines else ""), file.version
 
 
 def read_brand(top: Table, directory: Path) -> Brand:
     """Return the brand that a parsed brand.toml defines."""
-    urls, text, channels = top.table("urls"), top.table("text"), top.table("channels")
-    add, clean = top.table("add", required=False), top.table("clean", required=False)
+    urls = top.table("urls")
+    text = top.table("text")
+    channels = top.table("channels")
+    add = top.table("add", required=False)
+    clean = top.table("clean", required=False)
     lines = read_lines(channels)
     drivers = modules.read(top)
     extensions = (*add.strings("extensions", _EXTENSION, ()), *modules.extensions(drivers))
@@ -260,7 +264,8 @@ def read_lines(channels: Table) -> dict[str, Line]:
 
 
 def _security(table: Table) -> Security:
-    contact, policy = table.string("contact", _CONTACT, ""), table.string("policy", _URL, "")
+    contact = table.string("contact", _CONTACT, "")
+    policy = table.string("policy", _URL, "")
     table.ignore("support_end")  # so that the error about a misspelt key lists it
     return Security(contact, policy, table.date("support_end") if "support_end" in table else None)
 
@@ -281,7 +286,8 @@ def _keys(table: Table, directory: Path) -> Keys:
     key_uri = table.string("secure_boot_key", LINE)
     private = None
     if not _KEY_URI.match(key_uri):
-        private, key_uri = _file(table, "secure_boot_key", directory), ""
+        private = _file(table, "secure_boot_key", directory)
+        key_uri = ""
     certificate = _file(table, "secure_boot_certificate", directory)
     sign_shim = "sign_shim" in table and table.boolean("sign_shim")
     return Keys(

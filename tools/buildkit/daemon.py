@@ -157,7 +157,8 @@ def _explaining_a_full_disk(state: Path) -> Iterator[None]:
         yield
     except (BuildError, DaemonError) as error:
         if "no space left" in error.message or shutil.disk_usage(state).free < _FULL_BYTES:
-            error.advice, error.command = advice, command
+            error.advice = advice
+            error.command = command
         raise
     except OSError as error:
         if error.errno != errno.ENOSPC or shutil.disk_usage(state).free >= _FULL_BYTES:

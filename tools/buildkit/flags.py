@@ -51,9 +51,11 @@ def output(text: str, base: Path, stdout: BinaryIO) -> Output:
     if text and "=" not in text:
         return Output("tar", stdout) if text == "-" else Output("local", base / text)
     attrs = fields("--output", text)
-    kind, dest = attrs.pop("type", ""), attrs.pop("dest", None)
+    kind = attrs.pop("type", "")
+    dest = attrs.pop("dest", None)
     if not kind and dest is None and (first := next(iter(attrs))) in _TYPES:
-        kind, value = first, attrs.pop(first)
+        kind = first
+        value = attrs.pop(first)
         if kind in ("image", "registry"):
             attrs["name"] = value
         else:
@@ -109,8 +111,10 @@ def cache(flag: str, text: str, base: Path) -> Cache:
 def secret(text: str, base: Path, env: Mapping[str, str]) -> tuple[str, bytes | Path]:
     """Parse `id=ID[,src=FILE|,env=NAME]`. ID alone is a variable, or else a file."""
     attrs = fields("--secret", text)
-    name, kind = attrs.pop("id", ""), attrs.pop("type", "")
-    source, variable = attrs.pop("src", "") or attrs.pop("source", ""), attrs.pop("env", "")
+    name = attrs.pop("id", "")
+    kind = attrs.pop("type", "")
+    source = attrs.pop("src", "") or attrs.pop("source", "")
+    variable = attrs.pop("env", "")
     if not name or attrs or kind not in ("", "file", "env"):
         raise BuildKitError("--secret is not valid", "write id=ID,src=FILE or id=ID,env=VARIABLE")
     if kind == "env" or (not kind and not source and name in env):

@@ -26,7 +26,8 @@ from tools.vm.accel import Host, kvm_host_problem
 
 PACKAGES = "os/packages/packages.lock"
 PYTHON_PACKAGES = "3rdparty/python/pytest.lock"
-FIRST_BUILD_GB, LATER_BUILD_GB = 20, 5
+FIRST_BUILD_GB = 20
+LATER_BUILD_GB = 5
 _TIMEOUT_S = 60.0
 
 

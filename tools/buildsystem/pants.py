@@ -188,10 +188,14 @@ def parse_build_error(what: str, output: str, targets: str = "") -> BuildError:
         what: a description of the build, for the message.
         targets: the targets that were built, if `what` is more than their names.
     """
-    message, hint, in_message = "", "", False
+    message = ""
+    hint = ""
+    in_message = False
     for line in output.splitlines():
         if found := _ERROR.match(line):
-            message, hint, in_message = found.group(1), "", True
+            message = found.group(1)
+            hint = ""
+            in_message = True
         elif line.startswith("  ") and in_message:
             message += f"\n{line.rstrip()}"
         else:

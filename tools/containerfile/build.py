@@ -38,10 +38,13 @@ class Build:
         self, spec: Spec, stages: plan.ContainerfilePlan, store: Path, scratch: Path, log: Log
     ) -> None:
         self.bases: set[str] = set()
-        self._plan, self._given = stages, spec.build_args
+        self._plan = stages
+        self._given = spec.build_args
         self._inputs = {name: Path(path) for name, path in spec.inputs.items()}
         self._executables = frozenset(map(Path, spec.executables))
-        self._store, self._scratch, self._log = store, scratch, log
+        self._store = store
+        self._scratch = scratch
+        self._log = log
         self._context = _context(Path(spec.context), self._executables)
         self._runner = run.Runner(scratch, log)
         self._built: dict[int, Stage] = {}

@@ -40,7 +40,8 @@ _READ_ONLY = ("proc/sys", "proc/sysrq-trigger", "proc/irq", "proc/bus", "proc/fs
 
 def become(uid: int, gid: int, namespaces: int = 0) -> None:
     """Enter a new user namespace whose only user is the caller. Raises SetupError."""
-    outer_uid, outer_gid = os.geteuid(), os.getegid()
+    outer_uid = os.geteuid()
+    outer_gid = os.getegid()
     enter.check(libc.unshare(enter.CLONE_NEWUSER | namespaces), "create a user namespace")
     enter.write("/proc/self/setgroups", "deny")
     enter.write("/proc/self/uid_map", f"{uid} {outer_uid} 1")
@@ -48,7 +49,8 @@ def become(uid: int, gid: int, namespaces: int = 0) -> None:
 
 
 def _change_root(config: dict[str, Any]) -> None:
-    root, staging = config["root"], config["staging"]
+    root = config["root"]
+    staging = config["staging"]
     enter.mount("none", "/", None, enter.MS_REC | enter.MS_PRIVATE)
     enter.bind(root, root, writable=True)
     for source, target in config["binds"]:

@@ -15,14 +15,25 @@ from contextlib import suppress
 
 from tools.sandbox.enter import libc
 
-_CHOWN, _FCHOWN, _LCHOWN, _FCHOWNAT, _SECCOMP = 92, 93, 94, 260, 317
+_CHOWN = 92
+_FCHOWN = 93
+_LCHOWN = 94
+_FCHOWNAT = 260
+_SECCOMP = 317
 _X86_64 = 0xC000003E
-_LOAD, _JUMP_IF_EQUAL, _RETURN = 0x20, 0x15, 0x06
-_ALLOW, _NOTIFY = 0x7FFF0000, 0x7FC00000
-_SET_MODE_FILTER, _NEW_LISTENER = 1, 8
-_RECEIVE, _SEND = 0xC0502100, 0xC0182101
-_REQUEST, _RESPONSE = struct.Struct("QIIiIQ6Q"), struct.Struct("QqiI")
-_AT_FDCWD, _AT_SYMLINK_NOFOLLOW = -100, 0x100
+_LOAD = 0x20
+_JUMP_IF_EQUAL = 0x15
+_RETURN = 0x06
+_ALLOW = 0x7FFF0000
+_NOTIFY = 0x7FC00000
+_SET_MODE_FILTER = 1
+_NEW_LISTENER = 8
+_RECEIVE = 0xC0502100
+_SEND = 0xC0182101
+_REQUEST = struct.Struct("QIIiIQ6Q")
+_RESPONSE = struct.Struct("QqiI")
+_AT_FDCWD = -100
+_AT_SYMLINK_NOFOLLOW = 0x100
 _PATH_MAX = 4096
 _FILTER = (
     (_LOAD, 0, 0, 4),
@@ -78,11 +89,17 @@ class Recorder:
         if call == _FCHOWNAT:
             folder, address, uid, gid, flags = arguments[:5]
         elif call == _FCHOWN:
-            folder, address, uid, gid, flags = arguments[0], 0, arguments[1], arguments[2], 0
+            folder = arguments[0]
+            address = 0
+            uid = arguments[1]
+            gid = arguments[2]
+            flags = 0
         else:
-            folder, (address, uid, gid) = _AT_FDCWD, arguments[:3]
+            folder = _AT_FDCWD
+            address, uid, gid = arguments[:3]
             flags = _AT_SYMLINK_NOFOLLOW if call == _LCHOWN else 0
-        uid, gid = _signed(uid), _signed(gid)
+        uid = _signed(uid)
+        gid = _signed(gid)
         if call == _FCHOWN and uid in (-1, os.getuid()) and gid in (-1, os.getgid()):
             return  # sed -i and useradd preserve what stat(2) shows, which is not the real owner
         handle = _open(pid, _signed(folder), _string(pid, address) if address else b"", flags)

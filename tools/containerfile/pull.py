@@ -49,7 +49,8 @@ def _named_images(
     stages: plan.ContainerfilePlan, given: Mapping[str, str]
 ) -> Iterator[tuple[str, str]]:
     for stage in stages.stages:
-        names, variables = [(stage.where, stage.base)], dict(stages.arguments)
+        names = [(stage.where, stage.base)]
+        variables = dict(stages.arguments)
         for each in stage.instructions:
             # A variable of the base image is not known yet. The build reports what that breaks.
             with suppress(ContainerfileError):
@@ -63,13 +64,15 @@ def _named_images(
 
 def pull(pinned: Pinned, store: Path, places: endpoints.Places) -> None:
     """Download an image from the first of its mirrors that has it. Raises StrakeError."""
-    client, target = Client(_TIMEOUT_S, allow_downgrade=True), pinned.archive(store)
+    client = Client(_TIMEOUT_S, allow_downgrade=True)
+    target = pinned.archive(store)
     target.parent.mkdir(parents=True, exist_ok=True)
     *mirrors, own = endpoints.endpoints(reference.parse(f"oci://{pinned.repository}"), places)
     for endpoint in (*mirrors, own):
         try:
             with tempfile.TemporaryDirectory(dir=target.parent) as name:
-                scratch, registry = Path(name), Registry(endpoint, client, places)
+                scratch = Path(name)
+                registry = Registry(endpoint, client, places)
                 image = _download(registry, pinned, scratch)
                 oci.write_archive(oci.layout(image, pinned.repository), scratch / "image")
                 (scratch / "image").replace(target)
@@ -111,7 +114,8 @@ def _manifest(registry: Registry, digest: str) -> dict[str, Any]:
 
 
 def _blob(registry: Registry, entry: Mapping[str, Any], scratch: Path) -> Blob:
-    digest, path = entry["digest"], scratch / _hex(entry["digest"])
+    digest = entry["digest"]
+    path = scratch / _hex(entry["digest"])
     with path.open("wb") as out:
         for chunk in Downloader().download(registry, f"blobs/{digest}", digest):
             out.write(chunk)

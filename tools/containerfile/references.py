@@ -42,7 +42,8 @@ def pinned(text: str) -> Pinned:
         )
     host, slash, path = match["name"].partition("/")
     if not slash or not (host == "localhost" or "." in host or ":" in host):
-        host, path = "docker.io", match["name"]
+        host = "docker.io"
+        path = match["name"]
     if host == "docker.io" and "/" not in path:
         path = f"library/{path}"
     return Pinned(f"{host}/{path}", match["digest"])

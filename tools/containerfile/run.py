@@ -48,7 +48,9 @@ def mounts(
         raise ContainerfileError("RUN cannot use the host's network, because the build is hermetic")
     found = []
     for options in (mount_options(stage, v) for name, v in instruction.flags if name == "mount"):
-        kind, files, top = options.get("type", "bind"), layers.empty(), ""
+        kind = options.get("type", "bind")
+        files = layers.empty()
+        top = ""
         if kind not in ("bind", "cache", "tmpfs"):
             raise ContainerfileError(
                 f"RUN --mount=type={kind} is not supported, because the build is hermetic",
@@ -57,7 +59,8 @@ def mounts(
         if not options.get("target"):
             raise ContainerfileError("RUN --mount needs target=PATH")
         if kind == "bind" or "from" in options:
-            files, wanted = dict(source(options.get("from", ""))), options.get("source", "")
+            files = dict(source(options.get("from", "")))
+            wanted = options.get("source", "")
             top = real_path(files, wanted) or ""
             if real_path(files, wanted) not in files:
                 raise ContainerfileError(f"the source of the mount, {wanted}, does not exist")
@@ -88,9 +91,11 @@ class Runner:
 
     def run(self, stage: Stage, instruction: Instruction, mounted: Iterable[Mount]) -> Tree:
         """Run the command, and return the stage's tree after it. Raises ContainerfileError."""
-        workspace, work = self._open(), Path(tempfile.mkdtemp(dir=self._scratch))
+        workspace = self._open()
+        work = Path(tempfile.mkdtemp(dir=self._scratch))
         argv, script = _command(stage, instruction)
-        tree, binds = dict(stage.tree), []
+        tree = dict(stage.tree)
+        binds = []
         for path in ("dev", "proc", "tmp", *(system.directories() if stage.is_system else ())):
             _add_mount_point(tree, path, Kind.DIRECTORY)
         if any(tree[path].kind is not Kind.DIRECTORY for path in ("dev", "proc")):

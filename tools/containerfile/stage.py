@@ -57,7 +57,8 @@ class Stage:
     def child(self) -> Stage:
         """Return a new stage that starts from this one."""
         stage = Stage(self.image(), is_system=self.is_system)
-        stage.arguments, stage.written_by = dict(self.arguments), dict(self.written_by)
+        stage.arguments = dict(self.arguments)
+        stage.written_by = dict(self.written_by)
         stage._tree = copy.copy(self._tree)
         return stage
 

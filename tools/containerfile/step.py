@@ -22,7 +22,8 @@ from tools.image.tree import layers, oci
 
 def build(spec: Spec, store: Path, log: Log) -> None:
     """Write the outputs. Raises StrakeError."""
-    stages, out = spec.plan(), Path(spec.out)
+    stages = spec.plan()
+    out = Path(spec.out)
     index = stages.find(spec.stage, len(stages.stages)) if spec.stage else len(stages.stages) - 1
     if index is None:
         raise ContainerfileError(f"{spec.shown} has no stage {spec.stage}")

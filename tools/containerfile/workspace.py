@@ -31,7 +31,8 @@ class Workspace:
     def write(self, tree: Mapping[str, Node]) -> None:
         """Make the directory equal to `tree`. Only what differs is written."""
         for path in sorted(self._tree.keys() - {""}, reverse=True):
-            old, new = self._tree[path], tree.get(path)
+            old = self._tree[path]
+            new = tree.get(path)
             if old.kind is not Kind.DIRECTORY and layers.signature(old) != layers.signature(new):
                 (self.root / self._tree.pop(path).path).unlink()
             elif new is None or new.kind is not old.kind:
@@ -92,7 +93,8 @@ class Workspace:
                 yield from self._walk(path)
 
     def _node(self, path: str, status: os.stat_result, user: tuple[int, int]) -> Node:
-        kind, old = _KINDS[stat.S_IFMT(status.st_mode)], self._tree.get(path)
+        kind = _KINDS[stat.S_IFMT(status.st_mode)]
+        old = self._tree.get(path)
         uid, gid = (old.uid, old.gid) if old and old.kind is kind else user
         node = Node(path, kind, stat.S_IMODE(status.st_mode), uid, gid)
         if kind is Kind.SYMLINK:

@@ -102,7 +102,8 @@ def with_components(
     A component that the suite's release file does not list adds no packages. Raises like
     `fetch_suite`.
     """
-    suite, verified = index.suite, release.parse(index.release_text)
+    suite = index.suite
+    verified = release.parse(index.release_text)
     base = f"{mirror.archive_url(suite.archive)}/dists/{suite.name}"
     added = [component for component in components if component not in suite.components]
     architectures = (index.architecture, *(["all"] if verified.splits_arch_all else []))
@@ -126,7 +127,8 @@ def fetch_sources(
     index: SuiteIndex, mirror: DebianMirror, transport: Transport, store: Path
 ) -> str:
     """Fetch and verify the Sources indices of a verified suite. Raises like `fetch_suite`."""
-    suite, verified = index.suite, release.parse(index.release_text)
+    suite = index.suite
+    verified = release.parse(index.release_text)
     base = f"{mirror.archive_url(suite.archive)}/dists/{suite.name}"
     listed = (
         verified.files.get(f"{component}/source/Sources.xz") for component in suite.components
@@ -145,7 +147,8 @@ def fetch_contents(
 
     Raises like `fetch_suite`.
     """
-    suite, verified = index.suite, release.parse(index.release_text)
+    suite = index.suite
+    verified = release.parse(index.release_text)
     base = f"{mirror.archive_url(suite.archive)}/dists/{suite.name}"
     if (file := verified.files.get(f"{component}/Contents-all.gz")) is None:
         raise SignatureError(f"{suite.name}: the release file lists no contents of {component}")

@@ -134,7 +134,8 @@ def lock(
         StoreError: the store or the lock file cannot be written.
     """
     source = package_list or package_list_path(root)
-    wanted, path = package_lists.load(source, architecture), lock_file_of(source, architecture)
+    wanted = package_lists.load(source, architecture)
+    path = lock_file_of(source, architecture)
     catalogue = open_catalogue(
         root,
         store,

@@ -132,7 +132,8 @@ def _ar_members(file: IO[bytes], path: Path) -> Iterator[tuple[str, tuple[int, i
         if len(header) != _HEADER or header[58:] != b"`\n" or not size_field.isdigit():
             raise DebError(f"{path.name} is damaged: bad ar header")
         name = header[:16].decode("ascii", "replace").strip().rstrip("/")
-        size, offset = int(size_field), file.tell()
+        size = int(size_field)
+        offset = file.tell()
         if offset + size > end:
             raise DebError(f"{path.name} is truncated inside {name}")
         yield name, (offset, size)
@@ -143,7 +144,8 @@ class _LimitedReader(io.RawIOBase):
     """A reader that is limited to the next `size` bytes of a file."""
 
     def __init__(self, file: IO[bytes], size: int) -> None:
-        self._file, self._left = file, size
+        self._file = file
+        self._left = size
 
     def read(self, size: int = -1) -> bytes:
         count = self._left if size < 0 else min(size, self._left)
@@ -156,7 +158,8 @@ class _DecompressingReader:
     """A decompressing reader. It uses large chunks, so that it runs mostly without the GIL."""
 
     def __init__(self, source: _LimitedReader, decompressor: _Decompressor) -> None:
-        self._source, self._decompressor = source, decompressor
+        self._source = source
+        self._decompressor = decompressor
         self._pending = b""
 
     def read(self, size: int) -> bytes:

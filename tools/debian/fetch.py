@@ -148,7 +148,8 @@ def not_on_mirrors(
 
     def absent(package: LockedPackage) -> bool:
         """Return whether no mirror has the package. Raises MirrorError if all mirrors fail."""
-        errors, is_answered = [], False
+        errors = []
+        is_answered = False
         for mirror in sources.of(package):
             try:
                 # -1 means that the mirror has the file, but does not tell its size.
@@ -193,7 +194,8 @@ class Sources:
 
     def __init__(self, choice: mirrors.MirrorSelection, transport: Transport) -> None:
         self.snapshot = choice.snapshot
-        self._choice, self._transport = choice, transport
+        self._choice = choice
+        self._transport = transport
         self._public: list[source_order.DebianMirror] | None = None
         self._down: set[mirrors.Mirror] = set()
         # This lock is taken once and never released, so that only one thread prints the note.
@@ -329,10 +331,8 @@ class _ProgressCounter:
     def __init__(self, packages: Sequence[LockedPackage], report: ProgressCallback | None) -> None:
         self._report = report
         self._mutex = threading.Lock()
-        self._files, self._bytes = (
-            len(packages),
-            sum(package.size for package in packages),
-        )
+        self._files = len(packages)
+        self._bytes = sum(package.size for package in packages)
         self._files_done = self._bytes_done = 0
         self.uses_snapshot = False
 
@@ -364,8 +364,11 @@ class _Download:
         counter: _ProgressCounter,
         stop: threading.Event,
     ) -> None:
-        self._package, self._target = package, target
-        self._transport, self._counter, self._stop = transport, counter, stop
+        self._package = package
+        self._target = target
+        self._transport = transport
+        self._counter = counter
+        self._stop = stop
         self._counted = 0
 
     def run(self, sources: Sources) -> None:
@@ -419,9 +422,11 @@ class _Download:
                 return False
             except MirrorError as error:
                 failures += 1
-                attempts, pause = ATTEMPTS, SNAPSHOT_BACKOFF.delay(failures)
+                attempts = ATTEMPTS
+                pause = SNAPSHOT_BACKOFF.delay(failures)
                 if isinstance(error, MirrorBusyError):
-                    attempts, pause = SNAPSHOT_ATTEMPTS, max(pause, error.retry_after_s)
+                    attempts = SNAPSHOT_ATTEMPTS
+                    pause = max(pause, error.retry_after_s)
                 if failures >= attempts or pause > SNAPSHOT_BACKOFF.longest:
                     raise MirrorError(
                         f"{self._label}: no mirror has it, and the snapshot archive failed:"

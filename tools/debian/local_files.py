@@ -27,7 +27,8 @@ def locked(directory: Path, path: str) -> LockedPackage:
         raise DebError(
             f"the control file of {path} has no field {error.args[0].title()}"
         ) from error
-    size, digest = file.stat().st_size, files.sha256(file)
+    size = file.stat().st_size
+    digest = files.sha256(file)
     return LockedPackage(name, version, architecture, LOCAL, f"{LOCAL}/{path}", digest, size)
 
 
@@ -41,7 +42,8 @@ def add_to_store(packages: Iterable[LockedPackage], directory: Path, store: Path
     for package in packages:
         if not package.local_path:
             continue
-        source, target = directory / package.local_path, stores.blob_path(store, package.sha256)
+        source = directory / package.local_path
+        target = stores.blob_path(store, package.sha256)
         if not stores.has_package(source, package):
             problem = "has changed since it was locked" if source.exists() else "is missing"
             raise PackageError(

@@ -283,7 +283,8 @@ def changes(before: Lock, after: Lock) -> tuple[Change, ...]:
     new = {package.name: package for package in after.packages}
     found = []
     for name in sorted(old.keys() | new.keys()):
-        was, now = old.get(name), new.get(name)
+        was = old.get(name)
+        now = new.get(name)
         if was is None or now is None or (was.version, was.sets) != (now.version, now.sets):
             versions = (was.version if was else "", now.version if now else "")
             found.append(Change(name, *versions, now.sets if now else ()))
@@ -299,7 +300,8 @@ class _Entry:
     """A JSON object with typed accessors, whose errors name the object."""
 
     def __init__(self, data: object, where: str, label: str) -> None:
-        self._where, self._label = where, label
+        self._where = where
+        self._label = label
         if not isinstance(data, dict):
             self.fail("is not an object")
         self._data = data
@@ -352,7 +354,8 @@ def _suite(item: object, where: str) -> LockedSuite:
 
 def _package(item: object, where: str) -> LockedPackage:
     entry = _Entry(item, where, _label(item, "package"))
-    name, pool = entry.text("name"), entry.text("pool")
+    name = entry.text("name")
+    pool = entry.text("pool")
     if not _NAME.match(name):
         entry.fail("name is not a package name")
     parts = pool.split("/")

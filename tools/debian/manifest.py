@@ -32,7 +32,8 @@ class Entry:
 
     def line(self) -> str:
         """Return the manifest line, with special characters escaped and no newline."""
-        path, content = _escape(self.path), _escape(self.content)
+        path = _escape(self.path)
+        content = _escape(self.content)
         return f"{self.kind} {self.mode:04o} {self.size} {content or '-'} {path}"
 
 
@@ -83,7 +84,8 @@ def walk(tree: Path, below: str = "") -> Iterator[tuple[str, os.stat_result]]:
 
 def describe_mismatch(expected: str, found: str) -> str:
     """Describe the first path that differs between two manifests."""
-    want, have = _by_path(expected), _by_path(found)
+    want = _by_path(expected)
+    have = _by_path(found)
     for path in sorted(want.keys() | have.keys()):
         if path not in have:
             return f"{path} is missing"

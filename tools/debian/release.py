@@ -53,8 +53,10 @@ def parse(text: str) -> SuiteRelease:
     """
     fields = deb822.parse(text)
     try:
-        codename, suite = fields["codename"], fields.get("suite", "")
-        made, sums = _date(fields["date"]), fields["sha256"]
+        codename = fields["codename"]
+        suite = fields.get("suite", "")
+        made = _date(fields["date"])
+        sums = fields["sha256"]
         until = _date(fields["valid-until"]) if "valid-until" in fields else None
     except KeyError as error:
         raise SignatureError(f"the release file has no field {error.args[0]}") from error

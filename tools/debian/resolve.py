@@ -258,7 +258,9 @@ def _merged(chosen: Mapping[str, Mapping[str, Candidate]]) -> tuple[LockedPackag
 
 def _write_indices(root: Path, indices: Sequence[SuiteIndex]) -> None:
     """Write apt's root directory, as if `apt-get update` had downloaded these indices."""
-    lists, sources, architecture = root / "lists", [], indices[0].architecture
+    lists = root / "lists"
+    sources = []
+    architecture = indices[0].architecture
     write_root(root, architecture, {"Dir::Bin::Methods::http": root / "method"})
     for index in indices:
         suite = index.suite

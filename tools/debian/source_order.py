@@ -96,7 +96,8 @@ def choose(
 
 def users_mirrors(settings: "Mapping[str, str]") -> "tuple[ContentMirror | DebianMirror, ...]":
     """Return the mirrors that one place of settings names. Raises ValueError."""
-    content, debian = settings.get(CONTENT), settings.get(DEBIAN)
+    content = settings.get(CONTENT)
+    debian = settings.get(DEBIAN)
     contents = (ContentMirror(_absolute(content)),) if content else ()
     return (*contents, parse_debian(debian)) if debian else contents
 
@@ -166,7 +167,8 @@ def proxies(places: "Iterable[Mapping[str, str]]") -> "dict[str, str]":
 
     The hosts that bypass them have the key `no`, and may come from an earlier place.
     """
-    bypass, found = "", {}
+    bypass = ""
+    found = {}
     for settings in places:
         bypass = bypass or _proxy(settings, "no")
         urls = {scheme: _proxy(settings, scheme) for scheme in ("http", "https", "all")}

@@ -70,7 +70,9 @@ def tar(members: Sequence[Member]) -> bytes:
     with tarfile.open(fileobj=out, mode="w", format=tarfile.GNU_FORMAT) as archive:
         for member in members:
             info = tarfile.TarInfo(member.name)
-            info.type, info.mode, info.linkname = member.kind, member.mode, member.target
+            info.type = member.kind
+            info.mode = member.mode
+            info.linkname = member.target
             info.size = len(member.content)
             archive.addfile(info, io.BytesIO(member.content))
     return out.getvalue()

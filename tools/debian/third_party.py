@@ -100,7 +100,8 @@ def _programs(root: Path, catalogue: Catalogue) -> dict[str, object]:
 
 
 def _network(store: Path) -> dict[str, str]:
-    network, default = settings.network(store, os.environ), ssl.get_default_verify_paths()
+    network = settings.network(store, os.environ)
+    default = ssl.get_default_verify_paths()
     variables = {f"{scheme}_proxy": url for scheme, url in (network.proxies or {}).items()}
     variables["SSL_CERT_FILE"] = network.cafile or default.cafile
     variables["SSL_CERT_DIR"] = network.capath or default.capath

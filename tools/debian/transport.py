@@ -129,7 +129,8 @@ class Transport:
 
     @contextmanager
     def _request(self, url: str, method: str, offset: int) -> Iterator[Response]:
-        headers, shown = {"Range": f"bytes={offset}-"} if offset else {}, without_secrets(url)
+        headers = {"Range": f"bytes={offset}-"} if offset else {}
+        shown = without_secrets(url)
         if (login := login_for(url)) and not urlsplit(url).username:
             headers["Authorization"] = basic(login)
         try:

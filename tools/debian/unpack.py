@@ -61,7 +61,9 @@ class Unpacker:
 
     def __init__(self, tree: Path, mtime: int, skip: Sequence[str] = ()) -> None:
         """`skip` lists the path prefixes to omit."""
-        self._tree, self._mtime, self._skip = os.fspath(tree), mtime, tuple(skip)
+        self._tree = os.fspath(tree)
+        self._mtime = mtime
+        self._skip = tuple(skip)
         self._entries: dict[str, Entry] = {}
         self._owners: dict[str, str] = {}
         self._mutex = threading.RLock()
@@ -200,7 +202,8 @@ class Unpacker:
 
 
 def _pieces(member: tarfile.TarInfo, tar: tarfile.TarFile, package: str) -> Iterator[bytes]:
-    content, left = tar.extractfile(member), member.size
+    content = tar.extractfile(member)
+    left = member.size
     while left and content is not None:
         data = content.read(min(left, _COPY))
         if not data:

@@ -66,7 +66,9 @@ def _library() -> ctypes.CDLL:
             "a package is compressed with zstd, and this host has no libzstd",
             "install it, or build the package with `dpkg-deb -Zxz`",
         ) from error
-    pointer, size, buffer = ctypes.c_void_p, ctypes.c_size_t, ctypes.POINTER(_Buffer)
+    pointer = ctypes.c_void_p
+    size = ctypes.c_size_t
+    buffer = ctypes.POINTER(_Buffer)
     library.ZSTD_createDStream.restype = pointer
     library.ZSTD_freeDStream.argtypes = (pointer,)
     library.ZSTD_decompressStream.argtypes = (pointer, buffer, buffer)

@@ -60,7 +60,8 @@ def encode_capabilities(text: str) -> bytes:
         names, *actions = re.split(r"(?=[=+-])", clause)
         bits = _bits(names)
         for action in actions:
-            operator, flags = action[0], action[1:]
+            operator = action[0]
+            flags = action[1:]
             for flag in sets:
                 if operator == "=" or (operator == "-" and flag in flags):
                     sets[flag] &= ~bits

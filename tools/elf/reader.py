@@ -27,9 +27,20 @@ MAX_SEGMENTS = 512
 MAX_DYNAMIC = 1 << 20
 MAX_STRING = 4096
 
-DT_NULL, DT_NEEDED, DT_STRTAB, DT_SONAME, DT_RPATH = 0, 1, 5, 14, 15
-DT_TEXTREL, DT_BIND_NOW, DT_RUNPATH, DT_FLAGS, DT_FLAGS_1 = 22, 24, 29, 30, 0x6FFFFFFB
-DF_TEXTREL, DF_BIND_NOW, DF_1_NOW, DF_1_PIE = 0x4, 0x8, 0x1, 0x08000000
+DT_NULL = 0
+DT_NEEDED = 1
+DT_STRTAB = 5
+DT_SONAME = 14
+DT_RPATH = 15
+DT_TEXTREL = 22
+DT_BIND_NOW = 24
+DT_RUNPATH = 29
+DT_FLAGS = 30
+DT_FLAGS_1 = 0x6FFFFFFB
+DF_TEXTREL = 0x4
+DF_BIND_NOW = 0x8
+DF_1_NOW = 0x1
+DF_1_PIE = 0x08000000
 PF_X = 1
 
 # pyelftools raises the first two. ValueError and OverflowError come from seeking to an out-of-range
@@ -72,7 +83,8 @@ def _parse(stream: BinaryIO) -> ElfInfo:
     strings = _file_offset(segments, _value(entries, DT_STRTAB))
     interpreter = _interpreter(stream, segments)
     tags = {tag for tag, _ in entries}
-    flags, flags_1 = _value(entries, DT_FLAGS), _value(entries, DT_FLAGS_1)
+    flags = _value(entries, DT_FLAGS)
+    flags_1 = _value(entries, DT_FLAGS_1)
     return ElfInfo(
         kind=_kind(str(header["e_type"]), bool(interpreter or flags_1 & DF_1_PIE)),
         machine=str(header["e_machine"]),
@@ -115,7 +127,9 @@ def _layouts(little_endian: bool, bits: int) -> ELFStructs:
 def _segments(
     stream: BinaryIO, structs: ELFStructs, header: Mapping[str, Any]
 ) -> Iterator[_Segment]:
-    count, entry_size, start = header["e_phnum"], header["e_phentsize"], header["e_phoff"]
+    count = header["e_phnum"]
+    entry_size = header["e_phentsize"]
+    start = header["e_phoff"]
     if count > MAX_SEGMENTS:
         raise ElfError(f"too many program headers: {count}, the limit is {MAX_SEGMENTS}")
     if count and entry_size < structs.Elf_Phdr.sizeof():

@@ -14,7 +14,9 @@ def ustar(files: Iterable[tuple[str, Path]], target: Path, epoch: int) -> None:
     with tarfile.open(target, "w", format=tarfile.USTAR_FORMAT) as archive:
         for name, path in files:
             member = tarfile.TarInfo(name)
-            member.size, member.mtime, member.mode = path.stat().st_size, epoch, 0o644
+            member.size = path.stat().st_size
+            member.mtime = epoch
+            member.mode = 0o644
             with path.open("rb") as stream:
                 archive.addfile(member, stream)
 

@@ -58,7 +58,8 @@ def azure_profile(certificate: bytes) -> str:
 
 def ec2_variables(certificate: bytes) -> bytes:
     """Return the `--uefi-data` of an AMI that trusts only this certificate."""
-    value, store = key_lists.own_list(certificate), struct.pack("<Q", len(key_lists.VENDORS))
+    value = key_lists.own_list(certificate)
+    store = struct.pack("<Q", len(key_lists.VENDORS))
     for name, vendor in key_lists.VENDORS.items():
         store += _sized(name.encode()) + _sized(value) + UUID(vendor).bytes_le
         store += struct.pack("<I", key_lists.ATTRIBUTES) + key_lists.TIME + _sized(bytes(32))

@@ -76,7 +76,8 @@ def write_iso(job: Job) -> None:
     """
     root = job.step.build / "iso"
     root.mkdir()
-    esp, live = root / "esp.img", job.step.inputs["live"] / "live.efi"
+    esp = root / "esp.img"
+    live = job.step.inputs["live"] / "live.efi"
     files = {
         **boot_programs(job.step, always_shim=True),
         "loader/loader.conf": job.step.inputs["templates"] / "loader.conf",

@@ -29,7 +29,8 @@ def build(step: guest.Step) -> None:
     facts = json.loads((step.inputs["uki"] / "uki.json").read_text())
     with (step.inputs["uki"] / "strake.efi").open("rb") as uki:
         sections = {name: each.read(uki) for name, each in pe.sections(uki).items()}
-    kernel, unsigned = step.build / "kernel", step.build / "plain.efi"
+    kernel = step.build / "kernel"
+    unsigned = step.build / "plain.efi"
     kernel.write_bytes(sections[".linux"])
     kernel.with_name("initrd").write_bytes(sections.get(".initrd", b"") + initrd_step.pack(step))
     stub = step.build / "stub.efi"

@@ -48,13 +48,16 @@ def _write_clusters(disk: Disk, out: IO[bytes], jobs: int) -> tuple[dict[int, in
     at = CLUSTER
     for cluster, block, compressed in parallel_map(_deflate, disk.nonzero_blocks(CLUSTER), jobs):
         if len(compressed) < CLUSTER:
-            entry, start, end = _compressed_entry(at, len(compressed)), at, at + len(compressed)
+            entry = _compressed_entry(at, len(compressed))
+            start = at
+            end = at + len(compressed)
             out.write(compressed)
         else:
             start = _aligned(at)
             out.write(bytes(start - at))
             out.write(block)
-            entry, end = start | _COPIED, start + CLUSTER
+            entry = start | _COPIED
+            end = start + CLUSTER
         entries[cluster] = entry
         for host in range(start // CLUSTER, (_covered_end(entry, end) - 1) // CLUSTER + 1):
             refcounts[host] = refcounts.get(host, 0) + 1
@@ -101,14 +104,16 @@ def _write_refcounts(out: IO[bytes], refcounts: dict[int, int]) -> tuple[int, in
     Return the offset of the table and its size in clusters.
     """
     used = out.tell() // CLUSTER
-    blocks, tables = 0, 0
+    blocks = 0
+    tables = 0
     while True:
         total = used + blocks + tables
         need = -(-total // _REFCOUNTS)
         need_tables = -(-need // _ENTRIES)
         if (need, need_tables) == (blocks, tables):
             break
-        blocks, tables = need, need_tables
+        blocks = need
+        tables = need_tables
     for host in range(used, total):
         refcounts[host] = 1
     offsets = []

@@ -51,7 +51,8 @@ def build(step: guest.Step) -> None:
     images = [path for path in step.inputs.values() if (path / "image.json").is_file()]
     if len(images) != 1:
         raise FormatError(f"expected one image among the inputs, found {len(images)}")
-    brand, version = load_brand(step.inputs["brand"]), load_version(step.inputs["version"])
+    brand = load_brand(step.inputs["brand"])
+    version = load_version(step.inputs["version"])
     job = Job(step, spec, brand, version, images[0], load_image_metadata(images[0]))
     guest.progress(f"write {brand.pretty_name(version)} as {spec.name}")
     WRITERS[spec.writer](job)

@@ -71,9 +71,11 @@ def geometry(total: int) -> tuple[int, int, int]:
     tracks = total // sectors
     heads = max((tracks + 1023) // 1024, 4)
     if tracks >= heads * 1024 or heads > 16:
-        sectors, heads = 31, 16
+        sectors = 31
+        heads = 16
         tracks = total // sectors
     if tracks >= heads * 1024:
-        sectors, heads = 63, 16
+        sectors = 63
+        heads = 16
         tracks = total // sectors
     return tracks // heads, heads, sectors

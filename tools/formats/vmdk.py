@@ -31,7 +31,9 @@ _LEVEL = 6
 _FLAGS = 1 | 1 << 16 | 1 << 17
 """Header flags: valid newline detection test, compressed grains, markers."""
 _AT_END = 0xFFFFFFFFFFFFFFFF
-_TABLE, _DIRECTORY, _FOOTER = 1, 2, 3
+_TABLE = 1
+_DIRECTORY = 2
+_FOOTER = 3
 _HEADER = struct.Struct("<4sIIQQQQIQQQB4sH433x")
 
 _DESCRIPTOR_TEMPLATE = """\

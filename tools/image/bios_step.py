@@ -37,7 +37,8 @@ def build(step: guest.Step) -> None:
 
 def _core(script: str, image_format: str, scratch: Path, *modules: str) -> bytes:
     """Return a GRUB that has its modules and its script inside."""
-    memdisk, core = scratch / "memdisk.tar", scratch / "core.img"
+    memdisk = scratch / "memdisk.tar"
+    core = scratch / "core.img"
     with tarfile.open(memdisk, "w", format=tarfile.USTAR_FORMAT) as archive:
         member = tarfile.TarInfo("grub.cfg")
         member.size = len(script.encode())

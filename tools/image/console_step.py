@@ -33,7 +33,8 @@ _BRIDGE = "usr/lib/python3/dist-packages"
 _PAGE = re.compile(rf"{PACKAGES}/(?!static/)[^/]+/[^/]+\.html")
 _STYLESHEET = b'<link rel="stylesheet" href="../../static/branding.css" />\n'
 _PAGE_STYLES = re.compile(rf"{PACKAGES}/[^/]+/[^/]+\.css\.gz")
-_MISSING_FONTS, _FONTS = b"url(./assets/fonts/RedHat", b"url(../../static/fonts/RedHat"
+_MISSING_FONTS = b"url(./assets/fonts/RedHat"
+_FONTS = b"url(../../static/fonts/RedHat"
 _DEFAULT_COLOUR = "#0066cc"
 _BACKGROUNDS = {"light": ("#f2f2f2", "#c7c7c7"), "dark": ("#383838", "#5a5a5a")}
 """For each theme, the page background with the least contrast, and a shade that demands more."""

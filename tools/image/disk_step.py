@@ -97,7 +97,8 @@ def partition_table(
 
     The root partition gets `root_uuid`, which is derived from the dm-verity root hash.
     """
-    at, parts = _ALIGN, []
+    at = _ALIGN
+    parts = []
     for spec in disk_layout.partitions:
         sectors = spec.bytes // gpt.SECTOR
         uuid = derive.uuid(disk_layout.seed, f"{spec.label} partition")
@@ -132,7 +133,8 @@ def write_table(table: gpt.Table, disk: Path, bios_loader: bytes = b"") -> None:
 def esp_files(step: guest.Step, name: str) -> dict[str, Path]:
     """Return the source of each file on the ESP. The UKI's name has a boot counter (UAPI.1)."""
     # startup.nsh names the loader of x86-64, BOOTX64.EFI. For arm64, that becomes BOOTAA64.EFI.
-    script, default = step.build / "startup.nsh", architectures.DEFAULT.uefi.upper()
+    script = step.build / "startup.nsh"
+    default = architectures.DEFAULT.uefi.upper()
     own = flavor.architecture(step).uefi.upper()
     text = step.inputs["startup.nsh"].read_bytes()
     script.write_bytes(text.replace(f"BOOT{default}.".encode(), f"BOOT{own}.".encode()))
@@ -172,10 +174,12 @@ def write_partition(source: Path, disk: Path, partition: gpt.Partition) -> None:
     """Copy a file to the start of a partition."""
     with source.open("rb") as data, disk.open("r+b") as out:
         out.seek(partition.offset)
-        left, position = source.stat().st_size, 0
+        left = source.stat().st_size
+        position = 0
         while left:
             sent = os.sendfile(out.fileno(), data.fileno(), position, left)
-            position, left = position + sent, left - sent
+            position = position + sent
+            left = left - sent
 
 
 def describe(

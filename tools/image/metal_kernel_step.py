@@ -93,7 +93,8 @@ def _drivers(tree: Mapping[str, Node], release: str, step: guest.Step) -> Iterat
     are also written to a scratch directory, in which depmod makes the indices.
     """
     rules = module_rules(step, tree)
-    prefix, root = f"{MODULES}/{release}/kernel/", step.build / "modules"
+    prefix = f"{MODULES}/{release}/kernel/"
+    root = step.build / "modules"
     available = [path.removeprefix(prefix) for path in tree if path.endswith(".ko")]
     kept = modules.with_dependencies(
         modules.matching(available, rules.initrd),

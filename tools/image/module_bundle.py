@@ -21,7 +21,8 @@ FACTS = "modules.json"
 PACKAGES = "packages.d"
 """The part that has NAME.deb for each driver that comes from a package, for the SBOM."""
 
-_ARCHIVE, _INDEX = "modules.tar", "index.json"
+_ARCHIVE = "modules.tar"
+_INDEX = "index.json"
 
 
 @dataclass(frozen=True, slots=True)

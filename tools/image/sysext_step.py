@@ -123,7 +123,8 @@ def compose(
         divert(tree, overlay, name)
         apply.overlay(tree, overlay)
         if (links := source / "tree.toml").exists():
-            debian, architecture = config.codename(index.tree()), flavor.architecture(step)
+            debian = config.codename(index.tree())
+            architecture = flavor.architecture(step)
             changes = config.parse(textfile.read(links), f"{name}/tree.toml", debian, architecture)
             stale_rules.require_none(apply.apply_tree_config(tree, changes))
     if customize is not None:
@@ -249,7 +250,8 @@ def write_image(
     """Write a GPT disk image with a data partition and a hash tree partition."""
     tree = data.with_suffix(".verity")
     tree.write_bytes(hash_tree)
-    at, parts = _ALIGN, []
+    at = _ALIGN
+    parts = []
     for kind, uuid, label, source in (
         (partition_types.USR[architecture], hash_info.partition_uuid, "usr", data),
         (partition_types.USR_VERITY[architecture], hash_info.tree_uuid, "usr-verity", tree),

@@ -90,7 +90,8 @@ def write_oci_archive(layer: Path, out: Path, architecture: str = "amd64") -> No
         "config": {"Env": [f"PATH={_PATH}"], "Cmd": ["/bin/bash"]},
         "rootfs": {"type": "layers", "diff_ids": [f"sha256:{sha256(layer)}"]},
     }
-    settings, stored = Blob.of(json.dumps(image_config).encode()), Blob.of_file(compressed)
+    settings = Blob.of(json.dumps(image_config).encode())
+    stored = Blob.of_file(compressed)
     manifest = {
         "schemaVersion": 2,
         "mediaType": oci.MANIFEST,

@@ -102,7 +102,8 @@ def _build(step: guest.Step, stale: list[str]) -> None:
     stale += stale_rules.read(step.inputs["base"])
     base = stack.load_base(step.inputs["base"])
     tree = base.tree()
-    debian, architecture = config.codename(tree), flavor.architecture(step)
+    debian = config.codename(tree)
+    architecture = flavor.architecture(step)
     rules = config.parse(
         textfile.read(step.inputs["tree.toml"]), apply.ORIGIN, debian, architecture
     )
@@ -122,7 +123,8 @@ def _build(step: guest.Step, stale: list[str]) -> None:
         stale += apply.apply_tree_config(tree, own, base.tree())
         overlay = from_directory(changes / "overlay", "overlay")
         apply.overlay(tree, (_rebranded(node, brand) for node in overlay))
-        modes, dangling = {**rules.modes, **own.modes}, (*rules.dangling, *own.dangling)
+        modes = {**rules.modes, **own.modes}
+        dangling = (*rules.dangling, *own.dangling)
         rules = replace(rules, modes=modes, dangling=dangling)
     # The brand and the services.
     removals.remove(tree, removed_packages(brand), brand.removed.parts)
@@ -303,7 +305,8 @@ def _sysusers_files(tree: Mapping[str, Node]) -> dict[str, str]:
 
 def _add_accounts(tree: dict[str, Node], rules: config.TreeConfig, epoch: int) -> None:
     """Create the account files in /etc from sysusers.d, and resolve the owners of all files."""
-    files, accounts = _sysusers_files(tree), sysusers.Accounts()
+    files = _sysusers_files(tree)
+    accounts = sysusers.Accounts()
     sysusers.apply(accounts, files, rules.ids)
     for name, text in sysusers.for_machines(files, accounts).items():
         if text != files[name]:

@@ -53,7 +53,8 @@ def build(step: guest.Step, more_arguments: tuple[str, ...] = ()) -> None:
     step = flavor.with_plain_inputs(step)  # This renames an input such as `metal-slot` to `slot`.
     brand, version = load_for_image(step.inputs["brand"], step.inputs["version"])
     slot = json.loads((step.inputs["slot"] / "slot.json").read_text())
-    architecture, is_x86 = flavor.architecture(step), flavor.variant(step).is_x86
+    architecture = flavor.architecture(step)
+    is_x86 = flavor.variant(step).is_x86
     arguments = tuple(
         argument
         for name in ("cmdline.toml", "arguments.toml")
@@ -158,7 +159,8 @@ def ukify(
     The signed TPM policy must be among the last of them, because a booting machine searches only
     the last 64 KiB of the file for it. A file `initrd` beside the kernel becomes its initrd.
     """
-    initrd, scratch = kernel.with_name("initrd"), target.parent
+    initrd = kernel.with_name("initrd")
+    scratch = target.parent
     for name, content in (sections or {}).items():
         (scratch / name).write_bytes(content)
     (scratch / "cmdline").write_text(line)

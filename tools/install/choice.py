@@ -46,7 +46,8 @@ def batches(order: Iterable[str], controls: Controls) -> list[list[str]]:
 
     dpkg configures a batch before it unpacks the next (Debian Policy 7.2).
     """
-    providers, found = _providers(controls), [list[str]()]
+    providers = _providers(controls)
+    found = [list[str]()]
     for name in order:
         needed = closure.names(controls[name].get("pre-depends", ""))
         if any(

@@ -59,7 +59,8 @@ def difference(
     Raises:
         ImageError: the primary group of a new user does not exist.
     """
-    users, groups = _rows(after, "etc/passwd"), _rows(after, "etc/group")
+    users = _rows(after, "etc/passwd")
+    groups = _rows(after, "etc/group")
     # The third field of a row is the UID or the GID.
     user_names = {int(row[2]): name for name, row in users.items()}
     group_names = {int(row[2]): name for name, row in groups.items()}
@@ -71,12 +72,14 @@ def difference(
         if not is_wanted or is_documentation or is_left_out:
             continue
         node = replace(node, origin=node.origin or SCRIPTS, path=_unit_path(node, after))
-        user, group = user_names.get(node.uid), group_names.get(node.gid)
+        user = user_names.get(node.uid)
+        group = group_names.get(node.gid)
         # The names replace the IDs, which become 0. If either ID has no name, both IDs are kept.
         if user and group:
             node = replace(node, uid=0, gid=0, owner=(user, group))
         nodes[node.path] = _without_contents_of_logs(node)
-    known_users, known_groups = _rows(before, "etc/passwd"), _rows(before, "etc/group")
+    known_users = _rows(before, "etc/passwd")
+    known_groups = _rows(before, "etc/group")
     report = Report(
         users=tuple(_user(row, group_names) for row in users.values() if row[0] not in known_users),
         groups=tuple(sorted(groups.keys() - known_groups.keys())),
@@ -147,7 +150,9 @@ def _enabled(nodes: Iterable[Node], rules: InstallRules) -> set[str]:
     name exists, the init script is ignored, as systemd ignores it. Units whose files `[leave_out]`
     excludes from the layer are not returned.
     """
-    found, init_scripts, units = set(), set(), set()
+    found = set()
+    init_scripts = set()
+    units = set()
     for node in nodes:
         name = node.path.rpartition("/")[2]
         link = _ENABLING_LINK.fullmatch(node.path)

@@ -64,8 +64,11 @@ class ScratchRoot:
     def __init__(
         self, work: Path, epoch: int, time_zone: str = "UTC", hostname: str = "localhost"
     ) -> None:
-        self._work, self._root, self._epoch = work, work / "root", epoch
-        self._time_zone, self._hostname = time_zone, hostname
+        self._work = work
+        self._root = work / "root"
+        self._epoch = epoch
+        self._time_zone = time_zone
+        self._hostname = hostname
         self._exchange = self._root / _EXCHANGE
 
     def write(self, tree: Mapping[str, Node], scripts: Path) -> None:
@@ -97,7 +100,8 @@ class ScratchRoot:
         Their files must be in the tree that `write` got. Their dependencies are left out of the
         database, so that dpkg does not miss the packages that the base omits.
         """
-        database, stanzas = self._root / _DATABASE, []
+        database = self._root / _DATABASE
+        stanzas = []
         for name in ("info", "updates", "alternatives", "triggers"):
             (database / name).mkdir(parents=True, exist_ok=True)
         (database / "info/format").write_text("1\n")
@@ -171,7 +175,8 @@ class ScratchRoot:
 
     def files(self) -> dict[str, Node]:
         """Return the tree after the installation. A file's origin is its package, if it has one."""
-        origins, tree = dict(self._listed()), {}
+        origins = dict(self._listed())
+        tree = {}
         # The script `install` has listed all files with find(1), while it ran under fakeroot. Only
         # there are the owners and modes visible that the packages have set.
         for row in os.fsdecode((self._exchange / "files").read_bytes()).split("\0")[:-1]:

@@ -44,7 +44,10 @@ from tools.install import choice, layer, results, rules, script_inputs
 from tools.install.scratch import Emulator, ScratchRoot
 from tools.sandbox.step import StepSpec, reporter
 
-IMAGE, BRAND, TOOLS, EMULATOR = "image", "brand", "brand-tools", "brand-emulator"
+IMAGE = "image"
+BRAND = "brand"
+TOOLS = "brand-tools"
+EMULATOR = "brand-emulator"
 DEBCONF = "packages/debconf.txt"
 """The brand's answers to the questions of its packages."""
 OTHER_HOST = "host-of-the-build"
@@ -192,7 +195,8 @@ def _install(
         {path: node for path, node in inputs.files.items() if path not in settings.reads},
         inputs.paths,
     )
-    order, answers = [x for x in needed if x in shipped], spec.inputs["package-files"] / DEBCONF
+    order = [x for x in needed if x in shipped]
+    answers = spec.inputs["package-files"] / DEBCONF
     log(f"install {counted(len(order), 'package')}")
     root.install(
         {name: packages.paths[name] for name in order},

@@ -26,10 +26,13 @@ class BuildProgress:
         log: Callable[[str], None],
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        self._expected, self._log, self._clock = expected, log, clock
+        self._expected = expected
+        self._log = log
+        self._clock = clock
         self._percent = -1
         self._seconds: defaultdict[str, float] = defaultdict(float)
-        self._directory, self._since = "preparations", clock()
+        self._directory = "preparations"
+        self._since = clock()
         self.done = 0
 
     def __call__(self, line: str) -> None:
@@ -53,7 +56,8 @@ class BuildProgress:
     def _switch_to(self, directory: str) -> None:
         now = self._clock()
         self._seconds[self._directory] += now - self._since
-        self._directory, self._since = directory, now
+        self._directory = directory
+        self._since = now
 
 
 def _directory_of(path: str) -> str:

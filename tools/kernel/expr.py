@@ -155,7 +155,8 @@ def _compare(left: str | None, operator: str, right: str | None) -> Truth:
     if operator in ("=", "!="):
         return (left == right) is (operator == "=")
     try:
-        first, second = int(left, 0), int(right, 0)
+        first = int(left, 0)
+        second = int(right, 0)
     except ValueError:
         return None
     orders: Mapping[str, Callable[[int, int], bool]] = {
@@ -201,7 +202,9 @@ class _Parser:
     """A recursive descent parser for one expression."""
 
     def __init__(self, tokens: tuple[str, ...], text: str) -> None:
-        self._tokens, self._text, self._at = tokens, text, 0
+        self._tokens = tokens
+        self._text = text
+        self._at = 0
 
     def parse(self) -> Expr:
         expr = self._or()

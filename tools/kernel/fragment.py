@@ -91,7 +91,8 @@ def _parse_line(line: str, location: str) -> Setting:
             f"{location}: invalid line: {line.strip()}",
             "write CONFIG_NAME=value, two spaces, # and the reason",
         )
-    symbol, value = match["symbol"], match["value"]
+    symbol = match["symbol"]
+    value = match["value"]
     if value == "m":
         raise FragmentError(
             f"{location}: CONFIG_{symbol}=m requests a module",

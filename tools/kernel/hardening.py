@@ -88,7 +88,8 @@ def problems(table: Hardening, values: Mapping[str, str]) -> Iterator[str]:
     found = deviating(table, values)
     for symbol in found:
         if symbol not in table.deviations:
-            expected, value = table.recommended[symbol], config.value_of(values, symbol)
+            expected = table.recommended[symbol]
+            value = config.value_of(values, symbol)
             yield f"CONFIG_{symbol} is {value}, {expected} is recommended, and no reason is given"
     for symbol in sorted(set(table.deviations) - set(found)):
         yield f"CONFIG_{symbol} is as recommended; drop its deviation"

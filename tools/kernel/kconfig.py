@@ -84,7 +84,8 @@ class _Reader:
     """A parser that follows `source` statements in the same order as Kconfig."""
 
     def __init__(self, root: Path, arch: str) -> None:
-        self._root, self._arch = root, arch
+        self._root = root
+        self._arch = arch
         self.definitions: dict[str, list[Definition]] = {}
         self.selects: dict[str, list[Select]] = {}
         self._scopes: list[_Scope] = []
@@ -163,7 +164,8 @@ def _conditional(rest: str) -> tuple[str, Expr | None]:
 def _statements(text: str) -> Iterator[tuple[int, str]]:
     """Yield (line number, logical line), joining continuations and dropping comments and help."""
     skip: Callable[[str], bool] | None = None
-    pending, start = "", 0
+    pending = ""
+    start = 0
     for number, raw in enumerate(text.expandtabs(8).split("\n"), 1):
         if skip is not None and skip(raw):
             continue
@@ -173,7 +175,8 @@ def _statements(text: str) -> Iterator[tuple[int, str]]:
         pending += line.rstrip().removesuffix("\\") + " "
         if line.rstrip().endswith("\\"):
             continue
-        statement, pending = " ".join(pending.split()), ""
+        statement = " ".join(pending.split())
+        pending = ""
         if statement in ("help", "---help---"):
             skip = _help_skipper()
         elif statement:

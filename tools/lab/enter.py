@@ -79,8 +79,11 @@ POWERED_OFF = (0, 128 + signal.SIGINT)
 """Its exit status after a power-off: systemd exits, or calls reboot(2) too."""
 TAR = ("tar", "--numeric-owner", "--xattrs", "--xattrs-include=*")
 MS_SHARED = 1 << 20
-TUNSETIFF, IFF_TAP, IFF_NO_PI = 0x400454CA, 0x0002, 0x1000
-SIOCSIFHWADDR, ARPHRD_ETHER = 0x8924, 1
+TUNSETIFF = 0x400454CA
+IFF_TAP = 0x0002
+IFF_NO_PI = 0x1000
+SIOCSIFHWADDR = 0x8924
+ARPHRD_ETHER = 1
 NOSUID_NODEV = MS_NOSUID | MS_NODEV
 INTERFACE = b"lab0"
 HOST = "/run/host"
@@ -149,7 +152,8 @@ def main(text: str) -> int:
 
 def enter_user_namespace(mappers: list[list[str]]) -> None:
     """Become root in a new user namespace. A child that stays outside maps the IDs."""
-    parent, (unshared, tell) = str(os.getpid()), os.pipe()
+    parent = str(os.getpid())
+    unshared, tell = os.pipe()
     child = os.fork()
     if child == 0:
         try:

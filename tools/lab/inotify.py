@@ -32,7 +32,8 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 PER_SYSTEM = 14
-USUAL_LAB, LARGE_LAB = 3, 5
+USUAL_LAB = 3
+LARGE_LAB = 5
 HINT = "sudo sysctl fs.inotify.max_user_instances=1024"
 
 _LIMITS = ("/proc/sys/fs/inotify/max_user_instances", "/proc/sys/user/max_inotify_instances")
@@ -53,7 +54,8 @@ def capacity() -> int:
 
 def _used_outside_labs() -> int:
     """Count the instances of this user's processes. Those of labs are in other PID namespaces."""
-    own_namespace, count = os.readlink("/proc/self/ns/pid"), 0
+    own_namespace = os.readlink("/proc/self/ns/pid")
+    count = 0
     for process in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):  # The process has ended, or is not ours to look at.
             is_ours = process.stat().st_uid == os.geteuid()
@@ -73,7 +75,8 @@ class Slots:
     """The slots of one process. All instances with the same `name` share the capacity."""
 
     def __init__(self, name: str, count_capacity: Callable[[], int] = capacity) -> None:
-        self._name, self._count_capacity = name, count_capacity
+        self._name = name
+        self._count_capacity = count_capacity
         self._held: list[socket.socket] = []
         self._running = 0
         self._mutex = threading.Lock()
@@ -92,7 +95,8 @@ class Slots:
 
     def _wait(self) -> None:
         total = self._count_capacity()
-        deadline, has_told = time.monotonic() + _LONGEST_WAIT_TO_GROW_S, False
+        deadline = time.monotonic() + _LONGEST_WAIT_TO_GROW_S
+        has_told = False
         while True:
             with self._mutex:
                 has_waited_to_grow = self._running and time.monotonic() > deadline

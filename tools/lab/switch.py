@@ -7,7 +7,8 @@ import socket
 import threading
 
 _MAX_FRAME_BYTES = 65536
-_DESTINATION, _SOURCE = slice(0, 6), slice(6, 12)
+_DESTINATION = slice(0, 6)
+_SOURCE = slice(6, 12)
 _SEND_BUFFER_BYTES = 1 << 20
 
 

@@ -55,7 +55,9 @@ class Builder:
     """Builds modules for one kernel. A later build can use the symbols of the earlier ones."""
 
     def __init__(self, headers: Path, release: str, scratch: Path, epoch: int, jobs: int) -> None:
-        self._headers, self._release, self._jobs = headers, release, jobs
+        self._headers = headers
+        self._release = release
+        self._jobs = jobs
         self._trees = {name: scratch / name for name in ("dkms", "source", "install")}
         self._symbols: list[Path] = []
         self._added: dict[Path, Path] = {}
@@ -98,7 +100,8 @@ class Builder:
 
     def _with_dkms(self, label: str, directory: Path, shown: Path) -> Built:
         home = self._added.get(directory) or self._add(label, directory, shown)
-        name, version = home.parent.name, home.name
+        name = home.parent.name
+        version = home.name
         # Install it too, because that is what another module's BUILD_DEPENDS asks for.
         done = self._dkms("install", "--no-depmod", "-m", name, "-v", version)
         if done.returncode == _MISSING_DEPENDENCY:

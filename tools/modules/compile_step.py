@@ -26,7 +26,8 @@ _KERNELS = Path("/usr/lib/modules")
 def build(step: guest.Step) -> None:
     """Write the bundle."""
     (headers,) = _KERNELS.glob("*/build")
-    release, path = headers.parent.name, step.inputs["module-sources"] / "brand.toml"
+    release = headers.parent.name
+    path = step.inputs["module-sources"] / "brand.toml"
     drivers = module_settings.read(
         toml.parse(textfile.read(path, ModuleError), str(path), ModuleError)
     )

@@ -29,7 +29,9 @@ def check(modules: Sequence[Module], kernel: Kernel) -> None:
 def _problems(
     module: Module, modules: Sequence[Module], kernel: Kernel
 ) -> Iterator[tuple[str, str]]:
-    name, driver, names = module.name, module.driver, {module.name, module.own_name}
+    name = module.name
+    driver = module.driver
+    names = {module.name, module.own_name}
     rename = "give the module another name"
     if module.kernel != kernel.release:
         yield (

@@ -50,10 +50,8 @@ _ORIGIN = "os/modules"
 
 def build(step: guest.Step) -> None:
     """Write the bundle."""
-    brand, compiled = (
-        load_brand(step.inputs["brand"]),
-        module_bundle.load(step.inputs["modules-compiled"]),
-    )
+    brand = load_brand(step.inputs["brand"])
+    compiled = module_bundle.load(step.inputs["modules-compiled"])
     directory = step.inputs["metal-base"]
     base = tarball.load_index(directory / "base.json", directory / "base.tar").tree()
     files = {driver: compiled.files(driver.name) for driver in brand.kernel_modules}
@@ -79,10 +77,8 @@ def build(step: guest.Step) -> None:
     }
     facts = compiled.facts["drivers"]
     for extension in sorted({driver.extension for driver in files}):
-        part, own = (
-            module_bundle.part_of(extension),
-            [m for m in modules if m.driver.extension == extension],
-        )
+        part = module_bundle.part_of(extension)
+        own = [m for m in modules if m.driver.extension == extension]
         key = "" if any(each.path in unsigned for each in own) else key_id(certificate)
         text = module_list(own, facts, key, hashlib.sha256(certificate).hexdigest())
         parts.setdefault(part, []).extend(
@@ -143,7 +139,8 @@ def _sign(
     modules: Iterable[Module], nodes: dict[str, Node], brand: Brand, certificate: bytes
 ) -> dict[str, str]:
     """Sign the modules in `nodes`. Return the digests of those that lack a signature, by path."""
-    key, unsigned = brand.keys.secure_boot_key, {}
+    key = brand.keys.secure_boot_key
+    unsigned = {}
     stored = signatures.signer(signatures.load(brand.directory), certificate)
     for path in (module.path for module in modules):
         data = content(nodes, path)

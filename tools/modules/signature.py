@@ -15,7 +15,10 @@ _MAGIC = b"~Module signature appended~\n"
 _TRAILER = struct.Struct(">2xB5xI")
 """struct module_signature. Only the kind of the key's ID and the message's length are set."""
 _PKCS7 = 2
-_SEQUENCE, _SET, _INTEGER, _OCTETS = 0x30, 0x31, 0x02, 0x04
+_SEQUENCE = 0x30
+_SET = 0x31
+_INTEGER = 0x02
+_OCTETS = 0x04
 _SIGNED_DATA = bytes.fromhex("06092a864886f70d010702")
 _DATA = encode(_SEQUENCE, bytes.fromhex("06092a864886f70d010701"))
 _SHA256 = encode(_SEQUENCE, bytes.fromhex("0609608648016503040201"))

@@ -92,7 +92,9 @@ def from_package(driver: Driver, path: Path, scratch: Path, epoch: int) -> Sourc
             "the names of DKMS packages end in -dkms",
         )
     name = control["package"]
-    files, load, left_out = [], list[str](), []
+    files = []
+    load = list[str]()
+    left_out = []
     for node in from_directory(scratch, name):
         if node.kind is Kind.DIRECTORY or node.path.startswith(_FOR_THE_BUILD):
             continue

@@ -15,7 +15,8 @@ _ROOT = Path(__file__).resolve().parents[2]
 def module(name: str, *fields: str, kernel: str = RELEASE) -> bytes:
     """Return an ELF file whose .modinfo has the fields, such as `depends=ext4`."""
     info = "".join(f"{each}\0" for each in (*fields, f"name={name}", f"vermagic={kernel} SMP "))
-    names, header = b"\0.modinfo\0.shstrtab\0", 64
+    names = b"\0.modinfo\0.shstrtab\0"
+    header = 64
     body = info.encode() + names
     sections = (
         bytes(header),

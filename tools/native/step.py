@@ -27,7 +27,8 @@ from tools.sandbox import guest
 
 def build(step: guest.Step) -> None:
     """Compile the modules."""
-    sources, mypyc = step.build / "sources", step.inputs["site-packages"]
+    sources = step.build / "sources"
+    mypyc = step.inputs["site-packages"]
     # Without generated modules, mypyc treats messages as Any, as it does in every other build.
     shutil.copytree(step.inputs["python"], sources, ignore=shutil.ignore_patterns("*_pb2*"))
     modules = runpy.run_path(str(sources / step.params["list"]))["MODULES"]

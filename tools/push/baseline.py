@@ -14,7 +14,8 @@ from tools.image.rootfs import excerpt
 from tools.image.tree.nodes import Node
 from tools.push.sources import Digests
 
-_SOURCES, _TREE = "sources.json", "tree.json"
+_SOURCES = "sources.json"
+_TREE = "tree.json"
 _KEPT = 20
 
 

@@ -21,7 +21,8 @@ def compare(slot: Path, salt: bytes, leaves: bytes) -> tuple[list[Run], bytes]:
     running slot, take two of the blocks that are sent, and copy the blocks 11 to 15.
     """
     known = {leaves[at : at + DIGEST]: at // DIGEST for at in range(0, len(leaves), DIGEST)}
-    data, missing = memoryview(slot.read_bytes()), bytearray()
+    data = memoryview(slot.read_bytes())
+    missing = bytearray()
     runs: list[Run] = []
     for number, digest in enumerate(verity.digests(data, salt)):
         source = known.get(digest)

@@ -18,7 +18,8 @@ class ImportGraph:
     """The imports among the files `paths`, such as `services/lib/files.py`."""
 
     def __init__(self, paths: Collection[str], read: Callable[[str], bytes]) -> None:
-        self._paths, self._read = paths, read
+        self._paths = paths
+        self._read = read
         self._imports: dict[str, frozenset[str]] = {}
 
     def closure(self, modules: Iterable[str]) -> set[str]:

@@ -81,7 +81,8 @@ class DevelopmentMachine:
         """
         now = sources.digests()
         wanted = plan.make(sources, now, baseline, facts.extensions)
-        digests, before = wanted.digests, facts.pushed
+        digests = wanted.digests
+        before = facts.pushed
         changed = sorted(
             path for path in {*before, *digests} if before.get(path) != digests.get(path)
         )

@@ -105,7 +105,8 @@ def make(sources: Sources, now: Digests, baseline: Baseline, extensions: Collect
         NeedsImage: the build does more with a changed file than copy it.
         DataError: a preset or an [Install] section is invalid.
     """
-    before, graph = baseline.sources, ImportGraph(now, sources.read)
+    before = baseline.sources
+    graph = ImportGraph(now, sources.read)
     changed = sorted(path for path in {*before, *now} if before.get(path) != now.get(path))
     _require_only_files(sources, changed, {*extensions}, graph, now)
     changes = dict(_overlay_changes(sources, now, baseline))
@@ -168,8 +169,10 @@ def _overlay_changes(
     old, new = (_by_image_path(sources, digests) for digests in (baseline.sources, now))
     for path in sorted({*old, *new}):
         # The source's digest at the build, and its digest now. Each is "" if there is no source.
-        was, digest = baseline.sources.get(old.get(path, ""), ""), now.get(new.get(path, ""), "")
-        row, source = baseline.rows.get(path), new.get(path) or old[path]
+        was = baseline.sources.get(old.get(path, ""), "")
+        digest = now.get(new.get(path, ""), "")
+        row = baseline.rows.get(path)
+        source = new.get(path) or old[path]
         is_from_brand = source.startswith(sources.brand_path)
         # If the base's overlay had the file, but the image lacks it, the brand has removed the part
         # that the file belongs to. Such a file is not pushed.
@@ -307,7 +310,8 @@ def _preset_changes(old: Mapping[str, Node], new: Mapping[str, Node], changes: C
         if not any(path.startswith(scope.units) for path in changes):
             continue
         tree = dict(new)
-        before, after = units.enable(dict(old), scope), units.enable(tree, scope)
+        before = units.enable(dict(old), scope)
+        after = units.enable(tree, scope)
         for link in {*before, *after}:
             path = f"{scope.links}/{link}"
             if before.get(link) != after.get(link):

@@ -182,7 +182,8 @@ def _uses(
 
 def _with_scripts(named: set[str], text: str, script: Callable[[str], str]) -> tuple[set[str], str]:
     """Add the text of the named scripts, and all that they name in turn."""
-    found, pending = set(named), list(named)
+    found = set(named)
+    pending = list(named)
     while pending:
         more = _COMMENT.sub("", script(pending.pop()))
         new = {*_PATH.findall(more)} - found

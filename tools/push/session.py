@@ -39,7 +39,9 @@ class Session:
     """
 
     def __init__(self, name: str, ssh: Sequence[str], env: Mapping[str, str]) -> None:
-        self.name, self._ssh, self._env = name, ssh, env
+        self.name = name
+        self._ssh = ssh
+        self._env = env
         self._process: subprocess.Popen[bytes] | None = None
         self._errors = tempfile.TemporaryFile()  # noqa: SIM115  It lasts as long as the session.
 
@@ -107,7 +109,8 @@ class Session:
 
     def _answer(self, request: Mapping[str, Any], blobs: Blobs) -> None:
         """Send the requested part of a blob or a module. For an unknown name, the size is None."""
-        name, offset = request["read"], request["offset"]
+        name = request["read"]
+        offset = request["offset"]
         data = blobs.get(name)
         if data is None and _MODULE.fullmatch(name) and (_CODE / name).is_file():
             data = (_CODE / name).read_bytes()

@@ -26,7 +26,8 @@ Digests = Mapping[str, str]
 
 _TOPS = ("3rdparty", "build-support", "os", "pants-plugins", "services", "tools")
 _VERSION = "release/version.toml"
-_BASE_OVERLAY, _METAL_OVERLAY = "os/rootfs/overlay/", "os/metal/overlay/"
+_BASE_OVERLAY = "os/rootfs/overlay/"
+_METAL_OVERLAY = "os/metal/overlay/"
 _NO_INPUTS = re.compile(
     r"os/(brands|inventory|vagrant|image/formats)|os/brands/[^/]+/(dist|trust/private)"
     r"|tools/(buildsystem|formats|lab|lint|push|remote|reproduce|vm)|services/update/push"

@@ -86,7 +86,8 @@ class Client:
             timeout=wait or _CONNECT_TIMEOUT_S,
             wait_for_ready=bool(wait),
         )
-        url, cache = self.endpoint.url, found.cache_capabilities
+        url = self.endpoint.url
+        cache = found.cache_capabilities
         if not found.execution_capabilities.exec_enabled:
             raise RemoteError(
                 f"{url} does not offer remote execution",
@@ -123,7 +124,8 @@ class Client:
                 continue
             if size + cost > self._batch_size:
                 self._write_batch(batch, blobs, sent)
-                batch, size = [], 0
+                batch = []
+                size = 0
             batch.append(key)
             size += cost
         if batch:

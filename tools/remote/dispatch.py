@@ -107,7 +107,8 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser.add_argument("--spec", type=Path, required=True, help="the step's spec (JSON)")
     parser.add_argument("outputs", nargs="*", help="the files that the step must produce")
     options = parser.parse_args(argv)
-    name, started = StepSpec.parse(options.spec.read_text()).name, time.monotonic()
+    name = StepSpec.parse(options.spec.read_text()).name
+    started = time.monotonic()
     store = options.store.resolve()
     log_path = store / "log" / f"{name.replace('/', '.').replace(':', '-')}.log"
     log_path.parent.mkdir(parents=True, exist_ok=True)

@@ -89,7 +89,8 @@ class Execution:
         for attempt in range(1, ATTEMPTS + 1):
             if reason:
                 self._report(f"{reason}; {RETRYING} (attempt {attempt} of {ATTEMPTS})")
-            self._operation, self._output = "", _Output(self._client, self._report)
+            self._operation = ""
+            self._output = _Output(self._client, self._report)
             try:
                 return self._attempt(directory)
             except _Retry as retry:
@@ -279,8 +280,11 @@ class _Meter:
     """The progress of a transfer, reported about once a second. Small transfers are silent."""
 
     def __init__(self, verb: str, total: int, report: Report) -> None:
-        self._verb, self._total, self._report = verb, total, report
-        self._done, self._reported = 0, time.monotonic()
+        self._verb = verb
+        self._total = total
+        self._report = report
+        self._done = 0
+        self._reported = time.monotonic()
 
     def add(self, size: int) -> None:
         """Count transferred bytes."""

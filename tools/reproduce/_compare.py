@@ -24,7 +24,8 @@ class Comparison:
 
 def compare(first: Path, second: Path) -> tuple[Comparison, ...]:
     """Compare every file in either directory, and return the results sorted by path."""
-    one, two = _digests(first), _digests(second)
+    one = _digests(first)
+    two = _digests(second)
     return tuple(
         Comparison(
             path,

@@ -59,7 +59,8 @@ def _mirror_settings(host: Mapping[str, str]) -> dict[str, str]:
 
     The build has another home directory and store, so it cannot read the user's settings files.
     """
-    store, names = store_dir(host), (source_order.CONTENT, source_order.DEBIAN)
+    store = store_dir(host)
+    names = (source_order.CONTENT, source_order.DEBIAN)
     if not any(values.get(name) for _, values in settings.layers(store, host) for name in names):
         return {}  # The build reads apt's sources itself, if it has something to download.
     found = {}

@@ -18,7 +18,8 @@ def _map(name: str, text: str) -> None:
 
 
 def _change_user_and_host(uid: int, hostname: str) -> None:
-    euid, egid = os.geteuid(), os.getegid()
+    euid = os.geteuid()
+    egid = os.getegid()
     try:
         os.unshare(os.CLONE_NEWUSER | os.CLONE_NEWUTS)
     except OSError as error:

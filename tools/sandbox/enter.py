@@ -44,13 +44,24 @@ CLONE_NEWIPC = 0x08000000
 CLONE_NEWUSER = 0x10000000
 CLONE_NEWPID = 0x20000000
 CLONE_NEWNET = 0x40000000
-MS_RDONLY, MS_NOSUID, MS_NODEV, MS_NOEXEC = 1, 2, 4, 8
-MS_REMOUNT, MS_NOATIME, MS_NODIRATIME, MS_BIND = 32, 1024, 2048, 4096
-MS_REC, MS_PRIVATE, MS_RELATIME = 16384, 1 << 18, 1 << 21
+MS_RDONLY = 1
+MS_NOSUID = 2
+MS_NODEV = 4
+MS_NOEXEC = 8
+MS_REMOUNT = 32
+MS_NOATIME = 1024
+MS_NODIRATIME = 2048
+MS_BIND = 4096
+MS_REC = 16384
+MS_PRIVATE = 1 << 18
+MS_RELATIME = 1 << 21
 MNT_DETACH = 2
-PR_SET_PDEATHSIG, PR_CAPBSET_DROP, PR_SET_NO_NEW_PRIVS = 1, 24, 38
+PR_SET_PDEATHSIG = 1
+PR_CAPBSET_DROP = 24
+PR_SET_NO_NEW_PRIVS = 38
 SYS_PIVOT_ROOT = {"x86_64": 155, "aarch64": 41}
-SIOCSIFFLAGS, IFF_UP = 0x8914, 1
+SIOCSIFFLAGS = 0x8914
+IFF_UP = 1
 ADDR_NO_RANDOMIZE = 0x0040000
 CAPABILITY_VERSION_3 = 0x20080522
 # DAC_OVERRIDE, FOWNER, FSETID and KILL, which an ordinary build may need when it runs as root. All
@@ -132,7 +143,8 @@ def unshare_all(flags: int) -> None:
 
 def unshare_with_user_namespace(flags: int) -> None:
     """Unshare the namespaces in `flags` and a user namespace, in which the caller is root."""
-    uid, gid = os.geteuid(), os.getegid()
+    uid = os.geteuid()
+    gid = os.getegid()
     check(libc.unshare(flags | CLONE_NEWUSER), "create a user namespace")
     write("/proc/self/setgroups", "deny")
     write("/proc/self/uid_map", f"0 {uid} 1")
@@ -159,13 +171,15 @@ def bind_tree(tree: str, new: str, generated: dict[str, str], taken: set[str]) -
     `taken` are skipped, because the caller's bind mounts need their own mount points there.
     """
     for name in sorted(os.listdir(tree)):
-        source, target = os.path.join(tree, name), os.path.join(new, name)
+        source = os.path.join(tree, name)
+        target = os.path.join(new, name)
         if os.path.islink(source):
             os.symlink(os.readlink(source), target)
         elif name == "etc":
             os.makedirs(target, exist_ok=True)
             for entry in sorted(os.listdir(source)):
-                inner, outer = os.path.join(source, entry), os.path.join(target, entry)
+                inner = os.path.join(source, entry)
+                outer = os.path.join(target, entry)
                 if os.path.islink(inner):
                     os.symlink(os.readlink(inner), outer)
                 elif "/etc/" + entry not in generated:

@@ -96,7 +96,8 @@ def run_step(spec: StepSpec, store: Path, log: Callable[[str], None]) -> None:
     if not spec.key_sources:
         _build(spec, store, log)
         return
-    started, build = time.monotonic(), store / output_cache.DIRECTORY / _key(spec)
+    started = time.monotonic()
+    build = store / output_cache.DIRECTORY / _key(spec)
     if output_cache.restore(build, spec.out):
         log("reuse the outputs of an earlier build")
         log(f"done in {time.monotonic() - started:.1f} s")
@@ -164,7 +165,8 @@ def _fetch_reporter(log: Callable[[str], None]) -> Callable[[fetch.Progress], No
         if time.monotonic() - last < 1.0 and progress.files_done < progress.files:
             return
         last = time.monotonic()
-        done, total = progress.bytes_done >> 20, progress.bytes >> 20
+        done = progress.bytes_done >> 20
+        total = progress.bytes >> 20
         log(f"fetch {done} of {total} MiB, {progress.files_done} of {progress.files} packages")
 
     return report
@@ -227,11 +229,14 @@ def _step_error(spec: StepSpec, failure: ProgramFailed) -> StepError:
 
     The last `error:` line wins. The indented lines between it and its hint are part of the message.
     """
-    message, hint = failure.message, ""
+    message = failure.message
+    hint = ""
     in_error = False
     for line in failure.tail.splitlines():
         if line.startswith("error: "):
-            message, hint, in_error = line.removeprefix("error: "), "", True
+            message = line.removeprefix("error: ")
+            hint = ""
+            in_error = True
         elif line.startswith("  ") and in_error and not hint:
             message += f"\n{line}"
         elif line.startswith("hint: "):

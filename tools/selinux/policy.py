@@ -24,7 +24,8 @@ def image_files(
         StrakeError: the table or the policy is invalid, or a `neverallow` rule is violated.
     """
     rules = labels.parse(table)
-    generated, binary = scratch / "generated.cil", scratch / "policy"
+    generated = scratch / "generated.cil"
+    binary = scratch / "policy"
     generated.write_text(_categories() + labels.transitions(rules))
     options = [f"--policyvers={VERSION}", f"--output={binary}", "--filecontext=/dev/null"]
     try:

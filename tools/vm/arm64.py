@@ -17,7 +17,8 @@ _STORE_BYTES = 768 << 10
 
 def uefi(programs: Programs, directory: Path, certificate: Path | None = None) -> Uefi:
     """Like `firmware.uefi`, for this board."""
-    template, variables = programs.file(_VARIABLES), directory / "variables.fd"
+    template = programs.file(_VARIABLES)
+    variables = directory / "variables.fd"
     with template.open("rb") as file:
         flash = file.read(_STORE_BYTES)
     if certificate is not None:

@@ -22,9 +22,13 @@ _TERMINAL = uuid.UUID("ad15a0d6-8bec-4acf-a073-d01de77e2d88")
 _AUTO_CREATED = uuid.UUID("8108ac4e-9f11-4d59-850e-e21a522c59b2")
 
 _NV_BS_RT = NV_BS | 0x04
-_ACTIVE, _HIDDEN, _APPLICATION = 0x01, 0x08, 0x0100
-_F2, _ESCAPE = 0x0C, 0x17
-_END, _NEXT = b"\x7f\xff\x04\x00", b"\x7f\x01\x04\x00"
+_ACTIVE = 0x01
+_HIDDEN = 0x08
+_APPLICATION = 0x0100
+_F2 = 0x0C
+_ESCAPE = 0x17
+_END = b"\x7f\xff\x04\x00"
+_NEXT = b"\x7f\x01\x04\x00"
 
 
 def first_boot_variables() -> tuple[Variable, ...]:

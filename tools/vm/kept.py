@@ -24,7 +24,8 @@ from tools.vm.image import MIB, overlay
 from tools.vm.programs import Programs
 from tools.vm.state import IMAGES
 
-_ESP, _LAST_SLOT = "ESP", "ROOT-B"
+_ESP = "ESP"
+_LAST_SLOT = "ROOT-B"
 
 
 def path(directory: Path, raw: Path) -> Path:
@@ -68,7 +69,8 @@ def carry_over(old: Path, raw: Path, target: Path, programs: Programs) -> None:
     """
     size = json.loads(programs.run("qemu-img", "info", "--output=json", old).text)["virtual-size"]
     with tempfile.TemporaryDirectory(dir=target.parent, prefix="moving-") as scratch:
-        work, draft = Path(scratch), Path(scratch, "disk.qcow2")
+        work = Path(scratch)
+        draft = Path(scratch, "disk.qcow2")
         _export(programs, old, 0, MIB, work / "start")
         try:
             before = gpt.decode((work / "start").read_bytes(), size // gpt.SECTOR)
@@ -91,7 +93,8 @@ def carry_over(old: Path, raw: Path, target: Path, programs: Programs) -> None:
             (work / "part").write_bytes(data)
             _import(programs, work / "part", draft, at)
         # Keep the old ESP, but with the new image's boot files.
-        esp, new_esp = _labelled(before, _ESP), _labelled(new, _ESP)
+        esp = _labelled(before, _ESP)
+        new_esp = _labelled(new, _ESP)
         _export(programs, old, esp.offset, esp.bytes, work / "esp")
         _replace_boot_files(programs, work / "esp", f"{raw}@@{new_esp.offset}", work / "files")
         _import(programs, work / "esp", draft, new_esp.offset)

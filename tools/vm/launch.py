@@ -100,7 +100,8 @@ def launched(
     base_dir = base or vm_dir()
     if image.architecture == architectures.ARM64:
         check_arm64(options)
-        programs, options = programs.for_guest(image.architecture), replace(options, accel="tcg")
+        programs = programs.for_guest(image.architecture)
+        options = replace(options, accel="tcg")
     choice = choose(options.accel, programs, secure_boot=options.secure_boot is not None)
     if choice.note:
         notify(choice.note)

@@ -58,7 +58,8 @@ class LineSplitter:
             escape = rest.rfind(b"\x1b[", 0, MAX_LINE)
             end = escape if escape > 0 else MAX_LINE
             lines += self._stamp(rest[:end])
-            rest, self._line_time = rest[end:], now
+            rest = rest[end:]
+            self._line_time = now
         self._rest = rest
         return lines
 

@@ -213,7 +213,8 @@ class VirtualMachine:
 
     def _start(self, stack: ExitStack) -> None:
         pairs = [socket.socketpair() for _ in range(3)]
-        ours, theirs = [pair[0] for pair in pairs], [pair[1] for pair in pairs]
+        ours = [pair[0] for pair in pairs]
+        theirs = [pair[1] for pair in pairs]
         for end in theirs:
             stack.callback(end.close)
         fds = QemuFds(*(end.fileno() for end in theirs))

@@ -22,7 +22,8 @@ from tools.vm.spec import Credential
 
 PORT = "/dev/ttyS1"
 _PORTS = {architectures.X86_64: PORT, architectures.ARM64: "/dev/ttyAMA1"}
-BEGIN, END = "STRAKE-BEGIN", "STRAKE-END"
+BEGIN = "STRAKE-BEGIN"
+END = "STRAKE-END"
 _SCRIPT_NAME = "strake.probe"
 _CREDENTIALS = "/run/credentials/@system"
 

@@ -29,8 +29,10 @@ _VOLUME = struct.Struct("<16x16xQ4sIHHHBB")
 _STORE_HEADER = struct.Struct("<16sIBBHI")
 _VARIABLE = struct.Struct("<HBBIQ16sIII16s")
 
-_START, _ADDED = 0x55AA, 0x3F
-_FORMATTED, _HEALTHY = 0x5A, 0xFE
+_START = 0x55AA
+_ADDED = 0x3F
+_FORMATTED = 0x5A
+_HEALTHY = 0xFE
 NV_BS = 0x01 | 0x02  # non-volatile, boot services
 _TIME_AUTHENTICATED = NV_BS | 0x04 | 0x20  # … and run-time, time-based authenticated writes
 

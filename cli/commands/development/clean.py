@@ -23,7 +23,8 @@ def clean(everything: bool, dry_run: bool, as_json: bool) -> None:
 
     The command refuses to run while a build, a test or a virtual machine uses the cache.
     """
-    root, cache = repo_root(), cache_dir()
+    root = repo_root()
+    cache = cache_dir()
     sizes = {}
     with nullcontext() if dry_run else cleanup.unused(cache):
         with spinner("looking for build results"):

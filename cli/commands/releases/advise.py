@@ -113,7 +113,8 @@ def publish_advisories(
         raise click.UsageError("--force is for one run, and cannot be combined with --daily")
     if why and scheduler:
         raise click.UsageError("--why is for one run, and cannot be combined with --daily")
-    repo, selected_brand = open_repository(repository, keys, brand), load_brand(brand_dir(brand))
+    repo = open_repository(repository, keys, brand)
+    selected_brand = load_brand(brand_dir(brand))
     if scheduler is not None:
         task = _daily_task(repo, channels, count, feed_flags, keys, brand, skip_empty)
         click.echo(schedule.TEMPLATES[scheduler](task), nl=False)
@@ -219,7 +220,8 @@ def _decisions(
 
 def _once_committed(checkout: Checkout, digests: set[str]) -> frozenset[str]:
     """Return those of the decisions' `digests` that audit.toml had in any commit up to HEAD."""
-    tree, path = checkout.own, checkout.brand_path / settings.FILE
+    tree = checkout.own
+    path = checkout.brand_path / settings.FILE
     unseen = set(digests)
     for commit in tree.log("HEAD", path) if tree.resolve("HEAD") else ():
         if unseen and tree.has_path(commit.id, path):
@@ -252,7 +254,8 @@ def _releases(
     `channels` are those that the user has named. If there are none, all channels are used. With
     `skip_empty`, a channel without a release is no error, but a misspelled name still is.
     """
-    state, chosen = repo.state(), {}
+    state = repo.state()
+    chosen = {}
     known_channels = state.channel_names() if state else repo.keys.keyring.channels
     for name in channels or known_channels:
         channel = state.channel(name) if state else None

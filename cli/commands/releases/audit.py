@@ -147,7 +147,8 @@ def audit(
     variant_names = _variant_names(flavor, arch)
     subjects = _subjects(names, variant_names, repository, root, keys, brand)
     feeds = open_feeds(feed_flags, config)  # before the build, which can take long
-    time, audits = now(), []
+    time = now()
+    audits = []
     for subject in subjects or [_work_tree(brand, variant_names)]:
         for problem in subject.baseline.leniencies(config.decisions):
             _refuse(problem, "pull, or publish your change with `publish-advisories`", force=force)
@@ -344,7 +345,8 @@ def _locate(session: Session, name: str) -> tuple[str, Version]:
 
 def _work_tree(name: str, variant_names: Sequence[str]) -> _Subject:
     """Build the SBOMs of the work tree, and read them like those of a release."""
-    root, brand = repo_root(), load_brand(brand_dir(name))
+    root = repo_root()
+    brand = load_brand(brand_dir(name))
     version = versions.load(root).version
     chosen = [
         variant for variant in brand.variants if not variant_names or variant.name in variant_names
@@ -376,7 +378,8 @@ def _work_tree(name: str, variant_names: Sequence[str]) -> _Subject:
 def _exit_if_failed(result: output.Result, brand: str) -> None:
     if not (failing := result.failing()):
         return
-    is_one, limit = len(failing) == 1, result.threshold
+    is_one = len(failing) == 1
+    limit = result.threshold
     what = f"{failing[0]} fails" if is_one else f"{len(failing):,} vulnerabilities fail"
     update = with_caller_options("./strake bump", {"brand": brand})
     click.echo(

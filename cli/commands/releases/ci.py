@@ -101,7 +101,8 @@ def _add_platform(platform: str, what: str) -> None:
         brand: str,
         as_json: bool,
     ) -> None:
-        (pattern, render), keys = _PLATFORMS[platform], _brand_keys(brand)
+        pattern, render = _PLATFORMS[platform]
+        keys = _brand_keys(brand)
         saved = generated.saved_settings(_checkout(), pattern(brand), brand)
         given_by = click.get_current_context().get_parameter_source("repository")
         # STRAKE_REPOSITORY is often set for local work. It must not redirect existing pipelines.
@@ -110,7 +111,8 @@ def _add_platform(platform: str, what: str) -> None:
             click.echo(text, err=True)
             repository = None
         settings = _settings(saved, brand, repository, runner, test_runner, s3_secrets)
-        pipelines, root = make_plan(settings, keys), output or _checkout()
+        pipelines = make_plan(settings, keys)
+        root = output or _checkout()
         texts = render(pipelines, settings)
         outcomes = generated.save(root, pattern(brand), texts, settings, force=force)
         if as_json:
@@ -184,7 +186,8 @@ def _brand_keys(brand: str) -> BrandKeys:
             "commit the key directory there, and unset the variable",
         )
     brand_path = Path() if assembled_product() else BRANDS / brand
-    keyring, secure_boot_uri = load_keyring(directory / TRUST), load_brand(directory).keys.key_uri
+    keyring = load_keyring(directory / TRUST)
+    secure_boot_uri = load_brand(directory).keys.key_uri
     return BrandKeys(brand, keyring, str(brand_path / TRUST), str(brand_path), secure_boot_uri)
 
 

@@ -168,7 +168,8 @@ def cut(
     # A long-term channel normally stays on one first number, such as 400.x. An explicit --version
     # allows it to change to another, such as 500.x.
     waiver = parse_waiver(waive, why, move_line=bool(requested))
-    say, detail = log_without_repeats(), detail_log(verbose)
+    say = log_without_repeats()
+    detail = detail_log(verbose)
     checkout = open_checkout(root, brand)
     if not (new_repository or repo.store.exists()):
         _require_first_release(checkout, selected, repo)

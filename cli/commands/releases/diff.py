@@ -75,7 +75,8 @@ def diff(
     ./strake diff 400.0.0 401.0.0
     ./strake diff 400.0.0 401.0.0 --html changes.html
     """
-    repo, variant = None, variants.of(architectures.named(arch))
+    repo = None
+    variant = variants.of(architectures.named(arch))
     # The repository is needed to look up a version, and to find the newest release.
     names_version = any(text and not _is_directory(text) for text in (before, after))
     if names_version or not before:
@@ -114,7 +115,8 @@ def _contents(
 
 def _unreleased(name: str, variant: Variant) -> differences.ReleaseContents:
     """Build the artifacts of the working tree that a diff needs."""
-    root, brand = repo_root(), load_brand(brand_dir(name))
+    root = repo_root()
+    brand = load_brand(brand_dir(name))
     variant = variants.of(variant.architecture, brand.variants[0].flavor)
     if variant not in brand.variants:
         raise click.UsageError(f"{brand.name} has no build for {variant}: leave out --arch")
@@ -126,7 +128,8 @@ def _unreleased(name: str, variant: Variant) -> differences.ReleaseContents:
     sboms = [spec for spec in built.specs if has_drivers and spec.kind in differences.DRIVER_KINDS]
     run_build(*dict.fromkeys(spec.address for spec in (*artifacts, *sboms)))
     files = {spec.kind: spec.path(root) for spec in artifacts}
-    title, paths = f"{brand.name}, not yet released", [spec.path(root) for spec in sboms]
+    title = f"{brand.name}, not yet released"
+    paths = [spec.path(root) for spec in sboms]
     return differences.from_build(title, version, files, variant, paths)
 
 

@@ -87,7 +87,8 @@ def staged_qualifier(
     The key that signs the results is opened by this call, and not by the returned function. A
     missing key is thus reported before the long build.
     """
-    keys, store = repository.keys, repository.store
+    keys = repository.keys
+    store = repository.store
     jobs = _jobs(repository, request)
     chosen = [job for job in jobs if not waiver.covers(job.name)]
     signer = qualifier(keys) if chosen else None
@@ -113,9 +114,11 @@ def qualify_published(
     repository: Repository, request: runs.Request, version: Version, waiver: Waiver
 ) -> None:
     """Run the checks that a published release has no result for, except for the waived ones."""
-    keys, store = repository.keys, repository.store
+    keys = repository.keys
+    store = repository.store
     request = replace(request, jobs=_jobs(repository, request))
-    location, root = str(store.directory), keys.complete_roots()[-1].to_bytes()
+    location = str(store.directory)
+    root = keys.complete_roots()[-1].to_bytes()
     with history_session(location, "", root) as session:
         release = subjects.find(session, version)
         run, result_log, prepare = runs.of_published(request, release, location)

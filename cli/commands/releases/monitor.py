@@ -77,10 +77,12 @@ def monitor(
     if not all(map(trust.is_url, urls)):
         raise click.UsageError("pass the URL that machines use, which begins with https://")
     if root:
-        pinned, keyring = root.read_bytes(), Keyring(())
+        pinned = root.read_bytes()
+        keyring = Keyring(())
     else:
         directory = open_keys(keys, brand)
-        pinned, keyring = directory.complete_roots()[0].to_bytes(), directory.keyring
+        pinned = directory.complete_roots()[0].to_bytes()
+        keyring = directory.keyring
     given = urls or load_brand(brand_dir(brand)).channels.values()
     moment = now()
     reports = [

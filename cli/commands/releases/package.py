@@ -57,7 +57,8 @@ def make_packages(
     Raises:
         StrakeError: the sources cannot be packaged or compiled.
     """
-    root, cache = repo_root(), cache_dir()
+    root = repo_root()
+    cache = cache_dir()
     strake = contents.strake(root, prepare(root, cache), source_archive(root))
     wheels = [
         strake.pure(),

@@ -193,7 +193,8 @@ def rollout(
     """
     repo = open_repository(repository, keys, brand)
     guard = Guard(repo.store, open_checkout(repo_root(), brand), log)
-    wanted, selected_brand = parse_version(version), load_brand(brand_dir(brand))
+    wanted = parse_version(version)
+    selected_brand = load_brand(brand_dir(brand))
     change = repositories.roll_out(
         repo,
         wanted,

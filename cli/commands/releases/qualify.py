@@ -236,7 +236,8 @@ def qualify(
     ):
         if is_wrong:
             raise click.UsageError(message)
-    loaded_brand, key_directory = load_brand(brand_dir(brand)), open_keys(keys, brand)
+    loaded_brand = load_brand(brand_dir(brand))
+    key_directory = open_keys(keys, brand)
     if channel:
         require_channel(channel, loaded_brand, key_directory.keyring)
     request = runs.Request(
@@ -338,7 +339,8 @@ def _qualify_release(
     failures = () if choice.shard else standing_failures(result_log.results)
     request, chosen = choice.apply(request, policy, gate, [failure.name for failure in failures])
     run = replace(run, jobs=request.jobs, again=choice.again)
-    version, channel = release.manifest.version, request.channel
+    version = release.manifest.version
+    channel = request.channel
     for text in result_log.rejected:
         click.echo(f"not counted: {text}", err=True)
     store = None if choice.list_only else _writable_store(release.session, location)
@@ -494,7 +496,8 @@ def _daily_task(
     request: runs.Request, choice: _Choice, location: str, keys: Path | None
 ) -> schedule.Task:
     """Return this invocation with absolute paths, so that it can run anywhere."""
-    brand, channel = request.brand.directory.name, request.channel
+    brand = request.brand.directory.name
+    channel = request.channel
     argv = [str((assembled_product() or request.root) / "strake"), "qualify", "--newest"]
     key = request.key
     if key.startswith("file:"):

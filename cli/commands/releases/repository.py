@@ -129,7 +129,8 @@ def configure(
         return old
 
     store = Store(repository_dir(repository, brand))
-    new, exists = change(settings.load(store)), store.exists()
+    new = change(settings.load(store))
+    exists = store.exists()
     if not exists:
         click.echo(f"note: nothing has been published in {store.directory} yet", err=True)
     due: list[Pruning] = []
@@ -295,7 +296,8 @@ def move(
     """
     # `Settings` rejects a malformed URL, before anything is copied.
     url = Settings(public_url and public_url.rstrip("/")).public_url
-    source, store = open_repository(repository, keys, brand), Store(destination)
+    source = open_repository(repository, keys, brand)
+    store = Store(destination)
     with DelayedProgressBar("copying") as bar:
         moved = moves.move(source, destination, bar.set_total, bar.advance)
     if url:

@@ -121,7 +121,8 @@ def reproduce(
         else:
             reproduce_release(parse_version(target), options)
         return
-    root, store = repo_root(), store_dir()
+    root = repo_root()
+    store = store_dir()
     work = cache_dir() / "reproduce" / target.replace("/", ".").replace(":", "-")
     shutil.rmtree(work, ignore_errors=True)
     dists = [_build(target, variation, root, work) for variation in builds.VARIATIONS]
@@ -146,7 +147,8 @@ def _build(target: str, variation: builds.Variation, root: Path, work: Path) -> 
     text = f"{variation.name} build: umask {variation.umask:03o}, {variation.timezone}, "
     cpus = "one CPU" if variation.cpus == 1 else "all CPUs"
     text += f"{variation.locale}, {cpus}"
-    log, cache = work / f"{variation.name}.log", work / variation.name / "cache"
+    log = work / f"{variation.name}.log"
+    cache = work / variation.name / "cache"
     with monitor_build(
         text, cache, log, Durations(cache_dir() / f"durations-{variation.name}.json")
     ) as on_line:

@@ -128,7 +128,8 @@ def reproduce_from_url(version: Version, url: str, options: Options) -> None:
         )
     if not options.key:
         raise click.UsageError("pass --key, such as file:me.pem, to sign the statement")
-    signer, keys = _signer(options), open_keys(options.keys, options.brand)
+    signer = _signer(options)
+    keys = open_keys(options.keys, options.brand)
     root = pinned_root(None, options.keys, options.brand)
     with history_session(url, options.brand, root) as session:
         published = find_in_session(session, version, release_signers(keys))
@@ -212,7 +213,8 @@ def _rebuild(
 
     The statement is saved even if artifacts differ. The clone is then kept for inspection.
     """
-    root, version = repo_root(), published.manifest.version
+    root = repo_root()
+    version = published.manifest.version
     work = _work_dir(version)
     shutil.rmtree(work, ignore_errors=True)
     work.mkdir(parents=True)

@@ -70,7 +70,8 @@ def rules(
     if barriers and (publish or not channels):
         raise click.UsageError("--remove-barrier needs a CHANNEL, and excludes --publish")
     repo = open_repository(repository, keys, brand)
-    published, gates = repo.published(repo.state(), now()), repo.gates()
+    published = repo.published(repo.state(), now())
+    gates = repo.gates()
     chosen = [published.channel(name) for name in dict.fromkeys(channels or published.channels)]
     if publish or loosen or barriers:
         # --remove-barrier changes every chosen channel. The other flags change only the channels

@@ -64,9 +64,11 @@ def sources(
     """
     if publish == (output is not None):
         raise click.UsageError("give either DIR or --publish")
-    wanted, repo = parse_version(version), open_repository(repository, keys, brand)
+    wanted = parse_version(version)
+    repo = open_repository(repository, keys, brand)
     release = _find(repo, wanted, brand)
-    tree, store = WorkTree(repo_root()), store_dir()
+    tree = WorkTree(repo_root())
+    store = store_dir()
     if publish:
         for channel in bundle.channels_with(repo, wanted):
             repo.keys.require_threshold(channel)  # before the long download
@@ -125,7 +127,8 @@ def _find(repository: Repository, version: Version, brand: str) -> PublishedRele
 
 def _sign(repository: Repository, release: PublishedRelease, directory: Path) -> None:
     """Sign the index, which has the hashes of all files, in each channel that has the release."""
-    version, index = release.manifest.version, (directory / bundle.INDEX).read_bytes()
+    version = release.manifest.version
+    index = (directory / bundle.INDEX).read_bytes()
     name = f"{release.manifest.fields['brand']}_{version}-sources.json"
     channels = bundle.channels_with(repository, version)
     if not channels:

@@ -125,7 +125,9 @@ class _Team:
     """The model. Each key of `_WEIGHTS` is a method, and `vendor` runs the real commands."""
 
     def __init__(self, vendor: Vendor, dice: random.Random, counts: Counter[str]) -> None:
-        self.vendor, self.dice, self.counts = vendor, dice, counts
+        self.vendor = vendor
+        self.dice = dice
+        self.counts = counts
         self.place = vendor.tree.root.parent
         self.web = self.place / "web"
         self.root = pinned_root(vendor.tree.keys())

@@ -178,9 +178,11 @@ def _omitted(session: trust.Session, selection: Selection) -> dict[str, Omission
 
     Its catalog is not signed, so it cannot excuse a file that an update of a machine needs.
     """
-    catalog, found = source_catalog(session), {}
+    catalog = source_catalog(session)
+    found = {}
     for name in (selection.channels or session.channel_names()) if catalog else ():
-        offers, used = session.channel(name).offers, filters.recorded(catalog, name)
+        offers = session.channel(name).offers
+        used = filters.recorded(catalog, name)
         kept = replace(used, even_current=False).offers(offers)
         kinds = used.without_kinds and used.without_kinds & filters.installation_kinds()
         versions = frozenset(e.version for e in offers if e not in kept)

@@ -189,7 +189,8 @@ def boot(
             variant = variants.of(architecture, flavor_of(brand, flavor))
             with head_start.unpacking(() if remote.configured() else _TOOLS):
                 image = build_disk(brand, variant)
-        directory, programs = image, vm_programs(architecture)
+        directory = image
+        programs = vm_programs(architecture)
     with contextlib.ExitStack() as stack:
         if cloud:
             cloud_data = Instance(user_data=config.read_bytes() if config else b"")

@@ -199,7 +199,8 @@ def lock_brand(selected: Brand, *, as_json: bool = False, keep_versions: bool = 
     for line in migrated:
         click.echo(f"note: {line}", err=True)
     selected = load_brand(selected.directory)
-    before, modules_before = load_brand_lock(selected), module_lock.load(selected)
+    before = load_brand_lock(selected)
+    modules_before = module_lock.load(selected)
     hold_check = HoldCheck(repo_root(), log, assembled_product(), selected.directory.name)
     all_holds = hold_check.load()
     for hold in all_holds:
@@ -254,7 +255,8 @@ def check(selected: Brand) -> None:
     clean = allow_internal_names(selected.clean, root)
     traces: set[str] = set()
     for variant in selected.variants:
-        tree, image = built.addresses[variant.role("tree")], built.addresses[variant.image_role]
+        tree = built.addresses[variant.role("tree")]
+        image = built.addresses[variant.image_role]
         run_build(tree, image)
         # root.slot is a file system image, which stores a path as separate names. A search would
         # miss paths in it, so root.tar, which has the same files, is searched instead.

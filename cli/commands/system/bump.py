@@ -91,7 +91,8 @@ def bump(
     if more and not only:
         raise click.UsageError(f"to update only some packages, write --only {' '.join(more)}")
     names = tuple(dict.fromkeys(n.strip() for word in (*only, *more) for n in word.split(",")))
-    root, directory = repo_root(), brand_dir(brand)
+    root = repo_root()
+    directory = brand_dir(brand)
     if scheduler is not None:
         task = _daily_task(names, brand, repository, dry_run=dry_run, as_json=as_json)
         click.echo(schedule.TEMPLATES[scheduler](task), nl=False)

@@ -136,13 +136,15 @@ def init(name: str, as_json: bool, **options: Any) -> None:
     source NAME/env to use fleetctl and etcdctl. See docs/cluster/create.md.
     """
     _check_combinations(options)
-    plan, now = _plan(name, options), time.time()
+    plan = _plan(name, options)
+    now = time.time()
     plan.check()
     authority = _authority(plan.name, options, now)
     # A certificate must not outlive its CA. If the user's CA expires soon, shorten the lifetime.
     longest = max(creation.longest_lifetime(authority, now), creation.MIN_LIFETIME_S)
     if plan.certificate_lifetime > longest:
-        plan, days = replace(plan, certificate_lifetime=longest), longest // 86400
+        plan = replace(plan, certificate_lifetime=longest)
+        days = longest // 86400
         click.echo(
             f"warning: the CA expires in {days} days, which caps the certificate lifetime",
             err=True,
@@ -174,7 +176,8 @@ def _check_combinations(options: dict[str, Any]) -> None:
 
 
 def _plan(name: str, options: dict[str, Any]) -> Plan:
-    members, url = _hosts(options["members"]), options["discovery_url"]
+    members = _hosts(options["members"])
+    url = options["discovery_url"]
     if not members and url is None:
         raise click.UsageError("--members is empty")
     return Plan(
@@ -225,9 +228,11 @@ def _ssh_keys(given: str) -> list[str]:
     A user may paste a private key by mistake. That text is not tried as a path, because the error
     about the missing file would print it.
     """
-    text, source = given, "the value of --ssh-key"
+    text = given
+    source = "the value of --ssh-key"
     if not (is_public_key(given) or "PRIVATE KEY" in given):
-        text, source = textfile.read(resolve_from_caller(Path(given).expanduser())), given
+        text = textfile.read(resolve_from_caller(Path(given).expanduser()))
+        source = given
     lines = (" ".join(line.split()) for line in text.splitlines())
     keys = [line for line in lines if line and not line.startswith("#")]
     if not keys or not all(is_public_key(key) and key.isprintable() for key in keys):
@@ -243,7 +248,8 @@ def _authority(name: str, options: dict[str, Any], now: float) -> ClusterCa:
     """
     if not options["ca_cert"]:
         return new_ca(name, now)
-    certificates, key = textfile.read(options["ca_cert"]), textfile.read(options["ca_key"])
+    certificates = textfile.read(options["ca_cert"])
+    key = textfile.read(options["ca_key"])
     password = ""
     if options["ca_passphrase_file"]:
         password = textfile.read(options["ca_passphrase_file"]).partition("\n")[0]

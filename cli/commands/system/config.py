@@ -144,6 +144,7 @@ def addon(
             raise ConfigError(f"{word} cannot be added to the kernel command line: {reason}")
     if not 0 < len(line) <= kernel_arguments.MAX_BYTES:
         raise ConfigError(f"the arguments must have 1 to {kernel_arguments.MAX_BYTES} bytes")
-    signer, trusted = authenticode.openssl_signer(key), authenticode.read_certificate(certificate)
+    signer = authenticode.openssl_signer(key)
+    trusted = authenticode.read_certificate(certificate)
     unsigned = addons.build(line, architectures.named(arch) if arch else architectures.DEFAULT)
     files.write(output, authenticode.sign_pe(unsigned, trusted, signer))

@@ -110,7 +110,8 @@ def _remote(host: str) -> SshTarget:
 
 
 def _local(name: str) -> SshTarget:
-    state, programs = find_machine(name), vm_programs()
+    state = find_machine(name)
+    programs = vm_programs()
     wait_for_ssh(state)
     return SshTarget(name, programs.argv("ssh"), state.login.arguments(), programs.env)
 

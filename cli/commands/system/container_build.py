@@ -159,7 +159,8 @@ def _is_load(output: Output) -> bool:
 
 def _prepare(options: Options, empty: Path, outputs: list[Output]) -> Callable[[Client], Result]:
     """Parse the options, so that a mistake is reported before a daemon starts."""
-    here, env = Path(), os.environ
+    here = Path()
+    env = os.environ
     source = _dockerfile(options, empty)
     name = partial(
         flags.named, tags=options.tags, extra=flags.annotation_attrs(options.annotations)
@@ -200,15 +201,19 @@ def _prepare(options: Options, empty: Path, outputs: list[Output]) -> Callable[[
 
 
 def _dockerfile(options: Options, empty: Path) -> Dockerfile:
-    context, file, text = options.context, options.file, None
+    context = options.context
+    file = options.file
+    text = None
     if context == "-" and file == "-":
         raise BuildKitError("standard input cannot be both the context and the Dockerfile")
     if "-" in (context, file):
-        text, file = sys.stdin.buffer.read(), None if file == "-" else file
+        text = sys.stdin.buffer.read()
+        file = None if file == "-" else file
         if b"\0" in text or file:
             raise BuildKitError("standard input can be only a Dockerfile", _ARCHIVE_HINT)
     elif file and Path(file).is_fifo():
-        text, file = Path(file).read_bytes(), None
+        text = Path(file).read_bytes()
+        file = None
     if not is_url(context) and context != "-" and not os.path.isdir(context):
         raise BuildKitError(f"the context {context!r} is not a directory")
     args = flags.pairs("--build-arg", options.args, os.environ)

@@ -108,10 +108,12 @@ def regenerate_metal(root_tar: Path) -> tuple[Path, bool]:
 
 def regenerate(brand: str, root_tar: Path) -> tuple[Path, bool]:
     """Write the inventory of a built tree. Return its path, and whether it has changed."""
-    inventory, path = scan.scan(root_tar), repo_root() / DEFAULT
+    inventory = scan.scan(root_tar)
+    path = repo_root() / DEFAULT
     if brand != _DEFAULT_BRAND:
         # A brand's file has only what the shared inventories lack.
-        inventory, path = inventory.without(_read(path)), _directory(brand) / "inventory.json"
+        inventory = inventory.without(_read(path))
+        path = _directory(brand) / "inventory.json"
         if not load_brand(path.parent).has_own_kernel:
             inventory = inventory.without(_read(repo_root() / _METAL))
     return _write(inventory, path)

@@ -137,7 +137,9 @@ def _write_locks(
     root: Path, lists: tuple[Path, ...], keep_versions: bool
 ) -> tuple[int, list[tuple[str, str]]]:
     """Return the number of locked packages, and each change with the name of its list."""
-    packages, changes, warnings = 0, [], []
+    packages = 0
+    changes = []
+    warnings = []
     all_holds = holds.load(map(brand_dir, brand_names(root)))
     for hold in all_holds:
         click.echo(f"note: {hold}", err=True)

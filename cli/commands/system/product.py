@@ -98,7 +98,8 @@ def new(
             raise click.UsageError("missing the product's NAME")
         clone = moved.parents[2]
         directory = clone.parent / moved.name
-    target, bases = directory.resolve(), BaseCache.in_cache(cache_dir())
+    target = directory.resolve()
+    bases = BaseCache.in_cache(cache_dir())
     first, url = _first_base(bases, sources)
     created = create_product(
         target, bases, first, url, title=title, domain=domain, brand=moved, images=images
@@ -192,7 +193,8 @@ def update(requested: str) -> None:
     against the new base.
     """
     root, settings = _product()
-    bases, product = BaseCache.in_cache(cache_dir()), WorkTree(root)
+    bases = BaseCache.in_cache(cache_dir())
+    product = WorkTree(root)
     is_from_package = requested.endswith(_PACKAGE_SUFFIXES) or not settings.sources
     selected = (
         _from_package(bases, requested)
@@ -227,9 +229,11 @@ def update(requested: str) -> None:
         bases.store_in(selected, product)
     set_base(root, selected)
     product.commit(f"Update the base to {selected.version}", Path(FILE))
-    old, new = settings.base.version, selected.version
+    old = settings.base.version
+    new = selected.version
     if old == new:
-        old, new = f"{old} ({settings.base.commit[:12]})", f"{new} ({selected.commit[:12]})"
+        old = f"{old} ({settings.base.commit[:12]})"
+        new = f"{new} ({selected.commit[:12]})"
     click.echo(f"updated the base from {old} to {new} and committed {FILE}")
     if is_from_package:
         click.echo(_PUSH_TAGS_NOTE)

@@ -96,7 +96,8 @@ def push(
 
 
 def _local(name: str) -> DevelopmentMachine:
-    state, programs = find_machine(name), vm_programs(quiet=True)
+    state = find_machine(name)
+    programs = vm_programs(quiet=True)
     wait_for_ssh(state)
 
     def await_ssh() -> None:
@@ -173,7 +174,8 @@ def _watch(
 
 def _stats(sources: Sources) -> dict[str, tuple[int, int]]:
     """Return the change time and the size of each file that the user edits, by its path."""
-    product, found = assembled_product(), {}
+    product = assembled_product()
+    found = {}
     for path in WorkTree(product).files() if product else sources.paths():
         with suppress(FileNotFoundError):
             status = os.lstat(f"{product or sources.root}/{path}")

@@ -159,7 +159,8 @@ def image(
             "build one in that clone",
             command="./strake build",
         )
-    root, work = repo_root(), cache_dir() / "bench"
+    root = repo_root()
+    work = cache_dir() / "bench"
     rows: list[Row] = []
     target = image_target(DEFAULT_BRAND, flavor)
     directory = image_dir(run_build(target).artifacts)
@@ -445,8 +446,10 @@ def update(
     target = image_target(DEFAULT_BRAND, flavor)
     new = image_dir(run_build(target).artifacts)
     brand = os.environ["STRAKE_BRAND"] if assembled_product() else DEFAULT_BRAND
-    keys, root = open_keys(None, brand), pinned_root(None, None, brand)
-    programs, base = vm_programs(), cache_dir() / "bench"
+    keys = open_keys(None, brand)
+    root = pinned_root(None, None, brand)
+    programs = vm_programs()
+    base = cache_dir() / "bench"
     rows: list[Row] = []
     try:
         target = product_target(target)

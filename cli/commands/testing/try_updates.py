@@ -113,8 +113,10 @@ def update(
             from_previous.update_and_roll_back(context, bios=bios)
             return
         if before and after:
-            source, root = existing_repository(repository, brand), pinned_root(None, keys, brand)
-            old, new = _parse_release(before), _parse_release(after)
+            source = existing_repository(repository, brand)
+            root = pinned_root(None, keys, brand)
+            old = _parse_release(before)
+            new = _parse_release(after)
             brand_id = load_brand(brand_dir(brand)).id
             route = routes.from_repository(
                 context, source, root, old, new, brand_id=brand_id, bios=bios

@@ -80,7 +80,8 @@ def _of_withdrawals(
     for each in withdrawn:
         title = f"{brand.name} {each.version} was withdrawn from {channel}"
         text = "Machines are no longer offered it. Those that run it keep it until a newer release."
-        key, reason = f"{each.version}-withdrawn", f"The reason: {printable(each.why)}"
+        key = f"{each.version}-withdrawn"
+        reason = f"The reason: {printable(each.why)}"
         yield _Entry(rfc3339(each.when), key, title, each.version, text, [reason], False)
 
 

@@ -93,11 +93,15 @@ def _vulnerability(
     name: str, statements: Sequence[Statement], ids: Mapping[str, str]
 ) -> dict[str, object]:
     status: dict[str, list[str]] = {}
-    flags, threats, remediations, details = [], [], [], {}
+    flags = []
+    threats = []
+    remediations = []
+    details = {}
     for each in statements:
         products = [ids[product.purl] for product in each.products]
         status.setdefault(_STATUSES[each.verdict], []).extend(products)
-        scope, reason = {"product_ids": products}, markdown.escape(each.reason)
+        scope = {"product_ids": products}
+        reason = markdown.escape(each.reason)
         if each.verdict is Verdict.NOT_AFFECTED:
             flags += [{"label": each.justification, **scope}] if each.justification else []
             threats += [{"category": "impact", "details": reason, **scope}] if reason else []

@@ -122,7 +122,8 @@ def _bolt(top: Mapping[str, Any]) -> bytes:
     pages = [b"", b"", struct.pack("<QHHI", 2, 0x10, 0, 0)]  # two meta pages, and the free list
 
     def bucket(content: Mapping[str, Any]) -> bytes:
-        headers, data = b"", b""
+        headers = b""
+        data = b""
         for number, (key, value) in enumerate(sorted(content.items())):
             nested = not isinstance(value, str)
             raw = bucket(value) if nested else value.encode()

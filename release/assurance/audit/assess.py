@@ -134,7 +134,8 @@ def _of_package(source: Source, contents: Contents, feeds: Feeds) -> Iterator[Fi
 
 
 def _by_debian(source: Source, entry: debian.Entry, verdict: debian.Verdict) -> Finding:
-    status, notes = verdict.status, [entry.note]
+    status = verdict.status
+    notes = [entry.note]
     if status is Status.FIXED:  # Nearly all are, so this path is short.
         severity = Severity(entry.severity)
         where = (source.name, source.version, source.binaries)
@@ -162,11 +163,13 @@ def _by_debian(source: Source, entry: debian.Entry, verdict: debian.Verdict) -> 
 
 
 def _of_kernel(source: Source, contents: Contents, feeds: Feeds) -> Iterator[Finding]:
-    records, upstream = feeds.kernel_records, kernel.upstream_version(source.version)
+    records = feeds.kernel_records
+    upstream = kernel.upstream_version(source.version)
     entries = {entry.id: entry for entry in feeds.entries(contents.debian, source.name)}
     verdicts = feeds.kernel_verdicts(upstream)
     for name in (entries.keys() | records.keys()) - feeds.rejected:
-        record, entry = records.get(name), entries.get(name)
+        record = records.get(name)
+        entry = entries.get(name)
         of_debian = None if entry is None else debian.judge(entry, source.version)
         finding = None
         if record is not None:

@@ -252,7 +252,8 @@ def _parse(document: Any, source_versions: Callable[[], Mapping[str, str]]) -> _
     has_sources = any(cyclonedx.SOURCE_VERSION in _properties(each) for each in components.values())
     versions = {} if has_sources else source_versions()
     for ref, component in components.items():
-        role, purl = ref.partition("/")[0], component.get("purl", "")
+        role = ref.partition("/")[0]
+        purl = component.get("purl", "")
         if role == "distribution" and component["name"] == "debian":
             sbom.debian = str(int(component["version"]))
         elif role == "image" and "@" not in component["name"]:
@@ -260,7 +261,8 @@ def _parse(document: Any, source_versions: Callable[[], Mapping[str, str]]) -> _
         elif role == "own":
             sbom.drivers += cyclonedx.drivers(component)
         elif role == "wheel" and (wheel := _WHEEL.fullmatch(purl)):
-            name, version = wheel[1], unquote(wheel[2])
+            name = wheel[1]
+            version = unquote(wheel[2])
             sbom.wheels.append(Source(PYPI + name, version, (Binary(name, version, purl),)))
         elif role in ("package", "kernel", "wheel") and not _PURL.fullmatch(purl):
             sbom.foreign.append(str(component["name"]))
@@ -280,11 +282,13 @@ def _parse(document: Any, source_versions: Callable[[], Mapping[str, str]]) -> _
 
 
 def _package(component: Any, source_versions: Mapping[str, str]) -> _Package:
-    purl, properties = component["purl"], _properties(component)
+    purl = component["purl"]
+    properties = _properties(component)
     match = _PURL.fullmatch(purl)
     if match is None:
         raise ValueError("not the purl of a Debian package")
-    name, version = unquote(match[1]), unquote(match[2])
+    name = unquote(match[1])
+    version = unquote(match[2])
     source, _, at = parse_qs(match[3] or "").get("upstream", [name])[0].partition("@")
     source = properties.get(cyclonedx.SOURCE_NAME, source)
     at = properties.get(cyclonedx.SOURCE_VERSION) or at or source_versions.get(name, version)

@@ -17,7 +17,8 @@ from release.assurance.audit.model import Severity, Status
 from release.assurance.audit.reduced_feed import FeedReducer, ReducedFeed
 from services.lib.release.debian_version import Version
 
-TRACKER, OSV = "tracker", "osv"
+TRACKER = "tracker"
+OSV = "osv"
 RELEASES = {"bullseye": "11", "bookworm": "12", "trixie": "13", "forky": "14", "duke": "15"}
 
 _TRACKER_START = re.compile(r'\{\s*"(?!database_specific"|containers"|cveMetadata")[^"]*"\s*:\s*\{')
@@ -90,7 +91,8 @@ def entries(reduced: ReducedFeed, release: str, source: str) -> list[Entry]:
 
 def judge(entry: Entry, version: str) -> Verdict:
     """Return the status of a source version."""
-    ours, passed = _version(version), ""
+    ours = _version(version)
+    passed = ""
     for introduced, fixed, last in entry.ranges:
         if introduced and ours < _version(introduced):
             continue
@@ -124,8 +126,10 @@ def _read_tracker(stream: JsonStream, reducer: FeedReducer) -> None:
 
 
 def _tracker_entry(name: str, summary: str, state: Any) -> Entry:
-    status, fixed = fields.name(state, "status"), fields.name(state, "fixed_version")
-    urgency, notes = fields.name(state, "urgency").rstrip("*"), []
+    status = fields.name(state, "status")
+    fixed = fields.name(state, "fixed_version")
+    urgency = fields.name(state, "urgency").rstrip("*")
+    notes = []
     if "nodsa" in state or "nodsa_reason" in state:
         plan = _NO_ADVISORY.get(fields.name(state, "nodsa_reason"), "Debian plans no advisory")
         notes.append(": ".join(filter(None, (plan, fields.text(state, "nodsa")))))

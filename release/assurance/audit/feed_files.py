@@ -69,7 +69,9 @@ class _ShortReads:
     """Keeps `tarfile` from reading an extended header of any declared length into memory."""
 
     def __init__(self, stream: IO[bytes]) -> None:
-        self.seek, self.tell, self._stream = stream.seek, stream.tell, stream
+        self.seek = stream.seek
+        self.tell = stream.tell
+        self._stream = stream
 
     def read(self, size: int) -> bytes:
         if not 0 <= size <= _MAX_TAR_READ:

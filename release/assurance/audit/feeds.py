@@ -96,7 +96,8 @@ def load(
         AuditError: a feed is missing, unreadable or stale.
     """
     getter = _Getter(settings, now.timestamp(), log, directory or cache_dir() / "audit")
-    reduced, info = [], []
+    reduced = []
+    info = []
     locations = {_DEBIAN: settings.debian, _KERNEL: settings.kernel}
     if python := _python_feed(settings, getter.directory):
         locations[_PYTHON] = python
@@ -136,7 +137,8 @@ class _Getter:
 
     def get(self, kind: _Kind, location: str) -> Copy:
         path = cache.path_of(self.directory, kind.name, location)
-        cached, what = cache.load(path), f"{kind.title} {_shown(location)}"
+        cached = cache.load(path)
+        what = f"{kind.title} {_shown(location)}"
         hint = f"name another one with {kind.option}"
         try:
             if "://" in location and not location.startswith("file://"):

@@ -21,8 +21,11 @@ from services.lib.text.sizes import mebibytes
 
 FORMAT = "cve"
 
-_RECORDS, _REJECTED = "records", "rejected"
-_AFFECTED, _UNAFFECTED, _UNKNOWN = "affected", "unaffected", "unknown"
+_RECORDS = "records"
+_REJECTED = "rejected"
+_AFFECTED = "affected"
+_UNAFFECTED = "unaffected"
+_UNKNOWN = "unknown"
 _FILE = re.compile(r"(?:^|/)(?:CVE-[0-9-]+\.json|[^./][^/]*\.jsonl(?:\.(?:gz|xz|bz2))?)$")
 _CVE = re.compile(r"CVE-[0-9]{4}-[0-9]{4,19}")
 _VERSION = re.compile(r"((?:[0-9]{1,9}\.){0,3}(?:[0-9]{1,9}|\*))(?:[-~]rc([0-9]{1,3}))?")
@@ -124,13 +127,15 @@ def key(version: str) -> Key:
 
 def judge(record: Record, version: str) -> Verdict:
     """Return the status of an upstream version. What the record leaves unknown stays open."""
-    ours, states = key(version), set()
+    ours = key(version)
+    states = set()
     earlier: list[str] = []
     later: list[str] = []
     for default, ranges in record.entries:
         state = ""
         for first, last, is_included, status in ranges:
-            start, end = key(first), key(last)
+            start = key(first)
+            end = key(last)
             if not state and start <= ours and (ours <= end if is_included else ours < end):
                 state = status
                 if status == _UNAFFECTED and last.endswith("*"):
@@ -192,7 +197,8 @@ def _entry(affected: Any) -> tuple[str, list[Range]] | None:
 
 
 def _ranges(version: Any) -> Iterator[Range]:
-    first, status = fields.name(version, "version"), fields.name(version, "status") or _UNKNOWN
+    first = fields.name(version, "version")
+    status = fields.name(version, "status") or _UNKNOWN
     below = fields.name(version, "lessThan")
     last = below or fields.name(version, "lessThanOrEqual") or first
     changes = [
@@ -201,7 +207,8 @@ def _ranges(version: Any) -> Iterator[Range]:
     ]
     for at, changed in sorted(changes, key=lambda each: key(each[0])):
         yield first, at, False, status
-        first, status = at, changed
+        first = at
+        status = changed
     yield first, last, not below, status
 
 

@@ -211,7 +211,8 @@ def _source_lines(
     if not shown:
         return
     shown.sort(key=_urgency)
-    binaries, first = _binaries(findings), findings[0]
+    binaries = _binaries(findings)
+    first = findings[0]
     names = list(dict.fromkeys(binary.name for binary in binaries))
     if len(names) > _NAMES + 1 and not everything:  # "1 more" would be no shorter than the name.
         names[_NAMES:] = [f"{len(names) - _NAMES} more"]
@@ -293,7 +294,8 @@ def _age(feed: FeedInfo, now: datetime.datetime) -> int:
 
 
 def _release(audit: Audit, threshold: Threshold, everything: bool) -> dict[str, Any]:
-    report, counts = audit.report, _counts(audit.report)
+    report = audit.report
+    counts = _counts(audit.report)
     listed = (
         finding for finding in report.findings if everything or finding.status is not Status.FIXED
     )

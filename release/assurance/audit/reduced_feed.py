@@ -40,13 +40,18 @@ class FeedReducer:
     """Collects the rows of a reduced feed. Dates after `latest` are wrong, and are ignored."""
 
     def __init__(self, latest: float) -> None:
-        self.format, self.records = "", 0
-        self._latest, self._newest, self._rows, self._bytes = latest, 0.0, 0, 0
+        self.format = ""
+        self.records = 0
+        self._latest = latest
+        self._newest = 0.0
+        self._rows = 0
+        self._bytes = 0
         self._groups: defaultdict[str, list[str]] = defaultdict(list)
 
     def count(self, feed_format: str) -> None:
         """Count a record. Raises MalformedError if there are too many."""
-        self.format, self.records = feed_format, self.records + 1
+        self.format = feed_format
+        self.records = self.records + 1
         if self.records > MAX_ROWS:
             raise MalformedError(f"it has more than {MAX_ROWS:,} records")
 
@@ -54,7 +59,8 @@ class FeedReducer:
         """Add a row. Raises MalformedError if the reduced feed would grow too large."""
         encoded = _ENCODER.encode(row)
         self._groups[group].append(encoded)
-        self._rows, self._bytes = self._rows + 1, self._bytes + len(group) + len(encoded)
+        self._rows = self._rows + 1
+        self._bytes = self._bytes + len(group) + len(encoded)
         if self._rows > MAX_ROWS or self._bytes > MAX_BYTES:
             raise MalformedError(f"it has more than {MAX_ROWS:,} entries or {mebibytes(MAX_BYTES)}")
 

@@ -56,7 +56,9 @@ def weigh(release: str, bundles: Iterable[tuple[str, bytes]], signers: Verifier)
     `release` is the SHA-256 of the release's manifest. `bundles` yields each file's name and
     content.
     """
-    results, contents, damaged = {}, {}, []
+    results = {}
+    contents = {}
+    damaged = []
     rejected: dict[str, None] = {}
     for name, data in bundles:
         try:
@@ -68,7 +70,8 @@ def weigh(release: str, bundles: Iterable[tuple[str, bytes]], signers: Verifier)
                 damaged.append(name)
         else:
             digest = hashlib.sha256(data).hexdigest()
-            results[digest], contents[digest] = result, data
+            results[digest] = result
+            contents[digest] = data
     return Evidence(results, contents, tuple(rejected), tuple(damaged))
 
 

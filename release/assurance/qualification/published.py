@@ -65,7 +65,8 @@ def audit(session: Session, channel: str, offer: Offer, signers: Verifier) -> Au
     if record is None:
         evidence = weigh(offer.manifest.sha256, bundles.items(), signers)
         return Audit(overview(evidence.results), notes=evidence.rejected)
-    problems, absent = [], 0
+    problems = []
+    absent = 0
     for finding in record.findings:
         for digest in finding.results:
             name = RESULTS.name_of(digest)

@@ -60,7 +60,8 @@ def _multiply(point: _Point, factor: int) -> _Point:
 
 
 def _add(one: _Point, other: _Point) -> _Point:
-    (x1, y1), (x2, y2) = one, other
+    x1, y1 = one
+    x2, y2 = other
     rise, run = (3 * x1 * x1 - 3, 2 * y1) if one == other else (y2 - y1, x2 - x1)
     slope = rise * pow(run, -1, P256_PRIME)
     x = (slope * slope - x1 - x2) % P256_PRIME

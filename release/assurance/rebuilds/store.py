@@ -32,7 +32,8 @@ class Store:
     def add(self, version: Version, bundle: bytes) -> Path:
         """Store a statement durably and return its path. Adding it again has no effect."""
         path = REPRODUCTIONS.add(self._repository, version, bundle)
-        key, finished = statements.claimed_key_id(bundle), _finished(bundle, version)
+        key = statements.claimed_key_id(bundle)
+        finished = _finished(bundle, version)
         if key is not None and finished is not None:
             copy = self._repository.directory / statements.path_by_key(version, key)
 
@@ -55,9 +56,12 @@ def fetch_statements(version: Version, fetch: Fetch) -> Iterator[tuple[str, byte
 
 def copy_statements(version: Version, fetch: Fetch) -> bool:
     """Fetch every file that a copy of the repository needs. Return False if there are too many."""
-    keys, size, count = set(), 0, 0
+    keys = set()
+    size = 0
+    count = 0
     for _, bundle in replace(REPRODUCTIONS, max_statements=_MAX_COPIED).fetch(version, fetch):
-        size, count = size + len(bundle), count + 1
+        size = size + len(bundle)
+        count = count + 1
         if (key := statements.claimed_key_id(bundle)) and key not in keys:
             keys.add(key)
             size += len(fetch(statements.path_by_key(version, key), statements.MAX_BYTES) or b"")

@@ -202,7 +202,8 @@ def verify(
     started = time.monotonic()
     channels = [session.channel(name) for name in selection.channels or session.channel_names()]
     signers = _signers(session, scratch, rebuilders.keys)
-    releases, left_out = [], []
+    releases = []
+    left_out = []
     for channel, offer in _offers(channels, selection):
         omission = selection.omission(channel.name)
         if offer.version in omission.versions:
@@ -340,7 +341,8 @@ def _signers(session: Session, scratch: Path, extra_rebuilders: tuple[bytes, ...
     publisher may report that its own rebuild differs. See `_count_rebuilds`.
     """
     artifacts = published_signers(session, scratch)
-    rebuilders, qualifiers = list(extra_rebuilders), []
+    rebuilders = list(extra_rebuilders)
+    qualifiers = []
     for path in session.targets.targets:
         target = session.find(path)
         if target is None or not path.startswith(f"{KEYS}/"):

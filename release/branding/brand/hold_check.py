@@ -146,7 +146,8 @@ class HoldCheck:
         after, new_packages = _base_at(bases, new, product)
         for hold in _in_force(product):
             # The held package's versions on the old and the new base. They are empty without it.
-            was, now = before.get(hold.package, set()), after.get(hold.package, set())
+            was = before.get(hold.package, set())
+            now = after.get(hold.package, set())
             was_broken = max(was, key=Version, default="") != hold.version
             is_repair = was_broken and hold.version in now
             if was and not is_repair:
@@ -181,7 +182,8 @@ class HoldCheck:
         A product's repository does not have the locks of its base. For a product, it is therefore
         enough that the main branch has a hold on the same package.
         """
-        tree, path = self._repository, self._file(hold.brand)
+        tree = self._repository
+        path = self._file(hold.brand)
         if not (main := _main_branch(tree, path.parent)):
             return False
         if self.product:

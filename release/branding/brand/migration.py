@@ -50,7 +50,8 @@ def migrate(brand: Brand) -> list[str]:
     Raises:
         BrandError: a setting cannot be moved. No file has changed then.
     """
-    path, calls = brand.directory / "brand.toml", _calls(brand)
+    path = brand.directory / "brand.toml"
+    calls = _calls(brand)
     before = text = textfile.read(path, BrandError)
     for call in calls:
         text = _with_own_settings(text, brand, *_own_settings(call))

@@ -60,7 +60,8 @@ def create(
     Raises:
         BrandCreationError: the brand already exists, or the name, title or domain is invalid.
     """
-    values, target = _validated_values(name, title, domain), root / BRANDS / name
+    values = _validated_values(name, title, domain)
+    target = root / BRANDS / name
     if target.exists():
         raise BrandCreationError(
             f"brand {name} already exists in {target}", "edit that brand, or remove it first"
@@ -142,7 +143,8 @@ def _logo(name: str) -> str:
 
 
 def _brand_toml(values: TemplateValues) -> str:
-    home, images = f"https://{values.domain}", values.images
+    home = f"https://{values.domain}"
+    images = values.images
     formats = '# formats = ["qcow2", "iso"]'
     if images.formats is not None:
         formats = f"formats = {json.dumps(images.formats)}"

@@ -51,7 +51,8 @@ def lock_packages(
     wheels.update(root, brand, debian_architectures(brand), keep_versions=keep_versions)
     by_architecture: dict[str, Resolved] = {}
     for name in debian_architectures(brand) if brand.packages else ():
-        base, before = locks.load(commands.lock_path(root, name)), load_brand_lock(brand, name)
+        base = locks.load(commands.lock_path(root, name))
+        before = load_brand_lock(brand, name)
         catalogue = commands.open_catalogue(root, store, architecture=name)
         from_archives = [package for package in before.packages if not package.local_path]
         held = from_archives if keep_versions else holds.kept(all_holds, from_archives, catalogue)

@@ -166,7 +166,10 @@ class _Solver:
         catalogue: Catalogue,
         archives: Iterable[SuiteIndex],
     ) -> None:
-        self._root, self._brand, self._base, self._catalogue = root, brand, base, catalogue
+        self._root = root
+        self._brand = brand
+        self._base = base
+        self._catalogue = catalogue
         self._image = {package.name: package for package in base.subset(IMAGE)}
         self._indices = (*catalogue.indices, *archives)
         has_rules = (root / rules.DIRECTORY / rules.FILE).exists()

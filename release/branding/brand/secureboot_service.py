@@ -25,7 +25,8 @@ from tools.brand import Brand
 
 KEY_NAME = "secure-boot"
 _BITS = 2048
-_SEQUENCE, _BIT_STRING = 0x30, 0x03
+_SEQUENCE = 0x30
+_BIT_STRING = 0x03
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +57,8 @@ def use_service_key(
         SecureBootKeyError: the certificate would change without `replace`, or the key is too large.
         KeysError: the service does not provide an RSA key.
     """
-    path, old = brand.directory / "brand.toml", brand.keys.secure_boot_certificate
+    path = brand.directory / "brand.toml"
+    old = brand.keys.secure_boot_certificate
     may_change = replace or brand.keys.test
     # This returns the edited text of brand.toml, which is not needed yet. If the file cannot be
     # edited automatically, the error then comes before a key is created.

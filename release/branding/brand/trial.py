@@ -112,7 +112,8 @@ class Trial:
         IDs before the comparison.
         """
         first = self._install(ids, vary=False)
-        users, groups = [user.name for user, _ in first.report.users], first.report.groups
+        users = [user.name for user, _ in first.report.users]
+        groups = first.report.groups
         uids, gids = _metal_ids(self.root)
         with_new = ids.with_fixed(
             {name: uids[name] for name in users if name in uids},
@@ -171,7 +172,8 @@ class Trial:
             self.root / rules.DIRECTORY, inputs["install"], copy_function=shutil.copyfile
         )
         for name in _BASE_CONFIG:
-            source, copy = self.root / "os/rootfs" / name, inputs["base-config"] / name
+            source = self.root / "os/rootfs" / name
+            copy = inputs["base-config"] / name
             copy.parent.mkdir(parents=True, exist_ok=True)
             if source.is_dir():
                 shutil.copytree(source, copy)

@@ -110,7 +110,8 @@ class _Pip:
         return not item.endswith(tuple(f"_{name}.whl" for name in others))
 
     def _install(self, *arguments: str) -> Path:
-        target, machine = Path(tempfile.mkdtemp(dir=self.work)), _MACHINES[self.architecture]
+        target = Path(tempfile.mkdtemp(dir=self.work))
+        machine = _MACHINES[self.architecture]
         markers = {
             "python_version": self.python.rpartition(".")[0],
             "python_full_version": self.python,
@@ -134,10 +135,12 @@ class _Pip:
 
 def _as_debs(target: Path, architecture: str) -> dict[str, bytes]:
     """Return a package for each distribution that pip has installed, by its path in the brand."""
-    debs, taken = {}, set[str]()
+    debs = {}
+    taken = set[str]()
     for info in sorted(target.glob("*.dist-info")):
         distribution = importlib.metadata.Distribution.at(info)
-        name, version = _PREFIX + pylock.normalise(distribution.name), distribution.version
+        name = _PREFIX + pylock.normalise(distribution.name)
+        version = distribution.version
         control = {
             "Package": name,
             "Version": version.replace("!", ":"),
@@ -161,11 +164,13 @@ def _as_debs(target: Path, architecture: str) -> dict[str, bytes]:
 
 def _files_of(info: Path, package: str) -> Files:
     """Return a distribution's files by their paths in the image. Its RECORD lists them."""
-    found, licences = {}, []
+    found = {}
+    licences = []
     for listed, *_ in sorted(csv.reader((info / "RECORD").read_text("utf-8").splitlines())):
         # With --target, what belongs below the prefix, such as ../../bin/flask, is in bin/flask.
         relative = PurePosixPath(listed.removeprefix("../../"))
-        source, is_metadata = info.parent / relative, relative.parts[0] == info.name
+        source = info.parent / relative
+        is_metadata = relative.parts[0] == info.name
         if is_metadata and relative.name in _OF_THIS_HOST:
             continue
         data = source.read_bytes()

@@ -67,9 +67,11 @@ def save(
     wanted: dict[str, str | None] = {name: _stamped(text, settings) for name, text in texts.items()}
     existing = {name: _read(root / name) for name in texts if (root / name).exists()}
     for path in sorted(root.glob(pattern)):
-        name, text = str(path.relative_to(root)), _read(path)
+        name = str(path.relative_to(root))
+        text = _read(path)
         if name not in texts and (saved := _settings(text)) and saved.brand == settings.brand:
-            wanted[name], existing[name] = None, text
+            wanted[name] = None
+            existing[name] = text
     edited = [name for name, text in existing.items() if not _is_untouched(text, settings.brand)]
     if edited and not force:
         raise PipelineError(
@@ -100,7 +102,8 @@ def _stamped(body: str, settings: Settings) -> str:
 
 def _is_untouched(text: str, brand: str) -> bool:
     """Return whether a file was generated for `brand`, and has not been edited since."""
-    header, settings = _HEADER.search(text), _settings(text)
+    header = _HEADER.search(text)
+    settings = _settings(text)
     if header is None or settings is None or settings.brand != brand:
         return False
     return _stamped(text[header.end() :], settings) == text

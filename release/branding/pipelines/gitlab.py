@@ -185,15 +185,19 @@ def _tokens(job: Job) -> dict[str, object]:
     tokens: dict[str, object] = {}
     for login in job.logins:
         if login == "vault":
-            name, audience = "VAULT_ID_TOKEN", "$VAULT_ADDR"
+            name = "VAULT_ID_TOKEN"
+            audience = "$VAULT_ADDR"
         elif login == "sigstore":
-            name, audience = "SIGSTORE_ID_TOKEN", "sigstore"
+            name = "SIGSTORE_ID_TOKEN"
+            audience = "sigstore"
         elif login == "aws" and job.identity:
             # The token's subject does not name the environment, so the audience tells jobs apart.
-            name, audience = token_variable(login), job.identity.name
+            name = token_variable(login)
+            audience = job.identity.name
         else:
             provider = f"${GOOGLE_PROVIDER}"
-            name, audience = token_variable(login), AUDIENCES[login].format(provider=provider)
+            name = token_variable(login)
+            audience = AUDIENCES[login].format(provider=provider)
         tokens[name] = {"aud": audience}
     return tokens
 

@@ -182,7 +182,8 @@ class MergedTree:
         ProductError then asks for a merge, and is raised again at each sync until HEAD contains the
         command's commits.
         """
-        end, history = self.merged.head(), self._history(record)
+        end = self.merged.head()
+        history = self._history(record)
         known = set(record.commits.values())
         new = [
             commit
@@ -200,7 +201,8 @@ class MergedTree:
                 "merge the command's commits",
                 command=f"git pull --no-rebase {self.merged.root} {translated[-1]}",
             )
-        record.head, record.whole = translated[-1], end
+        record.head = translated[-1]
+        record.whole = end
 
     def _sync_file_back(self, record: SyncRecord, name: str, in_merged: Path | None) -> None:
         """Copy a file to the product, or remove it there, if a command has changed it.
@@ -245,8 +247,10 @@ class MergedTree:
                 with suppress(OSError):  # The first directory that is not empty ends this.
                     os.removedirs(path.parent)
         for name in names:
-            in_product, in_merged = self.product.root / name, self._merged_path(name)
-            product_stat, merged_stat = _stat(in_product), _stat(in_merged)
+            in_product = self.product.root / name
+            in_merged = self._merged_path(name)
+            product_stat = _stat(in_product)
+            merged_stat = _stat(in_merged)
             if product_stat and product_stat == merged_stat:
                 yield name, (product_stat, product_stat)
             else:
@@ -281,7 +285,8 @@ class MergedTree:
 
     def _protect_base(self) -> None:
         """Make the files of the base read-only, because edits to them would be lost."""
-        brand_dir, version_file = self._merged_path(""), self._merged_path(VERSION)
+        brand_dir = self._merged_path("")
+        version_file = self._merged_path(VERSION)
         for path in (self.merged.root / name for name in self.merged.files()):
             if path.is_relative_to(brand_dir) or path == version_file:
                 continue

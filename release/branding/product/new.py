@@ -63,7 +63,8 @@ def create_product(
     }.items():
         (target / file).write_text(text, "utf-8")
     (target / LAUNCHER).chmod(0o755)
-    found, product = load_brand(target), WorkTree(target)
+    found = load_brand(target)
+    product = WorkTree(target)
     product.init()
     if not sources:
         bases.store_in(base, product)

@@ -55,7 +55,8 @@ class Settings:
 def parse(text: str) -> Settings:
     """Parse the text of strake.toml. Raises ProductError."""
     with toml.parse(text, FILE, ProductError) as top:
-        name, sources = top.string("name", _NAME), top.string("sources", toml.NON_EMPTY, "")
+        name = top.string("name", _NAME)
+        sources = top.string("sources", toml.NON_EMPTY, "")
         version, _, commit = top.string("base", _BASE).partition(" ")
         return Settings(name, sources, Base(version, commit))
 

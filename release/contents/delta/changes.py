@@ -121,7 +121,8 @@ def prepare(files: Iterable[File], root: Path, work: Path) -> tuple[dict[str, Fi
 
 def _compilable(files: Iterable[File]) -> list[tuple[File, File]]:
     """Return (source, bytecode) pairs for changed bytecode, within the machine's size limits."""
-    by_path, pairs = {file.path: file for file in files}, []
+    by_path = {file.path: file for file in files}
+    pairs = []
     for code in by_path.values():
         if code.old != code.new and (name := _BYTE_CODE.fullmatch(code.path)):
             source = by_path.get(f"{name[1]}/{name[2]}.py")

@@ -41,15 +41,22 @@ class Part:
         code: Sequence[range] = (),
     ) -> None:
         """Append a patch for the range `span` of `new`, given its matches and code ranges."""
-        first, last = span.start, span.stop
+        first = span.start
+        last = span.stop
         approximate = bytearray(new[first:last])
-        done, old_at, seek, add = first, first, 0, 0
+        done = first
+        old_at = first
+        seek = 0
+        add = 0
         for match in matches:
-            start, end = max(match.start, first), min(match.end, last)
+            start = max(match.start, first)
+            end = min(match.end, last)
             if start < end:
                 self._steps(seek, add, new, range(done, start), code)
-                seek, add = start + match.shift - old_at, end - start
-                done, old_at = end, end + match.shift
+                seek = start + match.shift - old_at
+                add = end - start
+                done = end
+                old_at = end + match.shift
                 approximate[start - first : end - first] = old[start + match.shift : old_at]
         self._steps(seek, add, new, range(done, last), code)
         for at in range(first, last, CHUNK_SIZE):
@@ -79,7 +86,9 @@ class Part:
 
     def _correct(self, approximate: bytearray, new: bytes) -> None:
         """Emit the corrections that turn an approximate chunk into the new chunk."""
-        size, end, carry = len(new), 0, 0
+        size = len(new)
+        end = 0
+        carry = 0
         both = int.from_bytes(approximate, "little") ^ int.from_bytes(new, "little")
         xor = both.to_bytes(size, "little")
         gaps = bytearray()
@@ -119,7 +128,8 @@ def _split_code_and_data(fresh: range, code: Sequence[range]) -> Iterator[tuple[
     """Split a range of literals into (start, end, is machine code) ranges."""
     at = fresh.start
     for span in code:
-        start, end = max(span.start, at), min(span.stop, fresh.stop)
+        start = max(span.start, at)
+        end = min(span.stop, fresh.stop)
         if end - start >= _MIN_CODE_SIZE:
             if at < start:
                 yield at, start, False

@@ -53,9 +53,11 @@ def split_clusters(data: bytes, lz4: Lz4, options: ClusterOptions) -> Iterator[F
         input_end = min(
             len(data), at + options.lookahead, (at // options.segment + 1) * options.segment
         )
-        view, capacity = data[at:input_end], options.cluster
+        view = data[at:input_end]
+        capacity = options.cluster
         taken, compressed = lz4.compress_to_fit(view, capacity, options.level)
-        last, length = at + taken == len(data), _in_blocks(len(compressed))
+        last = at + taken == len(data)
+        length = _in_blocks(len(compressed))
         if last and len(compressed) < min(taken, BLOCK):
             cluster = FileCluster(at, input_end, input_end, capacity, compressed, tail=True)
         elif input_end == len(data) and len(view) < BLOCK:
@@ -68,7 +70,9 @@ def split_clusters(data: bytes, lz4: Lz4, options: ClusterOptions) -> Iterator[F
                 # Drop the partial block if storing the remainder inline takes less space.
                 fewer, shorter = lz4.compress_to_fit(view, length - BLOCK, options.level)
                 if shorter and len(shorter) + taken - fewer < length:
-                    taken, compressed, capacity = fewer, shorter, length - BLOCK
+                    taken = fewer
+                    compressed = shorter
+                    capacity = length - BLOCK
             cluster = FileCluster(
                 at,
                 at + taken,

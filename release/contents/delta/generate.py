@@ -53,7 +53,8 @@ def generate_delta(
         GenerateError: a release is incomplete, or the delta does not reproduce the new release.
     """
     clusters = clusters or ClusterOptions()
-    before, after = _verity(old.uki), _verity(new.uki)
+    before = _verity(old.uki)
+    after = _verity(new.uki)
     uki = new.uki.read_bytes()
     slots = _without_tree(old.slot, before), _without_tree(new.slot, after)
     all_files = list(changes.pair_files(changes.contents(old.root), changes.contents(new.root)))
@@ -158,7 +159,8 @@ def _uki_part(old: bytes, new: bytes, lz4: Lz4) -> Part:
     block.
     """
     part = Part()
-    old_kernel, new_kernel = _kernel(old, lz4), _kernel(new, lz4)
+    old_kernel = _kernel(old, lz4)
+    new_kernel = _kernel(new, lz4)
     if (
         old_kernel
         and new_kernel
@@ -206,7 +208,8 @@ def _stream_at(image: bytes, start: int, lz4: Lz4) -> _Kernel | None:
     """Read LZ4 blocks from `start`, up to the first one that is short or invalid."""
     table: list[tuple[int, int]] = []
     pieces: list[bytes] = []
-    at, buffer = start, bytearray(KERNEL_BLOCK_SIZE)
+    at = start
+    buffer = bytearray(KERNEL_BLOCK_SIZE)
     while at + 4 < len(image) and (not pieces or len(pieces[-1]) == KERNEL_BLOCK_SIZE):
         (size,) = struct.unpack_from("<I", image, at)
         if not 0 < size <= len(image) - at - 4:

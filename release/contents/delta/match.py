@@ -91,7 +91,8 @@ class _Search:
     """
 
     def __init__(self, old: bytes, new: bytes, shift: int) -> None:
-        self._old, self._new = old, new
+        self._old = old
+        self._new = new
         places = range(0, len(old) - _KEY + 1, _STEP)
         self._index = dict(zip([old[at : at + _KEY] for at in places], places, strict=True))
         self._start = self._matched_to = 0
@@ -100,7 +101,9 @@ class _Search:
 
     def run(self) -> list[Match]:
         """Return all matches in the window."""
-        old, new, at = self._old, self._new, 0
+        old = self._old
+        new = self._new
+        at = 0
         while at < len(new):
             old_at = at + self._shift
             if old_at >= 0:
@@ -120,7 +123,8 @@ class _Search:
         A candidate is a place where the index finds the same `_KEY` bytes in the old data. It
         replaces the current match if it has clearly more equal bytes in the next `_SCORE_LENGTH`.
         """
-        new, get = self._new, self._index.get
+        new = self._new
+        get = self._index.get
         end = min(at + _SHORT, len(new))
         for here in range(at, end):
             old_at = get(new[here : here + _KEY])
@@ -141,10 +145,12 @@ class _Search:
 
     def _xor(self, at: int, old_at: int, length: int) -> bytes:
         """XOR the new and old ranges, up to the end of the shorter. Equal bytes become 0."""
-        one, other = self._new[at : at + length], self._old[old_at : old_at + length]
+        one = self._new[at : at + length]
+        other = self._old[old_at : old_at + length]
         size = min(len(one), len(other))
         if len(one) != len(other):
-            one, other = one[:size], other[:size]
+            one = one[:size]
+            other = other[:size]
         both = int.from_bytes(one, "little") ^ int.from_bytes(other, "little")
         return both.to_bytes(size, "little")
 
@@ -158,7 +164,8 @@ class _Search:
 
         At the end of the window there is no next match, and `next_shift` is None.
         """
-        matched_to, shift = self._matched_to, self._shift
+        matched_to = self._matched_to
+        shift = self._shift
         end = matched_to
         if matched_to + shift >= 0:
             end += _best_prefix(self._xor(matched_to, matched_to + shift, stop - matched_to))

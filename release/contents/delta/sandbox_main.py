@@ -20,7 +20,8 @@ from services.update.delta.apply import read_header
 from services.update.delta.lz4 import LIBRARY, Lz4, library
 from services.update.delta.source import ReleaseFiles
 
-_IN, _WORK = Path("/in"), Path("/build")
+_IN = Path("/in")
+_WORK = Path("/build")
 _FOREIGN_LIBRARY = f"usr/lib/{architectures.ARM64.triplet}/{LIBRARY}.*"
 _AGENT_UNIT = "usr/lib/systemd/system/update-engine.service"
 _DELTA_MEMORY = 80 << 20
@@ -75,7 +76,8 @@ def _old_library(root: Path) -> Lz4 | None:
 
 def _release(name: str) -> ReleaseFiles:
     """Extract a release's root file system, and return the release's paths."""
-    slot, root = _IN / f"{name}.slot", _WORK / name
+    slot = _IN / f"{name}.slot"
+    root = _WORK / name
     root.mkdir()
     run(["fsck.erofs", f"--extract={root}", "--overwrite", "--no-preserve", slot])
     return ReleaseFiles(slot, root, _IN / f"{name}.uki")

@@ -66,7 +66,8 @@ def parts(
 ) -> tuple[Part, Part]:
     """Return the `files` and `rest` parts. `old` and `new` are the slots without hash trees."""
     files = {file: list(split_clusters(file.new, lz4, options)) for file in changed}
-    old_blocks, new_blocks = _blocks(old), _blocks(new)
+    old_blocks = _blocks(old)
+    new_blocks = _blocks(new)
     # Find the clusters in the new slot. Other blocks are copied if the old slot has them.
     bodies = list(_locate_clusters(files, new_blocks, set(old_blocks)))
     recompressed = {number for located in bodies for number in _blocks_of(located)}
@@ -101,9 +102,12 @@ def _files_part(
 ) -> tuple[Part, bytes]:
     """Return the part with a patch for each run, and the rebuilt bytes outside the runs."""
     part = Part()
-    runs, rest, done = [], bytearray(), 0
+    runs = []
+    rest = bytearray()
+    done = 0
     for group in _groups(found):
-        offset, file = group[0].offset, group[0].file
+        offset = group[0].offset
+        file = group[0].file
         clusters = tuple(_cluster(located, lz4, level) for located in group)
         run = Run(offset - done, file.base, group[0].cluster.start, clusters)
         part.patch_of(range(run.start, run.end), file.old, file.new, file.matches, file.code)
@@ -133,7 +137,8 @@ def _rest_part(
     base = b"".join(old_blocks[number] for span in kept for number in span)
     part = Part()
     part.patch(base, rest, growth=len(rest) - len(base))
-    gaps_and_lengths, end = [], 0
+    gaps_and_lengths = []
+    end = 0
     for span in kept:
         gaps_and_lengths += [span.start - end, len(span)]
         end = span.stop
@@ -192,7 +197,9 @@ def _locate_tails(
     A tail usually follows the previous file's tail, so the search starts there, and only then at
     the beginning. A tail that is not found stays in the rest.
     """
-    taken, found, last = bytearray(len(rebuilt)), [], 0
+    taken = bytearray(len(rebuilt))
+    found = []
+    last = 0
 
     def take(offset: int, length: int) -> None:
         taken[offset : offset + length] = b"\1" * length
@@ -289,7 +296,8 @@ def _steps(sources: Iterable[int | None]) -> list[int]:
     may be negative. For example, the sources [0, 1, None, 5] give [0, 2, 1, 3, 1, 0]: copy two
     blocks and rebuild one, then skip three old blocks and copy one.
     """
-    steps, expected = [0, 0, 0], 0
+    steps = [0, 0, 0]
+    expected = 0
     for source in sources:
         if source is None:
             steps[-1] += 1

@@ -18,9 +18,17 @@ from tests.harness.programs import package_tree
 
 SALT = bytes(range(32))
 
-_ELF_HEADER_BYTES, _PROGRAM_HEADER_BYTES, _ELF_SECTION_BYTES = 64, 56, 64
-_ET_DYN, _EM_X86_64, _EV_CURRENT, _PT_LOAD, _PF_READ_EXECUTE = 3, 62, 1, 1, 5
-_DOS_HEADER_BYTES, _PE_HEADER_BYTES, _PE_SECTION_BYTES = 64, 24, 40
+_ELF_HEADER_BYTES = 64
+_PROGRAM_HEADER_BYTES = 56
+_ELF_SECTION_BYTES = 64
+_ET_DYN = 3
+_EM_X86_64 = 62
+_EV_CURRENT = 1
+_PT_LOAD = 1
+_PF_READ_EXECUTE = 5
+_DOS_HEADER_BYTES = 64
+_PE_HEADER_BYTES = 24
+_PE_SECTION_BYTES = 40
 _MACHINE_AMD64 = 0x8664
 
 
@@ -63,7 +71,8 @@ def text(seed: int, size: int) -> bytes:
 def program(seed: int, size: int) -> bytes:
     """Return an x86-64 ELF file whose code calls a few functions from many places."""
     rng = random.Random(seed)
-    code, functions = bytearray(), [rng.randrange(size) for _ in range(16)]
+    code = bytearray()
+    functions = [rng.randrange(size) for _ in range(16)]
     while len(code) < size:
         code += rng.choice([b"\x48\x89\xc7\xe8", b"\x31\xc0\xe9", b"\x48\x8d\x3d"])
         code += struct.pack("<i", rng.choice(functions) - len(code))
@@ -96,11 +105,14 @@ def release(
     the file's first block, its size, its path and its *tail*: the end of the file, stored inline.
     """
     root = directory / "root"
-    compressor, data, inodes = lz4(), bytearray(), bytearray()
+    compressor = lz4()
+    data = bytearray()
+    inodes = bytearray()
     for path, content in sorted(files.items()):
         (root / path).parent.mkdir(parents=True, exist_ok=True)
         (root / path).write_bytes(content)
-        start, tail = len(data) // BLOCK, b""
+        start = len(data) // BLOCK
+        tail = b""
         for cluster in split_clusters(content, compressor, clusters):
             if cluster.tail:
                 tail = cluster.stored
@@ -113,7 +125,8 @@ def release(
 
 def write_release(directory: Path, data: bytes, kernel: bytes) -> ReleaseFiles:
     """Append a hash tree to a file system image, and write the release's slot and UKI."""
-    root, blocks = directory / "root", len(data) // BLOCK
+    root = directory / "root"
+    blocks = len(data) // BLOCK
     # A mock of the verity superblock fills the block between the data and the hash tree.
     data += b"verity\0\0" + bytes(BLOCK - 8)
     plain = VerityParams(UUID(int=0), blocks, blocks + 1, "00" * 32, SALT)
@@ -132,7 +145,8 @@ def write_release(directory: Path, data: bytes, kernel: bytes) -> ReleaseFiles:
 def make_uki(compressor: Lz4, line: str, kernel: bytes, level: int = 9) -> bytes:
     """Return a UKI with a command line, a kernel in the legacy LZ4 format and a fake signature."""
     pieces = [kernel[at : at + (8 << 20)] for at in range(0, len(kernel), 8 << 20)]
-    linux, buffer = b"setup" * 100 + b"\x02\x21\x4c\x18", bytearray(9 << 20)
+    linux = b"setup" * 100 + b"\x02\x21\x4c\x18"
+    buffer = bytearray(9 << 20)
     for piece in pieces:
         compressed = compressor.compress(bytearray(piece), len(piece), buffer, 0, level)
         linux += struct.pack("<I", compressed) + buffer[:compressed]

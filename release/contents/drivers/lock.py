@@ -68,10 +68,8 @@ def update(
             path.with_name(name).unlink(missing_ok=True)
         return _EMPTY, []
     catalogue = commands.open_catalogue(root, store).offering(_names(brand))
-    before, after = (
-        load(brand),
-        resolve(root, brand, locks.load(commands.lock_path(root)), catalogue, held(catalogue)),
-    )
+    before = load(brand)
+    after = resolve(root, brand, locks.load(commands.lock_path(root)), catalogue, held(catalogue))
     if replace(after, suites=before.suites, epoch=before.epoch) == before:
         after = before  # only the mirror's date has changed
     path.parent.mkdir(exist_ok=True)
@@ -87,7 +85,8 @@ def resolve(
     Raises:
         ModulePackagesError: a package does not exist, or does not fit the base's tools.
     """
-    listed, names = package_list.load(commands.package_list_path(root)), _names(brand)
+    listed = package_list.load(commands.package_list_path(root))
+    names = _names(brand)
     (tools,) = (each for each in listed.sets if each.name == BASE_SET)
     own = PackageSet(_TOOLS, names, tuple(sorted({*tools.omit} - {*names})), BASE_SET)
     fixed = {each.name: each for each in base.subset(BASE_SET)}

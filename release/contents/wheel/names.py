@@ -64,7 +64,8 @@ def renamed(source: str, is_module: Callable[[str], bool], where: str) -> str:
     starts = [0]
     for line in data.splitlines(keepends=True):
         starts.append(starts[-1] + len(line))
-    done, parts = 0, []
+    done = 0
+    parts = []
     for node in sorted(_rewritable_nodes(tree), key=lambda node: (node.lineno, node.col_offset)):
         begin = starts[node.lineno - 1] + node.col_offset
         assert node.end_lineno is not None and node.end_col_offset is not None

@@ -56,7 +56,8 @@ def _archive(root: Path, names: list[str], prefix: str, more: Mapping[str, bytes
         for name in sorted({*names, *more}):
             data = more[name] if name in more else (root / name).read_bytes()
             member = tarfile.TarInfo(prefix + name)
-            member.size, member.mtime = len(data), _TIME
+            member.size = len(data)
+            member.mtime = _TIME
             executable = name not in more and (root / name).stat().st_mode & 0o100
             member.mode = 0o755 if executable else 0o644
             archive.addfile(member, io.BytesIO(data))

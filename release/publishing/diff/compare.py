@@ -67,7 +67,8 @@ def _fixes(before: ReleaseContents, after: ReleaseContents) -> Iterator[Change]:
 
     If a package was downgraded, its fixes are reported as removed.
     """
-    added, lost = _new_fixes(before, after), _new_fixes(after, before)
+    added = _new_fixes(before, after)
+    lost = _new_fixes(after, before)
     for fix in added.keys() | lost.keys():
         yield Change(fix, _fixed_in(lost.get(fix)), _fixed_in(added.get(fix)))
 
@@ -101,8 +102,10 @@ def _elf(before: ReleaseContents, after: ReleaseContents) -> Iterator[Change]:
     Added and removed ELF files appear in the "files" section instead.
     """
     for path in before.elf.keys() & after.elf.keys():
-        was, now = before.elf[path], after.elf[path]
-        one, other = _hardening(was), _hardening(now)
+        was = before.elf[path]
+        now = after.elf[path]
+        one = _hardening(was)
+        other = _hardening(now)
         if one != other:
             yield Change(path, one, other)
         removed = sorted(set(was.get("needed", ())) - set(now.get("needed", ())))
@@ -118,7 +121,8 @@ def _hardening(facts: Mapping[str, Any]) -> str:
 def _symbols(before: ReleaseContents, after: ReleaseContents) -> Iterator[Change]:
     """Yield the libraries that gained or lost symbols. A lost symbol may break user programs."""
     for path in before.symbols.keys() & after.symbols.keys():
-        was, now = set(before.symbols[path]), set(after.symbols[path])
+        was = set(before.symbols[path])
+        now = set(after.symbols[path])
         if was != now:
             yield Change(path, _abbreviate("without", was - now), _abbreviate("with", now - was))
 
@@ -137,9 +141,11 @@ def _files(
 ) -> Iterator[Change]:
     """Yield the files whose type, content, owner, mode or link target changed."""
     for path in before.keys() | after.keys():
-        was, now = before.get(path, {}), after.get(path, {})
+        was = before.get(path, {})
+        now = after.get(path, {})
         if _compared_fields(was) != _compared_fields(now):
-            one, other = _file(was), _file(now)
+            one = _file(was)
+            other = _file(now)
             changed = was.get("sha256") != now.get("sha256")
             yield Change(
                 path, one, f"{other}, content changed" if one == other and changed else other

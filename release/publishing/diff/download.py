@@ -19,7 +19,8 @@ def download_size(before: ReleaseContents, after: ReleaseContents) -> DownloadSi
     Without a delta, a machine downloads the whole UKI and those blocks of the new root slot that
     the old slot lacks. Return None if a root slot is not available.
     """
-    old, new = before.payload, after.payload
+    old = before.payload
+    new = after.payload
     if old is None or new is None:
         return None
     if old.version in after.deltas:

@@ -104,7 +104,8 @@ def _lines(
     """Yield the diff lines of a text file, preceded by any change of its owner or mode."""
     if path not in old or path not in new:
         return
-    one, other = _owner_and_mode(before, path), _owner_and_mode(after, path)
+    one = _owner_and_mode(before, path)
+    other = _owner_and_mode(after, path)
     if one != other:
         yield from (f"-owner and mode: {one}", f"+owner and mode: {other}")
     lines = list(_changed(old[path], new[path]))

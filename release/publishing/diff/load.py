@@ -197,7 +197,8 @@ def _contents(
         config = manifest.by_kind(_KERNEL_CONFIG)
         text = _checked(config, locate(config)).decode(errors="replace")
         kernel = dict(re.findall(r"^CONFIG_(\w+)=(.*)$", text, re.MULTILINE))
-    symbols, title = read("symbols"), "" if variant.is_x86 else f" for {architecture}"
+    symbols = read("symbols")
+    title = "" if variant.is_x86 else f" for {architecture}"
     return ReleaseContents(
         name=f"{manifest.fields.get('name', '')} {manifest.version}{title}".strip(),
         sizes=sizes,

@@ -80,7 +80,8 @@ def to_archive(
         raise ExportError(f"{entry.version} has no build for {architecture}", "leave out --arch")
     tag = f"localhost/{entry.manifest.fields.get('brand', 'release')}:{entry.version}"
     with tempfile.TemporaryDirectory() as name:
-        image, archive = _image(session, entry, architecture, Path(name)), Path(name, "image.tar")
+        image = _image(session, entry, architecture, Path(name))
+        archive = Path(name, "image.tar")
         oci.write_archive(oci.layout(image, tag), archive)
         with atomic_writer(path) as target:
             target.writelines(_chunks(archive))
@@ -107,7 +108,8 @@ def to_registry(
     for entry, channels in releases:
         tags = [RegistryDestination(f"{url}:{t}", podman) for t in (entry.version, *channels)]
         _current(tags[0], entry)
-        images, is_single = {}, len(entry.manifest.architectures) == 1
+        images = {}
+        is_single = len(entry.manifest.architectures) == 1
         for each in map(architectures.named, entry.manifest.architectures):
             name = f"{entry.version}" if is_single else f"{entry.version}-{each}"
             own = RegistryDestination(f"{url}:{name}", podman)

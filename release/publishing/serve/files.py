@@ -69,7 +69,8 @@ def _range_response(path: Path, range_header: str, size: int, common: dict[str, 
         if match[2] and int(match[2]) < start:
             return Response(200, common, path, 0, size)
     else:
-        start, end = max(0, size - int(match[2])), size - 1
+        start = max(0, size - int(match[2]))
+        end = size - 1
     if start >= size or (match[2] == "0" and not match[1]):
         return Response(416, {**common, "Content-Range": f"bytes */{size}"})
     content = {**common, "Content-Range": f"bytes {start}-{end}/{size}"}

@@ -124,7 +124,8 @@ class _Handler(BaseHTTPRequestHandler):
                 self.wfile.writelines(chunks(response.path, response.start, response.size))
                 return
             with response.path.open("rb") as file:
-                start, left = response.start, response.size
+                start = response.start
+                left = response.size
                 while left:
                     sent = os.sendfile(
                         self.connection.fileno(), file.fileno(), start, min(left, _CHUNK)
@@ -134,7 +135,8 @@ class _Handler(BaseHTTPRequestHandler):
                     if sent == 0:
                         self.close_connection = True
                         return
-                    start, left = start + sent, left - sent
+                    start = start + sent
+                    left = left - sent
         except BrokenPipeError, ConnectionResetError:
             self.close_connection = True
 

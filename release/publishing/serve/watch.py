@@ -57,7 +57,8 @@ class BackgroundVerifier:
         with self._lock:
             busy = self._thread is not None and self._thread.is_alive()
             if seen != self._timestamp and not busy:
-                self._timestamp, self._state = seen, Verification()
+                self._timestamp = seen
+                self._state = Verification()
                 self._thread = threading.Thread(target=self._verify, daemon=True)
                 self._thread.start()
             return self._state

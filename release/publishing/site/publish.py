@@ -212,7 +212,8 @@ def _write_security_txt(store: Store, site: Site, now: datetime.datetime) -> Non
     The file is removed if the brand has no security contact. It expires about half a year after
     `now`.
     """
-    path, theme = store.directory / security_txt.PATH, site.theme
+    path = store.directory / security_txt.PATH
+    theme = site.theme
     known = path.read_bytes() if path.exists() else None
     if known is not None and not known.startswith(security_txt.MARK.encode()):
         return

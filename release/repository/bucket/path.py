@@ -25,7 +25,8 @@ class BucketPath(Path):
         return object.__new__(cls)
 
     def __init__(self, bucket: Bucket, key: str) -> None:
-        self.bucket, self.key = bucket, key
+        self.bucket = bucket
+        self.key = key
 
     def __str__(self) -> str:
         return f"{self.bucket.url}/{self.key}".rstrip("/")

@@ -167,7 +167,8 @@ def _aws_credentials(name: str, env: Mapping[str, str]) -> object:
 
 def _google(name: str, env: Mapping[str, str]) -> ObjectStore:
     options = _options(env.get("GOOGLE_BASE_URL"))
-    token, account = env.get("GOOGLE_OAUTH_ACCESS_TOKEN"), _google_account(env)
+    token = env.get("GOOGLE_OAUTH_ACCESS_TOKEN")
+    account = _google_account(env)
 
     def provide() -> GCSCredential:
         value, expires = (token, None) if token else google.exchange(account)

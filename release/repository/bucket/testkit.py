@@ -21,7 +21,8 @@ from tools.buildsystem import npm
 
 _SEAWEEDFS = "seaweedfs-4.18-hfc2019e_0"
 _SHA256 = "9267bfd6eaa3b3c0fd8278f28cca98b8f63c8593b1ab02b309aad26043445288"
-_KEY, _SECRET = "dummy", "dummy-secret"
+_KEY = "dummy"
+_SECRET = "dummy-secret"
 _START_TIMEOUT_S = 180
 _CLIENT = Client(proxies={})
 

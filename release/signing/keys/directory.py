@@ -157,7 +157,8 @@ class KeyDirectory:
         Raises:
             ThresholdError: fewer keys are available than the role's threshold.
         """
-        found, reasons = [], []
+        found = []
+        reasons = []
         for entry in self.keyring.keys_for(role):
             try:
                 signer = self.signer(entry)
@@ -277,7 +278,8 @@ class KeyDirectory:
 
         Return the documents that now need signatures.
         """
-        roots, all_targets = self.roots(), self._targets()
+        roots = self.roots()
+        all_targets = self._targets()
         keys = self._public_keys(self._known(roots, all_targets))
         files = key_files(self.keyring, keys, self._trusted_root())
         complete = _complete(roots)
@@ -350,7 +352,8 @@ class KeyDirectory:
         all_targets = self._targets()
         targets = all_targets[-1] if all_targets else None
         for entry in entries:
-            signer, used = self.signer(entry), False
+            signer = self.signer(entry)
+            used = False
             keyid = signer.public_key.keyid
             if any(keyid in root.roles["root"].keyids for root in verifying_roots):
                 # Images pin a root byte for byte, so a valid signature is not replaced.

@@ -251,7 +251,8 @@ def _check(keyring: Keyring, top: Table) -> None:
         if names.count(name) > 1:
             top.fail(f"two keys are named {name}")
     for role in (*ROLES, *keyring.lines):
-        have, threshold = len(keyring.keys_for(role)), keyring.threshold(role)
+        have = len(keyring.keys_for(role))
+        threshold = keyring.threshold(role)
         if have < threshold:
             top.fail(f"{role} requires {threshold} keys but has {have}", "add a [[key]]")
     if keyring.qualification and not keyring.keys_for(QUALIFIERS):

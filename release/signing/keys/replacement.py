@@ -202,7 +202,8 @@ def _require_root_threshold(keys: KeyDirectory, entries: Sequence[KeyEntry]) -> 
     """Refuse to remove the root keys that must sign the next root."""
     if not any("root" in entry.roles for entry in entries):
         return
-    root, known = keys.complete_roots()[-1].signed, keys.known_keys()
+    root = keys.complete_roots()[-1].signed
+    known = keys.known_keys()
     role = root.roles["root"]
     current = {key.keyid for key in labelled_keys(root).values()} & set(role.keyids)
     kept = (entry.name for entry in keys.keyring.keys if entry not in entries)

@@ -106,7 +106,8 @@ def add_policy(
     Raises:
         KeysError: the keyring is missing or malformed, or the key file already exists.
     """
-    keyring, entry = load_keyring(directory), None
+    keyring = load_keyring(directory)
+    entry = None
     if not keyring.keys_for(QUALIFIERS):
         taken = {*certified, *(key.name for key in keyring.keys)}
         name = next_name(QUALIFIER, taken) if QUALIFIER in taken else QUALIFIER

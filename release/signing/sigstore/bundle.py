@@ -130,7 +130,8 @@ def _content(document: dict[str, dict[str, object]]) -> Content:
             raise ValueError("the digest is not SHA-256")
         return MessageSignature(_unb64(digest["digest"]), _unb64(message["signature"]))
     envelope = document["dsseEnvelope"]
-    signatures, payload_type = envelope["signatures"], envelope["payloadType"]
+    signatures = envelope["signatures"]
+    payload_type = envelope["payloadType"]
     if not isinstance(signatures, list) or len(signatures) != 1:
         raise ValueError("the envelope must have exactly one signature")
     if not isinstance(payload_type, str):

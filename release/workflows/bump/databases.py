@@ -49,7 +49,8 @@ def major_versions(changes: Iterable[VersionChange]) -> Iterator[str]:
     package that is removed, such as postgresql-15, and another that is added, such as
     postgresql-17.
     """
-    gone, new = [], []
+    gone = []
+    new = []
     for change in changes:
         name = change.name.partition(":")[0]  # Without a suffix such as `:arm64`.
         if found := _POSTGRESQL.fullmatch(name):

@@ -309,7 +309,9 @@ def _relock(
 
     A package for whose name `stays` returns True keeps its version. All others are updated.
     """
-    base, catalogue, architecture = scope.base, scope.catalogue, scope.architecture
+    base = scope.base
+    catalogue = scope.catalogue
+    architecture = scope.architecture
 
     def staying(packages: Iterable[LockedPackage]) -> list[LockedPackage]:
         return [package for package in packages if stays(package.name)]

@@ -272,7 +272,8 @@ def _changed_sources(
     old_control: Mapping[str, str], new_control: Mapping[str, str]
 ) -> Iterator[tuple[str, str, str]]:
     """Yield the name, old and new version of each changed source: its own, and those linked in."""
-    old, new = origins.source(old_control), origins.source(new_control)
+    old = origins.source(old_control)
+    new = origins.source(new_control)
     if old.version != new.version:
         yield new.name, old.version, new.version
     old_versions = {source.name: source.version for source in origins.embedded(old_control)}

@@ -98,7 +98,8 @@ def bump(request: Request, effects: SideEffects) -> Result:
         BumpError: the tree has uncommitted changes, or the update was refused.
         StrakeError: resolving, building, checking or committing failed.
     """
-    tree, scratch = WorkTree(request.root), request.scratch
+    tree = WorkTree(request.root)
+    scratch = request.scratch
     scratch.parent.mkdir(parents=True, exist_ok=True)
     busy = BumpError("another update is in progress in this tree", "wait for it to finish")
     with locks.held(scratch.with_name(f"{scratch.name}.lock"), create=0o666, busy=busy):
@@ -202,7 +203,8 @@ def _update_reviews(root: Path, found: Report, catalogue: Catalogue) -> None:
         paths = fetch.ensure([package], catalogue.store, choice=catalogue.downloads)
         return bool(Deb(paths[package.name]).scripts())
 
-    path, names = root / reviews.FILE, commands.architectures_of(commands.package_list_path(root))
+    path = root / reviews.FILE
+    names = commands.architectures_of(commands.package_list_path(root))
     locked = [lock.load(commands.lock_path(root, name)) for name in names]
     before = textfile.read(path)
     # A change's name may have an architecture, as in `openssl:arm64`.

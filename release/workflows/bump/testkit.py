@@ -71,7 +71,8 @@ def fill_arm64(archive: Archive, n: int) -> None:
 
 def fill(archive: Archive, n: int) -> Archive:
     """Add the packages and sources of the first (1) or the second (2) archive."""
-    v, new = str(n), n > 1
+    v = str(n)
+    new = n > 1
     changelog = f"openssl ({v}) stable; urgency=high\n\n  * Fix CVE-2026-000{v}.\n".encode()
     news = Member("./usr/share/doc/libssl3/changelog.Debian.gz", gzip.compress(changelog, mtime=0))
     archive.add("bash", version=v)
@@ -184,5 +185,6 @@ def copy_world(world: World, directory: Path) -> World:
         Archive(directory / name, each.suite, each.date, each.valid_for, [*each.stanzas])
         for name, each in (("old", world.old), ("new", world.new))
     )
-    old.sources, new.sources = [*world.old.sources], [*world.new.sources]
+    old.sources = [*world.old.sources]
+    new.sources = [*world.new.sources]
     return World(FakeTree(directory / "tree"), world.key, old, new, new)

@@ -63,7 +63,8 @@ def corrected_notes(
 
     They stay as they are if the checkout lacks the history, or may be out of date.
     """
-    checkout, version = guard.checkout, parse_version(recorded.version)
+    checkout = guard.checkout
+    version = parse_version(recorded.version)
     since = parse_version(recorded.since) if recorded.since else None
     try:
         start = _commit_of(guard, state, name, since) if since else ""
@@ -147,7 +148,8 @@ def _source_changes(
 def _package_changes(old: Contents, new: Contents) -> Iterator[lock.Change]:
     """Yield the changes in each image, extension and toolbox that both releases have."""
     for part in sorted(old.packages.keys() & new.packages.keys()):
-        before, after = old.packages[part], new.packages[part]
+        before = old.packages[part]
+        after = new.packages[part]
         for name in sorted(before.keys() | after.keys()):
             was, now = (side[name]["version"] if name in side else "" for side in (before, after))
             if was != now:
@@ -162,13 +164,15 @@ def _fixed_vulnerabilities(old: Contents, new: Contents) -> Iterator[str]:
     """
     fixed: dict[str, set[str]] = {}
     for part in old.packages.keys() & new.packages.keys():
-        before, after = old.packages[part], new.packages[part]
+        before = old.packages[part]
+        after = new.packages[part]
         for name in before.keys() & after.keys():
             with suppress(ValueError, KeyError):  # Only an image's Debian packages have changelogs.
                 source = after[name]["source"]
                 fixed.setdefault(source, set()).update(fixed_cves(before[name], after[name]))
     for flavor in old.assessments.keys() & new.assessments.keys():
-        old_assessment, new_assessment = old.assessments[flavor], new.assessments[flavor]
+        old_assessment = old.assessments[flavor]
+        new_assessment = new.assessments[flavor]
         for name, findings in old_assessment.by_id.items():
             if new_assessment.is_free_of(name, old_assessment.as_of):
                 fixed.setdefault(findings[0].package, set()).add(name)

@@ -224,7 +224,8 @@ class Guard:
         The holds are those in holds.toml at the release's commit. A hold is included if it has not
         expired, and the release has the package at exactly the held version.
         """
-        tree, path = self.checkout.built, BRANDS / self.checkout.brand / holds.FILE
+        tree = self.checkout.built
+        path = BRANDS / self.checkout.brand / holds.FILE
         if not (release.commit and tree.has_path(release.commit, path)):
             return {}
         data = tree.read_object("blob", f"{release.commit}:{path.as_posix()}")
@@ -277,10 +278,12 @@ class Guard:
             return []
         try:
             problem = self._history_problem(old, new)
-            tree, brand = self.checkout.built, self.checkout.brand
+            tree = self.checkout.built
+            brand = self.checkout.brand
             lost = [] if problem else commits.missing(tree, old.commit, new.commit, brand)
         except GitError as error:
-            problem, lost = error.message, []
+            problem = error.message
+            lost = []
         if problem:
             return [_unknown(old.version, problem)]
         shown = ((self.checkout.find(change.id) or change.id, change.subject) for change in lost)

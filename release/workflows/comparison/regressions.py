@@ -82,9 +82,11 @@ def older_packages(old: Contents, new: Contents) -> list[Regression]:
     # The lost CVE fixes, by (source package, version in `old`, version in `new`).
     found: dict[tuple[str, str, str], set[str]] = {}
     for part in old.packages.keys() & new.packages.keys():
-        before, after = old.packages[part], new.packages[part]
+        before = old.packages[part]
+        after = new.packages[part]
         for name in before.keys() & after.keys():
-            was, now = before[name], after[name]
+            was = before[name]
+            now = after[name]
             with suppress(ValueError):  # Only Debian's versions have an order.
                 if compare(now["version"], was["version"]) < 0:
                     key = was.get("source", name), was["version"], now["version"]

@@ -129,10 +129,12 @@ class CheckResult:
 
 
 def _identity(candidate: Candidate) -> Iterator[str]:
-    uki, image = candidate.read_json("uki-facts"), candidate.read_json("image-facts")
+    uki = candidate.read_json("uki-facts")
+    image = candidate.read_json("image-facts")
     for name in uki.get("unsigned", ()):
         yield f"{name} is not signed for Secure Boot"
-    version, name = str(candidate.version), f"{candidate.brand.id}_{candidate.version}"
+    version = str(candidate.version)
+    name = f"{candidate.brand.id}_{candidate.version}"
     architecture = candidate.variant.architecture.name
     for what, found, expected in (
         ("the UKI's version", uki["release"], version),
@@ -174,7 +176,8 @@ def _elf(candidate: Candidate) -> Iterator[str]:
 
 
 def _sboms(candidate: Candidate) -> Iterator[str]:
-    spdx, cyclonedx = candidate.read_json("sbom-spdx"), candidate.read_json("sbom-cyclonedx")
+    spdx = candidate.read_json("sbom-spdx")
+    cyclonedx = candidate.read_json("sbom-cyclonedx")
     # A name is not unique: Debian and the Python package index both have a tzdata.
     licences = {
         (entry["name"], entry["versionInfo"]): entry["licenseDeclared"]
@@ -214,7 +217,8 @@ def _files(candidate: Candidate) -> Iterator[str]:
 
 def _pinned_tuf_root(candidate: Candidate) -> Iterator[str]:
     pinned_file = candidate.brand.root
-    data, name = pinned_file.read_bytes(), pinned_file.name
+    data = pinned_file.read_bytes()
+    name = pinned_file.name
     try:
         pinned = Metadata[Root].from_bytes(data).signed
     except RepositoryError as error:

@@ -257,7 +257,8 @@ def _build_and_publish(
     `gate` is the record from `plan_cut`, with a finding for each requirement of the channel's gate.
     It is None if the channel has no gate.
     """
-    started, commit = effects.clock(), tree.head()
+    started = effects.clock()
+    commit = tree.head()
     built = artifact_set(request.root, request.brand, version)
     effects.log(f"build {len(built.targets)} targets of {request.brand.pretty_name(version)}")
     effects.build(built.targets)
@@ -537,7 +538,8 @@ def _require_clean_tree(tree: WorkTree) -> None:
     if not changed:
         return
     more = f" and {len(changed) - 1} more" if len(changed) > 1 else ""
-    path, hint = changed[0], "commit or remove the changes; a release is built from a commit"
+    path = changed[0]
+    hint = "commit or remove the changes; a release is built from a commit"
     if hidden := tree.hints_for_hidden(changed):
         # Report these first, because `git status` does not show them.
         path, hint = next(iter(hidden.items()))

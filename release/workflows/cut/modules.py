@@ -36,7 +36,8 @@ _DOTTED_NAME = re.compile(r"(?<![\w./-])[A-Za-z_]\w*(?:\.\w+)+(?![\w/-])")
 _FILE = re.compile(rf"{PAYLOAD}/([\w/]+)\.py\b")
 _LAUNCHED = re.compile(r"/usr/lib/strake/[\w-]+ (\w+(?:\.\w+)+)")
 _SCRIPT = re.compile(r"#!.*\bpython")
-_INIT, _MAIN = "__init__", "__main__"
+_INIT = "__init__"
+_MAIN = "__main__"
 _ANY = ".*"
 """The computed part of an imported name. At the end, it matches all modules of a package."""
 
@@ -84,7 +85,8 @@ def _read(tree: Path) -> tuple[dict[str, tuple[str, bytes]], list[str]]:
 
     Return a map from module name to path and source, and the text of each of the other files.
     """
-    modules, programs = {}, []
+    modules = {}
+    programs = []
     with tarfile.open(tree) as archive:
         for member in archive:
             path = member.name.removeprefix("./")

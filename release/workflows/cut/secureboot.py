@@ -67,7 +67,8 @@ def _store(brand: Brand, signed: Iterable[tuple[bytes, bytes, bytes]]) -> Path:
     """Verify and save signatures. Each comes after what identifies it, and the signed digest."""
     certificate = brand.keys.secure_boot_certificate
     loaded = load_certificate(certificate)
-    public, der = loaded.public_key(), loaded.public_bytes(Encoding.DER)
+    public = loaded.public_key()
+    der = loaded.public_bytes(Encoding.DER)
     found = signatures.load(brand.directory)
     for data, digest, signature in signed:
         if not (isinstance(public, RSAPublicKey) and verifies(public, signature, digest)):

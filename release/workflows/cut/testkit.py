@@ -148,7 +148,8 @@ class FakeTree:
             path.write_bytes(content if isinstance(content, bytes) else _json(content))
         built = artifact_set(self.root, self.brand, version)
         for variant in self.brand.variants:
-            tree, uki = variant.role("tree"), variant.role("uki")
+            tree = variant.role("tree")
+            uki = variant.role("uki")
             write_tar(built.output(tree, "root.tar", self.root), self.image)
             live = built.output(variant.role("live"), "uki.json", self.root)
             live.parent.mkdir(parents=True, exist_ok=True)
@@ -167,7 +168,8 @@ class FakeTree:
         """
         payloads = {"the TPM policy": b"policy of ", "strake.efi": b"kernel of "}
         certificate = load_certificate(self.brand.keys.secure_boot_certificate)
-        der, done = certificate.public_bytes(Encoding.DER), signatures.load(self.brand.directory)
+        der = certificate.public_bytes(Encoding.DER)
+        done = signatures.load(self.brand.directory)
         if not self.brand.keys.key_uri:  # The key is committed.
             return {}
         for name, prefix in payloads.items():
@@ -184,7 +186,9 @@ class FakeTree:
         scratch.write_bytes(f"root of {label}".encode().ljust(8192, b"\0"))
         salt = "12" * 32
         found = verity.append(scratch, bytes.fromhex(salt), UUID(int=0))
-        slot, disk, uki = scratch.read_bytes(), b"disk " + label.encode(), b"uki"
+        slot = scratch.read_bytes()
+        disk = b"disk " + label.encode()
+        uki = b"uki"
         cmdline = f"root={found.root_hash} {found.root_hash} quiet"
         sums = {}
         for name, data in (("disk.raw.zst", disk), ("root.slot", slot), ("strake.efi", uki)):

@@ -38,7 +38,8 @@ from services.lib.text import textfile, toml
 from tools.brand import Line, Security, read_lines
 
 TRUST = "trust"
-_KEY, _CERTIFICATE = "secure_boot_key", "secure_boot_certificate"
+_KEY = "secure_boot_key"
+_CERTIFICATE = "secure_boot_certificate"
 
 
 def require_current_keys(keys: KeyDirectory) -> None:
@@ -162,7 +163,9 @@ def _secure_boot_key(
     - The key was replaced, so the current key does not belong to the branch's certificate.
     - The current value is a committed file, which `carry` does not bring to the branch.
     """
-    tree, old, new = checkout.own, released[_KEY], current[_KEY]
+    tree = checkout.own
+    old = released[_KEY]
+    new = current[_KEY]
 
     def public_key(commit: str, keys: Mapping[str, str]) -> object:
         path = checkout.brand_path / keys[_CERTIFICATE]

@@ -200,7 +200,8 @@ class Checkout:
         Raises:
             HotfixError: the tag names another commit, or git failed.
         """
-        name, own = self.tag_name(version), self.find(commit)
+        name = self.tag_name(version)
+        own = self.find(commit)
         if not own:
             raise HotfixError(f"{version} is not tagged: this clone lacks commit {commit[:12]}")
         if (tagged := self.own.resolve(f"refs/tags/{name}")) == own:

@@ -76,7 +76,8 @@ def start(request: Request, log: Callable[[str], None]) -> Started:
         HotfixError: the release or its commit cannot be found, or the tree is not clean.
         StrakeError: another step failed.
     """
-    checkout, tree = request.checkout, request.checkout.own
+    checkout = request.checkout
+    tree = request.checkout.own
     tree.require_full_history()
     if changed := tree.uncommitted():
         raise HotfixError(
@@ -172,7 +173,8 @@ def _commit(
 
     The two are the same, except in a product.
     """
-    checkout, tag = request.checkout, request.checkout.tag_name(version)
+    checkout = request.checkout
+    tag = request.checkout.tag_name(version)
     channel = state.channel(release_channels[0])
     is_offered = bool(channel and channel.offer(version))
     try:
@@ -272,7 +274,8 @@ def _branch(
     from hotfix/stable-400.0.0, another hotfix of 400.0.0 gets hotfix/stable-400.0.0-2, and so
     starts without the first fix.
     """
-    tree, published = checkout.own, contents.published_versions(state)
+    tree = checkout.own
+    published = contents.published_versions(state)
     for name in _names(checkout.branch_name(channel, version)):
         tip = tree.resolve(f"refs/heads/{name}") or tree.resolve(f"refs/remotes/origin/{name}")
         if not tip:
@@ -298,7 +301,8 @@ def _switch(request: Request, branch: str, commit: str, log: Callable[[str], Non
     newly created branch is deleted.
     """
     tree = request.checkout.own
-    before, head = tree.branch(), tree.head()
+    before = tree.branch()
+    head = tree.head()
     is_new = not tree.resolve(f"refs/heads/{branch}")
     policy = request.repository.keys.keyring.qualification
     # The keyring may define checks of the brand's own. Their programs are carried along with it.

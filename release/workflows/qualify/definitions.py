@@ -72,7 +72,8 @@ def require_committed(root: Path, brand: Brand, jobs: Sequence[Job]) -> None:
     committed file may not be changed, unless it is Markdown or in the brand's `trust` directory. A
     new file is allowed, unless it is a program of one of the jobs, or the audit's settings.
     """
-    tree, own = WorkTree(root), brand.directory
+    tree = WorkTree(root)
+    own = brand.directory
     if not tree.resolve("HEAD"):
         return
     named = {own / name for job in jobs if job.own for name in job.own.programs(own)}
@@ -89,7 +90,8 @@ def require_committed(root: Path, brand: Brand, jobs: Sequence[Job]) -> None:
 
 def _with_inputs(job: Job, brand: Brand) -> Job:
     """Add the digest of the brand's programs or settings that decide what the check does."""
-    own, parts = brand.directory, []
+    own = brand.directory
+    parts = []
     if job.own:
         parts = [files.sha256(own / name) for name in job.own.programs(own)]
     elif job.name == AUDIT:

@@ -100,7 +100,8 @@ def execute(job: Job, setting: Setting, directory: Path, tick: Tick) -> Verdict:
     if _runs_under_pants(job, setting):
         reports = cwd / _PANTS_REPORTS
         shutil.rmtree(reports, ignore_errors=True)
-    argv, log = _arguments(job, setting, cwd, directory), directory / LOG
+    argv = _arguments(job, setting, cwd, directory)
+    log = directory / LOG
     try:
         process = _start(argv, cwd, _environment(job, setting, cwd, directory), log)
     except OSError as error:

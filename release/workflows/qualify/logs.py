@@ -36,7 +36,8 @@ def failed_tries(directory: Path, check: str) -> list[Path]:
 
 def copy(source: Path, directory: Path, checks: Iterable[str]) -> None:
     """Add the tries of the run in `source` to `directory`, except those that it already has."""
-    source, directory = source.resolve(), directory.resolve()
+    source = source.resolve()
+    directory = directory.resolve()
     for check in checks:
         for one in tries(source, check):
             contents = _contents(one)

@@ -123,7 +123,8 @@ def share(jobs: Sequence[Job], index: int, count: int) -> tuple[Job, ...]:
     The shares have about the same CPU time. They depend only on the list, not on what has passed
     already, so hosts that start at different times still cover every check.
     """
-    loads, mine = [0] * count, set()
+    loads = [0] * count
+    mine = set()
     for job in sorted(jobs, key=lambda job: (-job.row.cpu_minutes, job.name)):
         host = loads.index(min(loads))
         loads[host] += job.row.cpu_minutes

@@ -21,7 +21,8 @@ def log(text: str) -> None:
 @contextmanager
 def running(label: str) -> Iterator[Tick]:
     """Show that a check runs. Yield the function that receives its last line of output."""
-    console, started = Console(stderr=True), time.monotonic()
+    console = Console(stderr=True)
+    started = time.monotonic()
 
     def line(output: str) -> str:
         elapsed = format_age(time.monotonic() - started, prose=True)

@@ -20,7 +20,8 @@ from services.lib.cli.exits import report_errors
 @report_errors()
 def main(arguments: Sequence[str]) -> int:
     """Run the check, print its errors, and return the exit status."""
-    name, directory = arguments[0], Path(arguments[1])
+    name = arguments[0]
+    directory = Path(arguments[1])
     (check,) = (check for check in DEFERRABLE if check.name == name)
     manifest = load_manifest(directory)
     files = ReleaseFiles(directory=directory, manifest=manifest, boot_test=boot_problems)

@@ -14,7 +14,8 @@ from release.workflows.qualify.verdict import RETRY_PROPERTY
 from services.lib import files
 from services.lib.cli.durations import format_age
 
-JUNIT, PAGE = "junit.xml", "report.html"
+JUNIT = "junit.xml"
+PAGE = "report.html"
 
 _TEMPLATES = Path(__file__).with_name("templates")
 _TONES = {Status.PASSED: "good", Status.FAILED: "bad", Status.SKIPPED: "bad"}
@@ -42,7 +43,8 @@ def junit(title: str, rows: Sequence[Row]) -> bytes:
     top = ET.Element("testsuites")
     suite = ET.SubElement(top, "testsuite", name=title, tests=str(len(rows)), errors="0")
     for row in rows:
-        status, message = row.finding.status, row.finding.describe()
+        status = row.finding.status
+        message = row.finding.describe()
         case = ET.SubElement(
             suite, "testcase", classname="qualify", name=row.finding.name, time=str(row.seconds)
         )

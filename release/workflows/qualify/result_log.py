@@ -34,7 +34,8 @@ class ResultLog:
     """
 
     def __init__(self, directory: Path, release: str) -> None:
-        self.folder, self.release = directory / FOLDER, release
+        self.folder = directory / FOLDER
+        self.release = release
         self._results: dict[str, Result] = {}
         for path in sorted(self.folder.glob("*.unsigned.json")):
             with suppress(BundleError):
@@ -76,10 +77,13 @@ class SignedResultLog(ResultLog):
         published: Iterable[tuple[str, bytes]],
         qualifiers: Verifier,
     ) -> None:
-        self.folder, self.release = directory / FOLDER, manifest.digest
-        self._version, self._qualifiers = manifest.version, qualifiers
+        self.folder = directory / FOLDER
+        self.release = manifest.digest
+        self._version = manifest.version
+        self._qualifiers = qualifiers
         theirs = weigh(self.release, published, qualifiers)
-        self._results, self.bundles = dict(theirs.results), dict(theirs.bundles)
+        self._results = dict(theirs.results)
+        self.bundles = dict(theirs.bundles)
         self.include(read_directory(self.folder))
         self.rejected = theirs.rejected
         self._published = set(theirs.bundles)

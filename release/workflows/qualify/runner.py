@@ -150,7 +150,8 @@ class Run:
                     setting = None
 
     def _run(self, job: Job, setting: Setting, label: str) -> None:
-        started, directory = time.monotonic(), logs.next_try(self.directory, job.name)
+        started = time.monotonic()
+        directory = logs.next_try(self.directory, job.name)
         if job.requirement.upgrade and not self.previous:
             found = Verdict(Outcome.NOT_APPLICABLE, "there is no earlier release to upgrade from")
         else:

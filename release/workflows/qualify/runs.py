@@ -66,8 +66,10 @@ class Request:
 
     def run(self, what: str, result_log: ResultLog, previous: str = "") -> Run:
         """Return the run that adds to a result log."""
-        title, directory = f"{what} for {self.channel}", result_log.folder.parent
-        look, facts = theme.load(self.brand.directory), _environment(self.root)
+        title = f"{what} for {self.channel}"
+        directory = result_log.folder.parent
+        look = theme.load(self.brand.directory)
+        facts = _environment(self.root)
         return Run(title, look, directory, result_log, self.jobs, self.clock, previous, facts)
 
     def setting(
@@ -140,7 +142,8 @@ def _of_release(
     `fetch` provides its files, given the subject's directory, and `commit` names its source.
     Both are called only when a check needs them. `location` is its repository, if it has one.
     """
-    version, directory = manifest.version, request.directory(manifest.version)
+    version = manifest.version
+    directory = request.directory(manifest.version)
     published = _listed_results(session, version) if session else ()
     result_log = SignedResultLog(directory, manifest, published, qualifiers(request.keys))
     before = subjects.previous(session, request.channel, version) if session else None
@@ -162,7 +165,8 @@ def _of_release(
             AuditBaseline.read(session, version).save(subject)
         # The clone is in the cache. Inside our source tree, Pants would find our build root.
         clone = cache_dir() / "qualify" / hashlib.sha256(bytes(directory)).hexdigest()[:12]
-        tree, brand = WorkTree(request.root), request.brand.directory.name
+        tree = WorkTree(request.root)
+        brand = request.brand.directory.name
         with subjects.checkout(tree, commit, brand, clone) as source:
             yield request.setting(source, subject, fields)
 

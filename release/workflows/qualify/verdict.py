@@ -9,7 +9,8 @@ from pathlib import Path
 from release.rules.result import Outcome
 from tools.vm.prompt import PANIC
 
-SKIPPED_STATUS, NOT_APPLICABLE_STATUS = 77, 78
+SKIPPED_STATUS = 77
+NOT_APPLICABLE_STATUS = 78
 RETRY_PROPERTY = "second-try"
 """The JUnit property of a test that passed only when it was run again."""
 

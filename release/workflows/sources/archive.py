@@ -178,7 +178,8 @@ def restore(packages: Iterable[LockedPackage], repository: Path, store: Path) ->
     """
 
     def take(package: LockedPackage) -> bool:
-        source, target = _path(repository, package), stores.blob_path(store, package.sha256)
+        source = _path(repository, package)
+        target = stores.blob_path(store, package.sha256)
         if not source.exists() or (target.exists() and target.samefile(source)):
             return False
         return not stores.has_package(target, package) and _share(package, source, target)
@@ -203,7 +204,8 @@ def restore(packages: Iterable[LockedPackage], repository: Path, store: Path) ->
 
 def _lock_paths(brand: str, architectures: Iterable[str]) -> list[Path]:
     """Return the paths of all locks that a brand may have. Some of the files may not exist."""
-    base, own = Path(_BASE_LOCK), BRANDS / brand / "packages.lock"
+    base = Path(_BASE_LOCK)
+    own = BRANDS / brand / "packages.lock"
     by_name = (lock.for_architecture(path, name) for name in architectures for path in (base, own))
     return list(dict.fromkeys([*map(Path, _LOCKS), *by_name, BRANDS / brand / module_lock.FILE]))
 

@@ -89,7 +89,8 @@ def write(
         GitError: the release's commit is not in `tree`.
         DebianError: a mirror is unreachable, or the directory cannot be written.
     """
-    manifest, out = release.manifest, Store(directory)
+    manifest = release.manifest
+    out = Store(directory)
     target = directory / str(manifest.version)
     _check_replaceable(target, manifest.digest)
     if isinstance(directory, BucketPath):
@@ -172,7 +173,8 @@ def _recover(directory: Path, sha256: str, path: Path) -> None:
 
 def _upload(local: Path, index: Mapping[str, Any], directory: BucketPath) -> None:
     """Upload each content once. The server copies it to its names."""
-    target, out = directory / local.name, Store(directory)
+    target = directory / local.name
+    out = Store(directory)
 
     def upload(row: Mapping[str, Any]) -> None:
         blob = directory / content_path(row["sha256"])

@@ -133,7 +133,8 @@ def _locked(
     for path in paths:
         if not path.exists():
             continue
-        packages, locked = lock.load(path).packages, sources.load(path.with_name(sources.FILE))
+        packages = lock.load(path).packages
+        locked = sources.load(path.with_name(sources.FILE))
         own = [package for package in packages if not package.is_debian]
         gaps += [Gap(f"{package.name} {package.version}", "", _NOT_DEBIAN) for package in own]
         packages = tuple(package for package in packages if package.is_debian)

@@ -35,7 +35,8 @@ def source_tree(tree: WorkTree, brand: str, prefix: str) -> tuple[bytes, tuple[s
     that a brand declares to be public test keys stay, because the build signs with them. The
     audit's settings are left out: no build needs them, and a feed's URL may have a password.
     """
-    out, keys = io.BytesIO(), []
+    out = io.BytesIO()
+    keys = []
     kept = (load_brand(tree.root / BRANDS / name).keys for name in (brand, DEFAULT_BRAND))
     public = {each.secure_boot_key for each in kept if each.test}
     with (
@@ -46,7 +47,8 @@ def source_tree(tree: WorkTree, brand: str, prefix: str) -> tuple[bytes, tuple[s
     ):
         mtime = tree.log("HEAD")[0].time
         for name in tree.files():
-            path, info = tree.root / name, tarfile.TarInfo(f"{prefix}/{name}")
+            path = tree.root / name
+            info = tarfile.TarInfo(f"{prefix}/{name}")
             parts = Path(name).parts
             owner = parts[2] if parts[:2] == BRANDS.parts and len(parts) > 3 else DEFAULT_BRAND
             if owner not in (brand, DEFAULT_BRAND) or (path.is_dir() and not path.is_symlink()):
@@ -58,9 +60,11 @@ def source_tree(tree: WorkTree, brand: str, prefix: str) -> tuple[bytes, tuple[s
                 keys.append(name)
                 continue
             if path.is_symlink():
-                info.type, info.linkname = tarfile.SYMTYPE, os.readlink(path)
+                info.type = tarfile.SYMTYPE
+                info.linkname = os.readlink(path)
             info.mode = 0o755 if path.lstat().st_mode & 0o100 else 0o644
-            info.size, info.mtime = len(data), mtime
+            info.size = len(data)
+            info.mtime = mtime
             tar.addfile(info, io.BytesIO(data))
     return out.getvalue(), tuple(keys)
 

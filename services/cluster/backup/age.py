@@ -28,7 +28,9 @@ MAGIC = b"age-encryption.org/v1\n"
 WORK_FACTOR = 16
 """The base-2 logarithm of scrypt's cost. 16 needs 64 MiB, which a small machine can spare."""
 _MAX_WORK_FACTOR = 20
-_CHUNK, _TAG, _NONCE = 64 << 10, 16, 16
+_CHUNK = 64 << 10
+_TAG = 16
+_NONCE = 16
 _B64 = rb"[A-Za-z0-9+/]"
 _HEADER = re.compile(
     rb"(-> scrypt (%s{22}) (?P<work_factor>[1-9]\d?)\n(%s{43})\n---) (%s{43})\n" % ((_B64,) * 3)
@@ -45,7 +47,9 @@ class DecryptionError(StrakeError):
 
 def encrypt(plaintext: Iterable[bytes], passphrase: str) -> Iterator[bytes]:
     """Yield the parts of an encrypted file."""
-    file_key, salt, nonce = os.urandom(16), os.urandom(16), os.urandom(_NONCE)
+    file_key = os.urandom(16)
+    salt = os.urandom(16)
+    nonce = os.urandom(_NONCE)
     wrapped = _wrapper(passphrase, salt, WORK_FACTOR).encrypt(bytes(12), file_key, None)
     header = MAGIC + b"-> scrypt %s %d\n%s\n---" % (_encode(salt), WORK_FACTOR, _encode(wrapped))
     yield b"%s %s\n%s" % (header, _encode(_mac(file_key, header)), nonce)
@@ -82,7 +86,8 @@ def _chunks(parts: Iterable[bytes], size: int) -> Iterator[tuple[bytes, bytes]]:
 
     The nonce is a counter of 11 bytes, and one byte that is 1 for the last chunk and otherwise 0.
     """
-    buffer, counter = bytearray(), itertools.count()
+    buffer = bytearray()
+    counter = itertools.count()
     for part in parts:
         buffer += part
         while len(buffer) > size:

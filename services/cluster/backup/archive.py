@@ -26,10 +26,15 @@ from services.cluster.ca.issuer import ClusterCa
 from services.cluster.ca.seed import MemberSeed
 from services.lib.errors import StrakeError
 
-MANIFEST, SNAPSHOT = "backup.json", "snapshot.db"
+MANIFEST = "backup.json"
+SNAPSHOT = "snapshot.db"
 # How a gzip file begins, and what a plain snapshot of etcd, a bbolt database, has at offset 16.
-_GZIP_MAGIC, _BOLT_MAGIC, _BOLT_MAGIC_AT = b"\x1f\x8b", b"\xed\xda\x0c\xed", 16
-_BLOCK, _DIGEST, _MAX_MANIFEST = 1 << 16, 32, 1 << 20
+_GZIP_MAGIC = b"\x1f\x8b"
+_BOLT_MAGIC = b"\xed\xda\x0c\xed"
+_BOLT_MAGIC_AT = 16
+_BLOCK = 1 << 16
+_DIGEST = 32
+_MAX_MANIFEST = 1 << 20
 
 
 class BackupError(StrakeError):
@@ -83,8 +88,11 @@ def write(
 
 def _entry(name: str, size: int, parts: Iterable[bytes], time: float) -> Iterator[bytes]:
     """Yield one file of a tar archive: its header, its contents and its padding."""
-    header, written = tarfile.TarInfo(name), 0
-    header.size, header.mode, header.mtime = size, 0o600, int(time)
+    header = tarfile.TarInfo(name)
+    written = 0
+    header.size = size
+    header.mode = 0o600
+    header.mtime = int(time)
     yield header.tobuf()
     for part in parts:
         written += len(part)
@@ -157,7 +165,8 @@ _INVALID = (
 
 
 def _unpack(plain: gzip.GzipFile, snapshot: Callable[[bytes], object]) -> Manifest:
-    manifest, is_complete = None, False
+    manifest = None
+    is_complete = False
     with tarfile.open(fileobj=cast("IO[bytes]", plain), mode="r|") as archive:
         for entry in archive:
             contents = archive.extractfile(entry) if entry.isreg() else None
@@ -173,7 +182,8 @@ def _unpack(plain: gzip.GzipFile, snapshot: Callable[[bytes], object]) -> Manife
 
 def _copy_snapshot(contents: IO[bytes], size: int, snapshot: Callable[[bytes], object]) -> None:
     """Pass a snapshot on in blocks, and check the SHA-256 in its last 32 bytes."""
-    digest, left = hashlib.sha256(), max(0, size - _DIGEST)
+    digest = hashlib.sha256()
+    left = max(0, size - _DIGEST)
     while block := contents.read(min(left, _BLOCK)):
         digest.update(block)
         snapshot(block)
@@ -187,7 +197,8 @@ class _Reader(io.RawIOBase):
     """A file with the concatenation of some parts."""
 
     def __init__(self, parts: Iterable[bytes]) -> None:
-        self._parts, self._rest = filter(None, parts), memoryview(b"")
+        self._parts = filter(None, parts)
+        self._rest = memoryview(b"")
 
     def readable(self) -> bool:
         return True
@@ -195,5 +206,6 @@ class _Reader(io.RawIOBase):
     def readinto(self, buffer: Any) -> int:
         self._rest = self._rest or memoryview(next(self._parts, b""))
         size = min(len(buffer), len(self._rest))
-        buffer[:size], self._rest = self._rest[:size], self._rest[size:]
+        buffer[:size] = self._rest[:size]
+        self._rest = self._rest[size:]
         return size

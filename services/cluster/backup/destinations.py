@@ -19,7 +19,9 @@ from services.lib.http.client import Body, Client, refusal
 from services.lib.http.errors import HttpError, StatusError
 from services.lib.http.route import Response
 
-_TIMEOUT_S, _CONNECT_TIMEOUT_S, _BLOCK = 300.0, 20.0, 1 << 16
+_TIMEOUT_S = 300.0
+_CONNECT_TIMEOUT_S = 20.0
+_BLOCK = 1 << 16
 _MAX_ERROR_BYTES = 1 << 16
 _EMPTY = hashlib.sha256().hexdigest()
 """The SHA-256 of an empty body. S3's signature covers the body's digest."""
@@ -29,7 +31,8 @@ class Remote:
     """A destination with a URL. The methods raise StrakeError or OSError."""
 
     def __init__(self, destination: str, credentials: Mapping[str, str]) -> None:
-        self._destination, self._credentials = destination, credentials
+        self._destination = destination
+        self._credentials = credentials
         self._client = Client(_TIMEOUT_S, connect_timeout=_CONNECT_TIMEOUT_S, redirects=False)
 
     def store(self, name: str, path: Path) -> None:
@@ -42,7 +45,8 @@ class Remote:
             with path.open("rb") as file:
                 yield from iter(lambda: file.read(_BLOCK), b"")
 
-        expected, found = files.sha256(path), hashlib.sha256()
+        expected = files.sha256(path)
+        found = hashlib.sha256()
         with self._request("PUT", name, Body(path.stat().st_size, blocks), expected):
             pass
         try:
@@ -68,7 +72,8 @@ class Remote:
     def _request(
         self, method: str, name: str, body: Body | None = None, sha256: str = _EMPTY
     ) -> Iterator[Response]:
-        credentials, headers = self._credentials, dict[str, str]()
+        credentials = self._credentials
+        headers = dict[str, str]()
         if self._destination.startswith("s3://"):
             url = s3.url(self._destination, name, credentials)
             headers = s3.headers(

@@ -28,8 +28,10 @@ from services.fleet.registry import Registry, StoreError
 from services.fleet.registry.gateway import GatewayStore
 from services.lib.machine.identity import Paths, member_url
 
-_START_TIMEOUT_S, _POLL_S = 300.0, 0.5
-_NAME, _MACHINE_ID = "drill", "0" * 32
+_START_TIMEOUT_S = 300.0
+_POLL_S = 0.5
+_NAME = "drill"
+_MACHINE_ID = "0" * 32
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +48,8 @@ def run(snapshot: Path, member_seed: MemberSeed, prefix: str, work: Path) -> Con
 
     `member_seed` has the cluster's settings and CA, and `prefix` is the prefix of fleet's keys.
     """
-    paths, data = Paths(work / "identity"), work / "data"
+    paths = Paths(work / "identity")
+    data = work / "data"
     member.prepare(member_seed, LOOPBACK, _MACHINE_ID, time.time(), paths)
     client_url, peer_url = (member_url(LOOPBACK, port) for port in _free_ports())
     cluster = (
@@ -63,7 +66,8 @@ def run(snapshot: Path, member_seed: MemberSeed, prefix: str, work: Path) -> Con
         options += [f"{side}cert-file={paths.certificate}", f"{side}key-file={paths.key}"]
         options += [f"{side}trusted-ca-file={paths.ca}", f"{side}client-cert-auth"]
     tls = str(paths.ca), str(paths.root_certificate), str(paths.key)
-    config, log = GatewayConfig((client_url,), 60.0, *tls), work / "etcd.log"
+    config = GatewayConfig((client_url,), 60.0, *tls)
+    log = work / "etcd.log"
     end = time.monotonic() + _START_TIMEOUT_S
     with _etcd(options, log) as etcd:
         while True:

@@ -25,7 +25,8 @@ def create(host: FeatureHost) -> Feature | None:
     from services.cluster.backup.routes import Backups
     from services.cluster.backup.scheduler import Scheduler
 
-    store, config = host.registry.store, host.settings()
+    store = host.registry.store
+    config = host.settings()
     scheduler = Scheduler(store, host.identity, lambda: host.lease.current, config.etcd)
     backups = Backups(store, host.identity, config.etcd, config.etcd_key_prefix, scheduler)
     return BackupFeature(backups.routes, scheduler.run)

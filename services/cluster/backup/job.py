@@ -124,7 +124,8 @@ def _to_remote(
     schedule: Schedule, options: Options, name: str, stored: Sequence[str], paths: Paths
 ) -> Outcome:
     """Upload a backup, and delete the oldest in `stored`. The server is never asked for a list."""
-    remote, work = Remote(schedule.destination, schedule.credentials), paths.directory / "upload"
+    remote = Remote(schedule.destination, schedule.credentials)
+    work = paths.directory / "upload"
     shutil.rmtree(work, ignore_errors=True)
     work.mkdir(0o700)
     try:
@@ -132,7 +133,8 @@ def _to_remote(
         remote.store(name, work / name)
     finally:
         shutil.rmtree(work, ignore_errors=True)
-    names, warning = list(dict.fromkeys((*stored, name))), ""
+    names = list(dict.fromkeys((*stored, name)))
+    warning = ""
     try:
         for old in surplus(names, name, schedule.keep):
             remote.delete(old)

@@ -51,7 +51,8 @@ _REVISIONS_PER_SECOND = 10_000
 """How fast the revision of a restore grows with the clock: faster than a cluster can write."""
 _REVISION_EPOCH = 1_767_225_600
 """The start of 2026. Moving it forward would repeat revisions."""
-_TIMEOUT_S, _POLL_S = 300, 1
+_TIMEOUT_S = 300
+_POLL_S = 1
 
 
 def local_seed() -> MemberSeed | None:
@@ -99,7 +100,8 @@ def workspace() -> Iterator[Path]:
 
 def snapshot_of(data: Path, wal: Path | None, work: Path) -> Path:
     """Save a data directory as a snapshot in `work`."""
-    snapshot, options = work / "snapshot.db", ("--wal-dir", str(wal)) if wal else ()
+    snapshot = work / "snapshot.db"
+    options = ("--wal-dir", str(wal)) if wal else ()
     etcdutl("snapshot", "save", str(snapshot), "--data-dir", str(data), *options)
     return snapshot
 
@@ -163,7 +165,8 @@ def restore(
         markers.JOINING.clear(PATHS)
         own.save()
     say("Starting etcd")
-    etcd, prefix = Etcd(LOOPBACK, PATHS), system.registry_prefix()
+    etcd = Etcd(LOOPBACK, PATHS)
+    prefix = system.registry_prefix()
     system.start_etcd()
     _wait(lambda: bool(etcd.members()), "etcd has not started", "journalctl -u etcd")
     restored = asyncio.run(_prepare_registry(prefix, machine_id, address, grace, pause_backups))

@@ -39,7 +39,10 @@ class Backups:
     def __init__(
         self, store: Store, own: Identity, etcd: GatewayConfig, prefix: str, scheduler: Scheduler
     ) -> None:
-        self._store, self._own, self._prefix, self._scheduler = store, own, prefix, scheduler
+        self._store = store
+        self._own = own
+        self._prefix = prefix
+        self._scheduler = scheduler
         # The first server is this member's own etcd.
         self._own_etcd = replace(
             etcd, servers=etcd.servers[:1], request_timeout=_SNAPSHOT_TIMEOUT_S
@@ -56,7 +59,8 @@ class Backups:
 
     async def _status(self, _request: Request) -> HttpResponse:
         """Show the backup schedule, the last backups, and any problem."""
-        report, now = await self._scheduler.report(), time.time()
+        report = await self._scheduler.report()
+        now = time.time()
         issuer = (await records.read(self._store, records.TRUST)).trust.issuer
         schedule = report.schedule
         problem = status.problem(report, issuer, now, (await self._scheduler.own_etcd()).is_full)
@@ -86,7 +90,8 @@ class Backups:
             etcd = cleanup.enter_context(closing(GatewayClient(self._own_etcd)))
             store = GatewayStore(etcd, self._prefix)
             # This read also makes the member's own etcd catch up with all acknowledged writes.
-            trust, now = (await records.read(store, records.TRUST)).trust, time.time()
+            trust = (await records.read(store, records.TRUST)).trust
+            now = time.time()
             found = seed.of_running(self._own, trust)
             network = bool(await GatewayStore(etcd, "").get([NETWORK_CONFIG]))
             messages = etcd.stream("maintenance/snapshot", {})
@@ -114,7 +119,8 @@ class Backups:
 
     async def _saved(self, request: Request) -> HttpResponse:
         """Record a backup that a person has saved."""
-        fields, caller = request.json(), request.caller
+        fields = request.json()
+        caller = request.caller
         attempt = Attempt(
             time.time(),
             caller.address or self._own.address,

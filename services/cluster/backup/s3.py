@@ -11,8 +11,10 @@ from urllib.parse import quote, urlsplit
 
 from services.lib.text.controls import printable
 
-KEY_ID, SECRET = "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"
-REGION, ENDPOINT = "AWS_REGION", "AWS_ENDPOINT_URL"
+KEY_ID = "AWS_ACCESS_KEY_ID"
+SECRET = "AWS_SECRET_ACCESS_KEY"
+REGION = "AWS_REGION"
+ENDPOINT = "AWS_ENDPOINT_URL"
 _DEFAULT_REGION = "us-east-1"
 _HINTS = {
     "AccessDenied": "allow the key to put, get and delete objects there",
@@ -60,10 +62,12 @@ def headers(
 
     `md5` is the body's MD5 in base64. A bucket with Object Lock refuses an upload without it.
     """
-    place, stamp = urlsplit(url), time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(now))
+    place = urlsplit(url)
+    stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(now))
     checksum = {"content-md5": md5} if md5 else {}
     signed = checksum | {"host": place.netloc, "x-amz-content-sha256": sha256, "x-amz-date": stamp}
-    names, lines = ";".join(signed), "".join(f"{name}:{text}\n" for name, text in signed.items())
+    names = ";".join(signed)
+    lines = "".join(f"{name}:{text}\n" for name, text in signed.items())
     canonical = "\n".join((method, place.path, "", lines, names, sha256))
     scope = (stamp[:8], variables.get(REGION, _DEFAULT_REGION), "s3", "aws4_request")
     digest = hashlib.sha256(canonical.encode()).hexdigest()

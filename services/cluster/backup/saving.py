@@ -39,7 +39,8 @@ def save(options: Options, path: Path, passphrase: str) -> Manifest:
     temporary = path.with_name(f".backup.{os.urandom(6).hex()}")
     with ExitStack() as cleanup:
         file = cleanup.enter_context(files.atomic_writer(path, mode=0o600, temporary=temporary))
-        body, head = _request(options, cleanup), b""
+        body = _request(options, cleanup)
+        head = b""
         while b"\n" not in head:
             if (part := next(body, None)) is None:
                 raise BackupError(

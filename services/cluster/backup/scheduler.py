@@ -39,7 +39,9 @@ from services.lib.machine.identity import API_PORT, Identity, member_url
 log = logging.getLogger("strake.fleet.backup")
 
 _MODULE = "services.cluster.backup.job"
-_POLL_S, _LOCK_POLL_S, _JOB_TIMEOUT_S = 10.0, 1.0, 3600.0
+_POLL_S = 10.0
+_LOCK_POLL_S = 1.0
+_JOB_TIMEOUT_S = 3600.0
 _RELEASE_ATTEMPTS = 30
 
 
@@ -59,7 +61,9 @@ class Scheduler:
     def __init__(
         self, store: Store, own: Identity, lease: Callable[[], int | None], etcd: GatewayConfig
     ) -> None:
-        self._store, self._own, self._lease = store, own, lease
+        self._store = store
+        self._own = own
+        self._lease = lease
         self._etcd = replace(etcd, servers=etcd.servers[:1])
         self._local_lock = asyncio.Lock()
         self._unrecorded: list[Attempt] = []
@@ -297,7 +301,8 @@ class Scheduler:
         then takes the lock again without waiting.
         """
         own = self._own.address.encode()
-        is_free, is_own = Guard(status.RUNNING, exists=False), Guard(status.RUNNING, own)
+        is_free = Guard(status.RUNNING, exists=False)
+        is_own = Guard(status.RUNNING, own)
 
         async def take(guard: Guard) -> bool:
             if not (lease := self._lease()):

@@ -14,8 +14,11 @@ from services.cluster.backup import s3
 from services.cluster.backup.status import Schedule
 from services.lib.errors import StrakeError
 
-USER, PASSWORD = "HTTP_USER", "HTTP_PASSWORD"
-MIN_INTERVAL_S, MAX_INTERVAL_S, MAX_KEPT = 10, 366 * 86400, 1000
+USER = "HTTP_USER"
+PASSWORD = "HTTP_PASSWORD"
+MIN_INTERVAL_S = 10
+MAX_INTERVAL_S = 366 * 86400
+MAX_KEPT = 1000
 _BUCKET = re.compile(r"[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]")
 _FORMS = "write /DIRECTORY, https://HOST/PATH or s3://BUCKET/PREFIX"
 
@@ -30,7 +33,8 @@ def check(schedule: Schedule) -> None:
         raise ScheduleError(f"the interval must be from {MIN_INTERVAL_S} seconds to a year")
     if not 1 <= schedule.keep <= MAX_KEPT:
         raise ScheduleError(f"the number of backups to keep must be from 1 to {MAX_KEPT}")
-    destination, credentials = schedule.destination, schedule.credentials
+    destination = schedule.destination
+    credentials = schedule.credentials
     if not destination.isprintable():
         raise ScheduleError("the destination has a control character", _FORMS)
     if destination.startswith("/"):

@@ -25,8 +25,12 @@ from services.fleet.registry import Change, Store
 FORMAT = 1
 """The version of the backup file's format."""
 PREFIX = "backup/"
-SCHEDULE, LAST, LAST_GOOD = "backup/schedule", "backup/last", "backup/last-good"
-SCHEDULED, STORED, RUNNING = "backup/scheduled", "backup/stored", "backup/running"
+SCHEDULE = "backup/schedule"
+LAST = "backup/last"
+LAST_GOOD = "backup/last-good"
+SCHEDULED = "backup/scheduled"
+STORED = "backup/stored"
+RUNNING = "backup/running"
 PAUSED = "backup/paused"
 SOURCE_FAILED, PROCESS_FAILED = "cannot read the cluster's data", "its process has failed"
 """How an attempt's error begins if the member is at fault, and not the destination."""
@@ -171,7 +175,8 @@ def due(report: Report, issuer: str, now: float) -> float | None:
     `issuer` is the fingerprint of the CA that signs certificates now. If the last backup has the
     key of a different CA, the CA has been rotated since, and a new backup is due at once.
     """
-    schedule, last = report.schedule, report.scheduled
+    schedule = report.schedule
+    last = report.scheduled
     if schedule is None:
         return None
     if last is None or last.schedule != schedule.created:
@@ -191,7 +196,9 @@ def problem(report: Report, issuer: str, now: float, is_full: bool = False) -> P
     `issuer` is the fingerprint of the CA that signs certificates now. `is_full` says that etcd
     refuses writes, in which case there may be newer backups than the records show.
     """
-    schedule, attempt, good = report.schedule, report.scheduled, report.last_good
+    schedule = report.schedule
+    attempt = report.scheduled
+    good = report.last_good
     # A failed attempt is reported only if it was made under the present schedule.
     if schedule and attempt and attempt.error and attempt.schedule == schedule.created:
         message = f"the scheduled backup of {_when(attempt.time)} failed: {attempt.error}"

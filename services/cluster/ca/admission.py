@@ -58,7 +58,8 @@ class Admissions:
     """The handlers. They raise RequestError or StoreError."""
 
     def __init__(self, member: Member) -> None:
-        self._member, self._directory = member, member.directory
+        self._member = member
+        self._directory = member.directory
         self._logged_refusals = RateLimit(0.2, 10)
         self._committing = asyncio.Lock()
         """Machines that share a token take turns, because each changes the token's record."""
@@ -90,7 +91,8 @@ class Admissions:
         token_id, secret, machine_id, public_key, proof = (
             _field(fields, name) for name in ("token", "secret", "machineID", "publicKey", "proof")
         )
-        member, name = self._member, MACHINE_PREFIX + machine_id
+        member = self._member
+        name = MACHINE_PREFIX + machine_id
         keys = (
             records.MACHINES + machine_id,
             records.TOKENS + token_id,
@@ -140,7 +142,8 @@ class Admissions:
     async def renew(self, request: Request) -> HttpResponse:
         """Confirm that a certificate's holder is still enrolled, and with `issue`, renew it."""
         fields = request.json()
-        name, proof = _field(fields, "name"), _field(fields, "proof")
+        name = _field(fields, "name")
+        proof = _field(fields, "proof")
         if not _enrollment(self._directory.state, name, proof):
             self._directory.limit_lookups()
         issue = fields.get("issue") is True
@@ -148,17 +151,20 @@ class Admissions:
 
     async def _renew(self, name: str, proof: str, address: str, issue: bool = True) -> HttpResponse:
         """Sign and record a new certificate. Without `issue`, only check the client's access."""
-        member, key = self._member, records.enrollment_key(name)
+        member = self._member
+        key = records.enrollment_key(name)
         # `key` is empty for a name that no enrollment can have. `check_renewal` then refuses it.
         async for state in member.attempts(key or records.TRUST, records.TRUST):
-            now, issued = time.time(), ""
+            now = time.time()
+            issued = ""
             enrollment = check_renewal(state, name, proof, now)
             if not issue:
                 break
             if enrollment.role == MEMBER:
                 raise RequestError(400, "a member issues its own certificates")
             if enrollment.role == WORKER:
-                enrollment, lifetime = replace(enrollment, address=address), self._machine_lifetime
+                enrollment = replace(enrollment, address=address)
+                lifetime = self._machine_lifetime
             else:
                 lifetime = user_lifetime(enrollment, now)
             issued, enrollment = await member.issue(name, enrollment, lifetime)
@@ -215,7 +221,8 @@ def check_join(
       registered by a placeholder. A machine with a new key may then take over the ID, but only from
       the worker's earlier `address`.
     """
-    join_token, previous = _token(state, token_id, secret), state.machines.get(machine_id)
+    join_token = _token(state, token_id, secret)
+    previous = state.machines.get(machine_id)
     if not state.trust.bundle:
         raise RequestError(503, "the cluster is starting")
     if join_token is None or state.rotation:
@@ -270,7 +277,8 @@ def _plan_join(
         records.TOKENS + enrollment.token: replace(join_token, used=join_token.used + 1),
     }
     change = state.change(values, f"machines/{machine_id}", overrides_key, records.ROTATION)
-    overrides, previous = state.others.get(overrides_key), state.machines.get(machine_id)
+    overrides = state.others.get(overrides_key)
+    previous = state.machines.get(machine_id)
     from_previous_token = set(previous.metadata if previous else ())
     dropped_keys = from_previous_token
     has_new_key = previous is not None and previous.proof != enrollment.proof
@@ -293,7 +301,8 @@ def _is_awaited(registration: bytes) -> bool:
 
 def check_renewal(state: State, name: str, proof: str, now: float) -> Enrollment:
     """Return the enrollment of a client that may have a new certificate. Raises RequestError."""
-    enrollment, is_machine = _enrollment(state, name, proof), name.startswith(MACHINE_PREFIX)
+    enrollment = _enrollment(state, name, proof)
+    is_machine = name.startswith(MACHINE_PREFIX)
     if not state.trust.bundle:
         raise RequestError(503, "the cluster is starting")
     if is_machine:

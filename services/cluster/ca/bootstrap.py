@@ -128,7 +128,8 @@ async def _may_rely_on_reported_metadata(member: Member) -> bool:
 
 async def _register(member: Member) -> None:
     """Store this machine's enrollment as a member, and make its etcd user root."""
-    key, name = records.MACHINES + member.machine_id, MACHINE_PREFIX + member.machine_id
+    key = records.MACHINES + member.machine_id
+    name = MACHINE_PREFIX + member.machine_id
     enrollment = Enrollment(
         MEMBER,
         proof=proof.digest(member.identity.paths.key.read_bytes()),

@@ -42,7 +42,8 @@ def issue_own(identity: Identity, machine_id: str, now: float) -> None:
     The three have the same key. One is for etcd's connections between members, one makes this
     machine etcd's user `root`, and one names the machine itself, as a client and as a server.
     """
-    paths, lifetime = identity.paths, identity.certificate_lifetime
+    paths = identity.paths
+    lifetime = identity.certificate_lifetime
     authority = ClusterCa.decode(paths.authority.read_text())
     key = pki.public_key(ensure_key(paths))
     hosts = (identity.address, *interfaces.own_addresses(), *identity.extra_names, *_LOOPBACK)

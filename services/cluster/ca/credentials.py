@@ -32,8 +32,11 @@ class Credentials:
         seeds: Path = seed.DIRECTORY,
         dial: Dial = joining.dial_member,
     ) -> None:
-        self.machine_id, self.paths = machine_id, paths
-        self._signer, self._seeds, self._dial = signer, seeds, dial
+        self.machine_id = machine_id
+        self.paths = paths
+        self._signer = signer
+        self._seeds = seeds
+        self._dial = dial
         self._refused: Token | None = None
         """A token that the cluster has refused permanently, and that is not tried again."""
 
@@ -54,7 +57,8 @@ class Credentials:
         """
         members = [host for host in own.members if host != own.address]
         random.shuffle(members)
-        key, name = self.paths.key.read_bytes(), MACHINE_PREFIX + self.machine_id
+        key = self.paths.key.read_bytes()
+        name = MACHINE_PREFIX + self.machine_id
         successor = partial(self._successor, asyncio.get_running_loop())
         renew = partial(joining.renew, members, name, key, self.paths.ca.read_text(), successor)
         try:

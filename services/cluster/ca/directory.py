@@ -26,7 +26,8 @@ _ROLES = {
     "operator": Role.OPERATOR,
     "admin": Role.ADMIN,
 }
-_LOOKUPS_PER_S, _LOOKUP_BURST = 20.0, 40
+_LOOKUPS_PER_S = 20.0
+_LOOKUP_BURST = 40
 _CATCH_UP_S = 5.0
 
 
@@ -34,8 +35,10 @@ class RateLimit:
     """A token bucket."""
 
     def __init__(self, per_second: float, burst: int) -> None:
-        self._per_second, self._burst = per_second, burst
-        self._available, self._time = float(burst), time.monotonic()
+        self._per_second = per_second
+        self._burst = burst
+        self._available = float(burst)
+        self._time = time.monotonic()
 
     def allow(self) -> bool:
         now = time.monotonic()
@@ -51,7 +54,8 @@ class Directory:
     """Follows the records with a watch. While etcd is away, `state` is the last known one."""
 
     def __init__(self, store: Store, on_access_change: Callable[[], None]) -> None:
-        self._store, self._on_access_change = store, on_access_change
+        self._store = store
+        self._on_access_change = on_access_change
         self._lookups = RateLimit(_LOOKUPS_PER_S, _LOOKUP_BURST)
         self.state = State()
         self.next_change = asyncio.Event()
@@ -99,7 +103,8 @@ class Directory:
         name = peer.common_name
         if name == ADMIN_NAME:
             return Role.ADMIN
-        found, key = self.state.enrollment(name), records.enrollment_key(name)
+        found = self.state.enrollment(name)
+        key = records.enrollment_key(name)
         would_be_refused = found is None or found.revoked
         # Another member may have admitted the caller a moment ago, so read etcd before refusing.
         # `key` is "" if the name is neither a machine's nor a person's, and has no enrollment.

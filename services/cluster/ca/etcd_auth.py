@@ -12,7 +12,8 @@ from services.etcd.client.json_api import Json
 from services.lib.machine.identity import MACHINE_PREFIX
 
 ROOT = "root"
-_NO_USER, _NO_ROLE = "user name not found", "role name not found"
+_NO_USER = "user name not found"
+_NO_ROLE = "role name not found"
 
 
 def key_range(permission: Permission) -> Json:

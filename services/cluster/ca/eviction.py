@@ -43,7 +43,8 @@ async def evict(member: Member, request: Request) -> HttpResponse:
 
 async def carry_out(member: Member, request: Request, keep_token: bool) -> HttpResponse:
     """Evict the machine that a request names, and unless `keep_token`, revoke its join token."""
-    machine_id, key = request.name, records.MACHINES + request.name
+    machine_id = request.name
+    key = records.MACHINES + request.name
     enrollment = (await records.read(member.store, key)).machines.get(machine_id)
     if enrollment is None:
         raise RequestError(404, "no machine has this ID", "see `fleetctl list-certificates`")
@@ -159,7 +160,8 @@ async def _release_reboot_lock(store: GatewayStore, machine_id: str) -> bool:
                 document = json.loads(item.value or b"")
                 document["holders"].remove(machine_id)
                 document["semaphore"] += 1
-                guard, put = Guard(item.key, revision=item.revision), changes.dump(document)
+                guard = Guard(item.key, revision=item.revision)
+                put = changes.dump(document)
                 details = f"{group}/holders/{machine_id}".removeprefix("/")
                 releases.append(Change((guard,), ((item.key, put),), (details,)))
     return all(await store.commit(releases))

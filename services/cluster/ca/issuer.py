@@ -76,7 +76,8 @@ class ClusterCa:
     def _issue(
         self, public_key: str, name: str, hosts: Iterable[str], now: float, lifetime: float
     ) -> str:
-        issuer, hosts = pki.load_certificates(self.certificate)[0], tuple(hosts)
+        issuer = pki.load_certificates(self.certificate)[0]
+        hosts = tuple(hosts)
         end = min(now + lifetime, issuer.not_valid_after_utc.timestamp())
         if end <= now:
             raise PkiError("the cluster's CA has expired", "check this machine's clock")
@@ -96,7 +97,8 @@ class ClusterCa:
 
 def new_ca(cluster: str, now: float) -> ClusterCa:
     """Return a new self-signed CA. Its subject is unique, so that two CAs can share a bundle."""
-    name, key = f"{cluster[:40]} cluster CA {secrets.token_hex(4)}", pki.new_key()
+    name = f"{cluster[:40]} cluster CA {secrets.token_hex(4)}"
+    key = pki.new_key()
     return ClusterCa(self_sign(name, pki.load_key(key), now), key)
 
 
@@ -107,7 +109,8 @@ def self_sign(
     key_id: x509.SubjectKeyIdentifier | None = None,
 ) -> str:
     """Return a self-signed CA certificate."""
-    start, end = now - TIME_ZONE_SKEW_S, now + CA_LIFETIME_S
+    start = now - TIME_ZONE_SKEW_S
+    end = now + CA_LIFETIME_S
     return pki.issue(subject, key, start, end, ca=True, key_id=key_id)
 
 

@@ -36,7 +36,8 @@ Dial = Callable[[str], socket.socket]
 
 NOT_ENROLLED, REVOKED = 403, 410
 """The HTTP statuses for a token or key that the cluster refuses, and for an evicted machine."""
-_CONNECT_TIMEOUT_S, _ANSWER_TIMEOUT_S = 5.0, 60.0
+_CONNECT_TIMEOUT_S = 5.0
+_ANSWER_TIMEOUT_S = 60.0
 _MAX_ANSWER_BYTES = 1 << 20
 _NOTABLE_SKEW_S = 30
 _UNKNOWN_ISSUER = (2, 19, 20, 21)
@@ -184,7 +185,8 @@ class _Member:
     def admission(self, path: str, request: Json, cas: str) -> Admission:
         """Ask to join or to renew, after verifying the server against the PEM bundle `cas`."""
         answer = self._post(path, request, cas)
-        issued, settings = str(answer.get("certificate", "")), answer.get("settings")
+        issued = str(answer.get("certificate", ""))
+        settings = answer.get("settings")
         trust = Trust.from_json(answer.get("trust"))
         if not (isinstance(settings, dict) and trust.cas):
             raise ValueError("incomplete")

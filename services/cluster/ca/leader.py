@@ -25,7 +25,8 @@ log = logging.getLogger("strake.fleet.authority")
 
 TIMEOUT_S = 60.0
 """A rotation goes on without the remaining workers if none has caught up for this long."""
-_BUSY_POLL_S, _SETTLE_S = 1.0, 0.2
+_BUSY_POLL_S = 1.0
+_SETTLE_S = 0.2
 _FORGET_S = 90 * 86400
 """After this time, the record of an eviction is deleted if it no longer keeps anything out."""
 
@@ -37,7 +38,8 @@ class Leader:
     """
 
     def __init__(self, member: Member, release: Callable[[str], Awaitable[None]]) -> None:
-        self._member, self._release = member, release
+        self._member = member
+        self._release = release
         self._progress: tuple[str, int] = ("", 0)
         """The rotation's current step, and the fewest lagging workers that it has had so far."""
         self._progress_time = 0.0
@@ -81,7 +83,8 @@ class Leader:
         certificate. It is deleted once it is older than `_FORGET_S`, every token from before the
         eviction is gone, and the machine's last certificate is no longer valid.
         """
-        busy, now = False, time.time()
+        busy = False
+        now = time.time()
         oldest_token = min(
             (join_token.created for join_token in state.tokens.values()), default=now
         )

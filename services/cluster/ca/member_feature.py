@@ -32,8 +32,10 @@ class MemberFeature:
     def __init__(
         self, host: FeatureHost, identity: Identity, signer: Signer, renewal: Renewal
     ) -> None:
-        self._host, self._renewal = host, renewal
-        self._registered, self._interrupted = asyncio.Event(), asyncio.Event()
+        self._host = host
+        self._renewal = renewal
+        self._registered = asyncio.Event()
+        self._interrupted = asyncio.Event()
         directory = Directory(host.registry.store, host.users.changed)
         prefix = host.settings().etcd_key_prefix
         self.member = Member(host.machine_id, identity, host.etcd, prefix, signer, directory)
@@ -78,7 +80,8 @@ class MemberFeature:
         Only this machine's own etcd is used, which is the first of the servers. An evicted member's
         etcd is no longer part of the cluster, so an evicted member cannot register again.
         """
-        config, root = self._host.settings().etcd, self.member.identity.paths.root_certificate
+        config = self._host.settings().etcd
+        root = self.member.identity.paths.root_certificate
         own = replace(config, servers=config.servers[:1], certfile=str(root))
         while True:
             self._interrupted.clear()

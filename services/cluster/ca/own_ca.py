@@ -111,7 +111,8 @@ def _check(chain: list[x509.Certificate], now: float, below: int) -> None:
                 f"the certificate of {name} may not sign certificates",
                 "a CA needs basicConstraints=CA:TRUE, and keyCertSign if it has a key usage",
             )
-        start, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
+        start = certificate.not_valid_before_utc
+        end = certificate.not_valid_after_utc
         if not start.timestamp() <= now < end.timestamp():
             period = f"from {start:%Y-%m-%d %H:%M} to {end:%Y-%m-%d %H:%M} UTC"
             raise PkiError(f"the certificate of {name} is valid only {period}")

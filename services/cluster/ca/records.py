@@ -33,15 +33,21 @@ from services.fleet.registry import Change, Guard, Item, Store, changes
 from services.lib.machine.identity import ADMIN_NAME, MACHINE_PREFIX, USER_PREFIX
 
 PREFIX = "cluster/"
-BOOTSTRAPPED, TRUST, ROTATION = "cluster/bootstrapped", "cluster/trust", "cluster/rotation"
-TOKENS, MACHINES = "cluster/tokens/", "cluster/machines/"
-USERS, STATUS = "cluster/users/", "cluster/status/"
+BOOTSTRAPPED = "cluster/bootstrapped"
+TRUST = "cluster/trust"
+ROTATION = "cluster/rotation"
+TOKENS = "cluster/tokens/"
+MACHINES = "cluster/machines/"
+USERS = "cluster/users/"
+STATUS = "cluster/status/"
 BOUND_GROUPS = "cluster/bound-groups"
-CLONES, SUCCESSORS = "conflicts/clone/", "conflicts/successor/"
+CLONES = "conflicts/clone/"
+SUCCESSORS = "conflicts/successor/"
 AWAITED = "awaited"
 """A field of a worker's registration in fleet. A restore of etcd sets it, to say that the worker
 has not been heard from since. The worker removes it when it registers again."""
-MEMBER, WORKER = "member", "worker"
+MEMBER = "member"
+WORKER = "worker"
 USER_ROLES = ("viewer", "operator", "admin")
 USER_LIFETIME_S = 365 * 86400
 
@@ -69,10 +75,8 @@ class Record:
         """Raises ValueError."""
         if not isinstance(stored, dict):
             raise ValueError("not an object")
-        defaults, names = (
-            cls(),
-            [declared.name for declared in fields(cls) if declared.name in stored],
-        )
+        defaults = cls()
+        names = [declared.name for declared in fields(cls) if declared.name in stored]
         return cls(**{name: _like(getattr(defaults, name), stored[name], name) for name in names})
 
 

@@ -38,7 +38,8 @@ log = logging.getLogger("strake.fleet.authority")
 EXPIRY = "fleet_certificate_expiry_timestamp_seconds"
 FAILURES = "fleet_certificate_renewal_failures_total"
 _EVICTED = b"This machine has been evicted from its cluster\n"
-_MIN_RETRY_S, _MAX_RETRY_S = 1.0, 60.0
+_MIN_RETRY_S = 1.0
+_MAX_RETRY_S = 60.0
 _MAX_SLEEP_S = 60.0
 """Timers do not notice that the clock was set or that the machine was suspended."""
 
@@ -64,8 +65,12 @@ class Renewal:
         metrics: Metrics,
         retire: Callable[[], Awaitable[None]],
     ) -> None:
-        self._credentials, self._etcd, self._store = credentials, etcd, store
-        self._metrics, self._retire, self._paths = metrics, retire, credentials.paths
+        self._credentials = credentials
+        self._etcd = etcd
+        self._store = store
+        self._metrics = metrics
+        self._retire = retire
+        self._paths = credentials.paths
         self._status_key = records.STATUS + credentials.machine_id
         self._wakeup = asyncio.Event()
         self._trust: Trust | None = None
@@ -80,7 +85,8 @@ class Renewal:
         self._not_before = 0.0
         """The monotonic time before which no renewal is tried. Without it, a machine would renew
         without a pause whenever a new certificate is itself due for renewal."""
-        self._error, self._retired = "", False
+        self._error = ""
+        self._retired = False
         metrics.declare(EXPIRY, "gauge", "Unix time when this machine's certificate expires.")
         metrics.declare(FAILURES, "counter", "Failed attempts to renew the certificate.")
         metrics.add(FAILURES, 0)
@@ -92,7 +98,8 @@ class Renewal:
         evicted. etcd's error does not tell which. So `maintain` is told to ask a member, at
         intervals that grow from `_MIN_RETRY_S` to `_MAX_RETRY_S`.
         """
-        checks, checked_at = 0, time.monotonic()
+        checks = 0
+        checked_at = time.monotonic()
         while True:
             with suppress(StoreError):
                 stored = await self._store.get([self._status_key])
@@ -105,10 +112,13 @@ class Renewal:
             if self._trust is not None:
                 # The watch has just been lost. With `checked_at` at 0, a member is asked as soon as
                 # the next attempt to watch fails too.
-                self._trust, checks, checked_at = None, 0, 0.0
+                self._trust = None
+                checks = 0
+                checked_at = 0.0
             elif time.monotonic() >= checked_at + check_delay:
                 self._must_check_access = True
-                checked_at, checks = time.monotonic(), checks + 1
+                checked_at = time.monotonic()
+                checks = checks + 1
                 self._wakeup.set()
             await asyncio.sleep(_MIN_RETRY_S)
 
@@ -123,7 +133,8 @@ class Renewal:
             self._wakeup.clear()
             own = _identity(self._paths)
             try:
-                pause, failures = await self._step(own), 0
+                pause = await self._step(own)
+                failures = 0
                 self._succeed()
             except (StrakeError, OSError, ValueError) as error:
                 longest = max(_MIN_RETRY_S, min(_MAX_RETRY_S, own.certificate_lifetime / 20))
@@ -193,7 +204,8 @@ class Renewal:
             await self._credentials.issue_own()
         else:
             await self._ask_member(own, issue=True)
-        self._jitter, self._must_check_access = random.random(), False
+        self._jitter = random.random()
+        self._must_check_access = False
         self._etcd.close()  # The next connection uses the new certificate.
         expires = certificate.read(self._paths.certificate.read_text()).expires
         until = time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(expires))
@@ -213,7 +225,8 @@ class Renewal:
                 self._retired = True
                 files.write(self._paths.problem, _EVICTED, mode=0o644)
             raise
-        self._skew, self._retired = admission.skew, False
+        self._skew = admission.skew
+        self._retired = False
         if self._paths.problem.exists() and self._paths.problem.read_bytes() == _EVICTED:
             self._paths.problem.unlink()
         if admission.certificate:

@@ -36,7 +36,8 @@ _VALID_S = 600.0
 
 async def order(member: Member, request: Request) -> HttpResponse:
     """Order a machine to change its role, to member or worker."""
-    machine_id, role = request.name, request.json().get("role")
+    machine_id = request.name
+    role = request.json().get("role")
     if role not in (MEMBER, WORKER):
         raise RequestError(400, f"the role must be {MEMBER} or {WORKER}")
     state = await records.read(member.store)
@@ -81,7 +82,8 @@ async def accept(member: Member, request: Request) -> HttpResponse:
     A future member gets a seed: the file with the cluster's settings and the CA's key, from which
     it sets itself up. A member that is to become a worker is demoted at once.
     """
-    machine_id, public_key = request.name, str(request.json().get("publicKey", ""))
+    machine_id = request.name
+    public_key = str(request.json().get("publicKey", ""))
     if request.caller.machine != machine_id:
         raise RequestError(403, "only the machine itself can accept a new role")
     role_order, unchanged = await _read_order(member, machine_id)
@@ -112,7 +114,8 @@ async def _demote(member: Member, machine_id: str, enrollment: Enrollment, publi
 
     `public_key` is the key for which it will get a worker's certificates.
     """
-    key, name = records.MACHINES + machine_id, MACHINE_PREFIX + machine_id
+    key = records.MACHINES + machine_id
+    name = MACHINE_PREFIX + machine_id
     # Sign a certificate and discard it, so that an unusable key is refused before any change.
     await member.issue(name, replace(enrollment, public_key=public_key), lifetime=1)
     await eviction.remove_from_etcd(member, machine_id, enrollment.etcd_id)
@@ -171,7 +174,8 @@ async def _read_order(member: Member, machine_id: str) -> tuple[RoleOrder, Guard
 
     If there is no valid order, the result is an empty one with `until=0`, which counts as expired.
     """
-    key, found = records.role_order_key(machine_id), RoleOrder()
+    key = records.role_order_key(machine_id)
+    found = RoleOrder()
     item = (await member.store.get([key])).get(key)
     with suppress(ValueError):
         found = RoleOrder.decode(item.value or b"" if item else b"")

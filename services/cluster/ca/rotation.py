@@ -96,7 +96,8 @@ async def begin(member: Member, state: State, given_ca: str = "") -> bool:
     by the old CA's signature, and `sealed` together with its encrypted key. `previous` is the
     fingerprint of the CA that this member has.
     """
-    identity, trust = member.identity, state.trust
+    identity = member.identity
+    trust = state.trust
     prepared = await member.signer.call(
         "prepare_rotation", str(identity.paths.directory), identity.name, given_ca
     )
@@ -140,10 +141,8 @@ async def start(member: Member, request: Request) -> HttpResponse:
         raise RequestError(400, "the cluster's CA is signed by your own CA", hint)
     async for state in member.attempts():
         require_none(state)
-        etcd_addresses, live = (
-            await etcd_members.addresses(member.etcd),
-            await live_machines(member),
-        )
+        etcd_addresses = await etcd_members.addresses(member.etcd)
+        live = await live_machines(member)
         up = {machine.etcd_id for key, machine in state.machines.items() if key in live}
         if down := [address for etcd_id, address in etcd_addresses.items() if etcd_id not in up]:
             hint = "a rotation needs every member: start it, or evict it"
@@ -159,7 +158,8 @@ async def start(member: Member, request: Request) -> HttpResponse:
 async def progress(member: Member, _request: Request) -> HttpResponse:
     """Show the cluster's CA and the progress of a rotation."""
     state = await records.read(member.store)
-    etcd_addresses, live = await etcd_members.addresses(member.etcd), await live_machines(member)
+    etcd_addresses = await etcd_members.addresses(member.etcd)
+    live = await live_machines(member)
     if state.rotation:
         phase = "reissuing" if state.trust.issuer == state.rotation.ca else "distributing"
     else:

@@ -55,7 +55,8 @@ def create(member: Member) -> list[Route]:
         ("DELETE", "grants/*", Role.ADMIN, _revoke_grant),
     )
     # `machines=True` admits every machine of the cluster too, besides the callers with the role.
-    accept_role, leave = partial(roles.accept, member), partial(roles.leave, member)
+    accept_role = partial(roles.accept, member)
+    leave = partial(roles.leave, member)
     return [
         Route("POST", "cluster/hello", Role.NONE, admissions.hello),
         Route("POST", "cluster/join", Role.NONE, admissions.join),
@@ -75,10 +76,8 @@ async def _list_machines(member: Member, _request: Request) -> HttpResponse:
     A member may be missing from etcd's member list without having been evicted. Its state is then
     `replaced` if another member of etcd has its address, and otherwise `removed`.
     """
-    state, etcd_addresses = (
-        await records.read(member.store),
-        await etcd_members.addresses(member.etcd),
-    )
+    state = await records.read(member.store)
+    etcd_addresses = await etcd_members.addresses(member.etcd)
     live = {machine.id: machine for machine in await Registry(member.store).machines()}
     rows = []
     for machine_id, enrollment in sorted(state.machines.items()):
@@ -97,7 +96,8 @@ def _describe(state: State, machine_id: str, live: FleetMachine | None, member: 
     enrollment = state.machines[machine_id]
     # If the machine has not reported a status yet, use the last certificate that it was issued.
     status = state.statuses.get(machine_id) or Status(enrollment.expires, enrollment.issuer)
-    left, problem = status.expires - time.time(), ""
+    left = status.expires - time.time()
+    problem = ""
     if enrollment.revoked:
         # `cleared` means that all of the machine's data in etcd has been removed.
         condition = "evicted" if enrollment.cleared else "evicting"

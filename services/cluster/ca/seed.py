@@ -30,7 +30,9 @@ from services.lib.machine.identity import (
 )
 from services.lib.text import textfile
 
-DIRECTORY, MEMBER_FILE, WORKER_FILE = MEMBER_SEED.parent, MEMBER_SEED.name, WORKER_SEED.name
+DIRECTORY = MEMBER_SEED.parent
+MEMBER_FILE = MEMBER_SEED.name
+WORKER_FILE = WORKER_SEED.name
 
 
 class SeedError(StrakeError):
@@ -178,7 +180,8 @@ def load(directory: Path = DIRECTORY) -> MemberSeed | Token | None:
 
     Raises StrakeError.
     """
-    member, worker = directory / MEMBER_FILE, directory / WORKER_FILE
+    member = directory / MEMBER_FILE
+    worker = directory / WORKER_FILE
     present = [path for path in (member, worker) if path.exists()]
     for path in present:
         if path.stat().st_mode & 0o077:

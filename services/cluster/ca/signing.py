@@ -30,7 +30,8 @@ from services.lib.machine.identity import MACHINE_PREFIX, Paths
 
 def issue(directory: str, name: str, public_key: str, lifetime: float) -> dict[str, str]:
     """Issue a client certificate to a worker or a person."""
-    authority, now = _authority(directory), time.time()
+    authority = _authority(directory)
+    now = time.time()
     if name.startswith(MACHINE_PREFIX):
         issued = authority.issue_worker(public_key, name[len(MACHINE_PREFIX) :], now, lifetime)
     else:
@@ -59,7 +60,8 @@ def prepare_rotation(directory: str, cluster: str, given: str) -> dict[str, str]
                  password is a hash of the old CA's key, so only a member can decrypt the key
     endorsed     the new CA's certificate signed by the old CA, for clients that miss the rotation
     """
-    old, now = _authority(directory), time.time()
+    old = _authority(directory)
+    now = time.time()
     new = ClusterCa.decode(given) if given else new_ca(cluster, now)
     (old_certificate,) = pki.load_certificates(old.certificate)
     (certificate,) = pki.load_certificates(new.certificate)

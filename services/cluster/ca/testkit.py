@@ -105,9 +105,13 @@ class SecureCluster:
         more_routes: Callable[[SecureCluster, GatewayConfig], Sequence[Route]] = lambda *_: (),
     ) -> None:
         self._more_routes = more_routes
-        self.directory, self._cleanup, self.admin = directory, cleanup, directory / "prod"
-        self._loop, self.paths = asyncio.new_event_loop(), Paths(directory / "member")
-        authority, now = new_ca("prod", time.time()), time.time()
+        self.directory = directory
+        self._cleanup = cleanup
+        self.admin = directory / "prod"
+        self._loop = asyncio.new_event_loop()
+        self.paths = Paths(directory / "member")
+        authority = new_ca("prod", time.time())
+        now = time.time()
         plan = creation.Plan(self.admin, (LOOPBACK,), metadata={"role": "web"}, grants=("/seed/",))
         contents, self.bootstrap = creation.render(plan, authority, now)
         creation.write(self.admin, contents)
@@ -153,12 +157,10 @@ class SecureCluster:
         self._etcd_url = client
 
     async def _start_member(self) -> None:
-        signer, users, metrics, leadership = (
-            InProcessSigner(),
-            Users(),
-            Metrics(),
-            TaskScope[Guard](),
-        )
+        signer = InProcessSigner()
+        users = Users()
+        metrics = Metrics()
+        leadership = TaskScope[Guard]()
         settings = SimpleNamespace(etcd=self._config(self.paths), etcd_key_prefix=PREFIX)
         host = SimpleNamespace(
             machine_id=MEMBER_ID,
@@ -221,7 +223,9 @@ class SecureCluster:
 
     def attempt(self, *argv: str, credentials: Path | None = None) -> tuple[int, str, str]:
         """Run fleetctl, as the administrator by default. Return its status, stdout and stderr."""
-        directory, out, err = credentials or self.admin, StringIO(), StringIO()
+        directory = credentials or self.admin
+        out = StringIO()
+        err = StringIO()
         key = next(directory.glob("*.key"))
         flags = (
             f"--endpoint=https://{LOOPBACK}:{self.port}",
@@ -244,7 +248,8 @@ class SecureCluster:
 
     def join(self, text: str, machine_id: str = "", key: str = "") -> Worker:
         """Join as `fleet-join.service` does. Raises JoinError."""
-        machine_id, key = machine_id or secrets.token_hex(16), key or pki.new_key()
+        machine_id = machine_id or secrets.token_hex(16)
+        key = key or pki.new_key()
         parsed = token.parse(text)
         admission = joining.join(parsed, machine_id, key.encode(), pki.public_key(key), self.dial)
         paths = Paths(self.directory / secrets.token_hex(4))
@@ -264,7 +269,8 @@ class SecureCluster:
         async def retire() -> None:
             worker.retired = True
 
-        directory, store = worker.paths.directory, GatewayStore(worker.etcd)
+        directory = worker.paths.directory
+        store = GatewayStore(worker.etcd)
         credentials = Credentials(worker.id, worker.paths, InProcessSigner(), directory, self.dial)
         feature = WorkerFeature(Renewal(credentials, worker.etcd, store, worker.metrics, retire))
         task = asyncio.run_coroutine_threadsafe(feature.run(), self._loop)
@@ -276,8 +282,10 @@ class SecureCluster:
 
     def age(self, worker: Worker, part: float) -> None:
         """Give a worker a certificate of which `part` of the lifetime has passed."""
-        authority, lifetime = self.authority(), identity.DEFAULT_LIFETIME_S
-        key, issued = pki.public_key(worker.paths.key.read_text()), time.time() - part * lifetime
+        authority = self.authority()
+        lifetime = identity.DEFAULT_LIFETIME_S
+        key = pki.public_key(worker.paths.key.read_text())
+        issued = time.time() - part * lifetime
         worker.paths.certificate.write_text(
             authority.issue_worker(key, worker.id, issued, lifetime)
         )

@@ -25,9 +25,12 @@ async def create(member: Member, request: Request) -> HttpResponse:
     that may join with it. For both, 0 means no limit. `network` in the response says whether the
     cluster has a container network.
     """
-    fields, now = request.json(), time.time()
-    ttl, limit = wire.count(fields, "ttl", DEFAULT_TTL_S), wire.count(fields, "uses", 0)
-    metadata, network = _metadata(fields), await admission.has_network(member)
+    fields = request.json()
+    now = time.time()
+    ttl = wire.count(fields, "ttl", DEFAULT_TTL_S)
+    limit = wire.count(fields, "uses", 0)
+    metadata = _metadata(fields)
+    network = await admission.has_network(member)
     # `attempts` reads the records again for each try. The token names the CA and the members, so
     # the commit fails if `TRUST`, the record of those, has changed since it was read.
     async for state in member.attempts():
@@ -49,7 +52,8 @@ async def create(member: Member, request: Request) -> HttpResponse:
 
 async def list_all(member: Member, _request: Request) -> HttpResponse:
     """List the join tokens."""
-    found, now = (await records.read(member.store)).tokens, time.time()
+    found = (await records.read(member.store)).tokens
+    now = time.time()
     ordered = sorted(found, key=lambda token_id: found[token_id].created)
     return reply({"tokens": [_describe(token_id, found[token_id], now) for token_id in ordered]})
 

@@ -31,9 +31,13 @@ async def add(member: Member, request: Request) -> HttpResponse:
     `root` is the exception, because the administrator cannot switch to another name. Its new key is
     accepted, and `earlierCertificateValid` in the response says that the old one still works.
     """
-    name, fields, now = request.name, request.json(), time.time()
-    role, proof_hash = fields.get("role"), str(fields.get("proofDigest"))
-    ttl, key = wire.count(fields, "ttl", 0), records.USERS + name
+    name = request.name
+    fields = request.json()
+    now = time.time()
+    role = fields.get("role")
+    proof_hash = str(fields.get("proofDigest"))
+    ttl = wire.count(fields, "ttl", 0)
+    key = records.USERS + name
     if not _NAME.fullmatch(name):
         hint = "use up to 59 letters, digits, dots, dashes, underscores and @"
         raise RequestError(400, f"{name!r} is not a valid user name", hint)
@@ -74,14 +78,16 @@ async def add(member: Member, request: Request) -> HttpResponse:
 
 async def list_all(member: Member, _request: Request) -> HttpResponse:
     """List the enrolled users."""
-    state, now = await records.read(member.store), time.time()
+    state = await records.read(member.store)
+    now = time.time()
     found = sorted(state.users.items())
     return reply({"users": [_describe(name, user, state.trust, now) for name, user in found]})
 
 
 async def revoke(member: Member, request: Request) -> HttpResponse:
     """Revoke a user's access."""
-    name, key = request.name, records.USERS + request.name
+    name = request.name
+    key = records.USERS + request.name
     if name == ADMIN_NAME:
         hint = f"to replace its key, run `fleetctl user add {name}` and then `fleetctl rotate-ca`"
         raise RequestError(400, f"{name} cannot be revoked, because the members use it too", hint)

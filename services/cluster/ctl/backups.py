@@ -109,7 +109,8 @@ _JOB_WAIT_S = 7200.0
 def save(client: Client, flags: Arguments) -> int:
     from services.cluster.backup import saving
 
-    name, passphrase = arguments.expect(flags, "file"), _passphrase_to_encrypt(flags)
+    name = arguments.expect(flags, "file")
+    passphrase = _passphrase_to_encrypt(flags)
     path = Path(name).expanduser().resolve()
     if name == "-" or (path.exists() and not path.is_file()):
         raise UsageError(f"{name} is not a regular file", "a backup is read back to verify it")
@@ -142,7 +143,8 @@ def schedule(client: Client, flags: Arguments) -> int:
         calls.call(client, "DELETE", "backup/schedule")
         print("The cluster makes no more scheduled backups")
         return 0
-    destination, passphrase = arguments.expect(flags, "destination"), _passphrase_to_encrypt(flags)
+    destination = arguments.expect(flags, "destination")
+    passphrase = _passphrase_to_encrypt(flags)
     with local.reporting("schedule backups"):
         text = arguments.read_file(flags.credentials_file) if flags.credentials_file else ""
         every = arguments.seconds(flags.every, "--every")
@@ -183,7 +185,9 @@ def _job(client: Client, method: str, path: str, body: Json) -> Json:
 def status(client: Client, flags: Arguments) -> int:
     arguments.expect(flags)
     found = calls.call(client, "GET", "backup")
-    plan, good, problem = found["schedule"], found["lastGood"], found["problem"]
+    plan = found["schedule"]
+    good = found["lastGood"]
+    problem = found["problem"]
     # Some problems are only warnings, such as that the cluster has no backup yet.
     exit_status = 1 if problem and problem["failing"] else 0
     if flags.json:

@@ -29,7 +29,8 @@ from services.lib.cli.values import boolean
 from services.lib.text.controls import replace_unprintable
 
 _JSON = Flag("json", "Print the result as JSON", boolean)
-_CHANGING, _LISTING = (NO_BLOCK, _JSON), (FULL, NO_LEGEND, _JSON)
+_CHANGING = (NO_BLOCK, _JSON)
+_LISTING = (FULL, NO_LEGEND, _JSON)
 _CLAIMS = "cluster/group-claims"
 _OPEN_CLAIMS = "root on a worker can claim a group in its fleet.conf, and read that group's config"
 _VALIDATION_S = 90.0

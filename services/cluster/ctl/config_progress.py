@@ -68,7 +68,8 @@ def follow(client: Client, edits: Sequence[Json], flags: Arguments) -> int:
 
 def _poll(client: Client, groups: Sequence[str]) -> Iterator[Json]:
     """Yield the status again and again. Raises FleetError after a long outage."""
-    last_progress, reported = time.monotonic(), ""
+    last_progress = time.monotonic()
+    reported = ""
     while True:
         started = time.monotonic()
         try:
@@ -76,12 +77,15 @@ def _poll(client: Client, groups: Sequence[str]) -> Iterator[Json]:
         except ApiError as error:
             if 0 < error.code < 500:
                 raise
-            problem, pause = error.message, 4 * POLL_S
+            problem = error.message
+            pause = 4 * POLL_S
         else:
-            problem, pause = status["stalled"], (time.monotonic() - started) / _MAX_LOAD
+            problem = status["stalled"]
+            pause = (time.monotonic() - started) / _MAX_LOAD
             yield status
         if not problem:
-            last_progress, reported = time.monotonic(), ""
+            last_progress = time.monotonic()
+            reported = ""
         elif time.monotonic() - last_progress > OUTAGE_S:
             raise FleetError(
                 f"the change is stored, but its outcome is unknown: {problem}",
@@ -97,9 +101,13 @@ class _Rollout:
     """The progress of one group. `edit` is the API's response to the change."""
 
     def __init__(self, edit: Json, quiet: bool) -> None:
-        self.group, self._number = edit["group"], edit["revision"]
-        self.result, self.ended, self.error = edit, False, ""
-        self._edit, self._quiet = edit, quiet
+        self.group = edit["group"]
+        self._number = edit["revision"]
+        self.result = edit
+        self.ended = False
+        self.error = ""
+        self._edit = edit
+        self._quiet = quiet
         self._shown: dict[str, str] = {}
         self._deadline = time.monotonic() + POSTPONED_S
         if edit["changed"]:
@@ -111,7 +119,8 @@ class _Rollout:
 
     def update(self, group: Json, wait: bool) -> None:
         """Print what has changed, and decide whether the rollout has ended."""
-        revisions, machines = group["revisions"], group["machines"]
+        revisions = group["revisions"]
+        machines = group["machines"]
         own: Json = next((r for r in revisions if r["revision"] == self._number), {})
         outcome = own.get("outcome", "superseded" if self._number else "applied")
         self.result = self._edit | {"outcome": outcome, "machines": machines}
@@ -147,20 +156,24 @@ class _Rollout:
             self._say(_success(own, machines))
 
     def _show(self, machine: Json, failed: bool, removal: bool) -> None:
-        state, detail = machine["state"], machine["detail"]
+        state = machine["state"]
+        detail = machine["detail"]
         has = f"revision {machine['revision']}" if machine["revision"] else "no config"
         is_involved = machine["id"] in self._shown
         notes = "; ".join((*machine["templateErrors"], *machine["notes"]))
         if state == "down" and detail:  # the revision has failed on it
-            text, detail = state, ""
+            text = state
+            detail = ""
         elif state in _SKIPPED:
             text = f"{state}, skipped"
         elif state not in ("current", "reverted"):
             text = state
         elif failed and (is_involved or state == "reverted"):
-            text, detail = f"reverted to {has}", "; ".join(filter(None, (detail, notes)))
+            text = f"reverted to {has}"
+            detail = "; ".join(filter(None, (detail, notes)))
         elif not failed and (is_involved or self._edit["changed"]):
-            text, detail = "removed" if removal else "applied", notes
+            text = "removed" if removal else "applied"
+            detail = notes
         else:
             return
         if state != "queued" and self._shown.get(machine["id"]) != text:
@@ -179,7 +192,8 @@ class _Rollout:
 
 def summary(group: Json) -> str:
     """Describe the state of a group in one line."""
-    state, machines = group["state"], group["machines"]
+    state = group["state"]
+    machines = group["machines"]
     if not group["revisions"]:
         return f"{group['group']}: the registry has lost this config; its machines keep it"
     last = group["revisions"][-1]

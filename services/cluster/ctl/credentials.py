@@ -79,7 +79,8 @@ def _ask(flags: Arguments, issue: bool) -> Admission:
     if not flags.options.key_file:
         raise FleetError("The key must be in a file of its own", "pass it with --key-file")
     urls = {url.hostname or "": url for url in map(urlsplit, flags.options.endpoint.split(","))}
-    name, key = user_name(flags), arguments.read_file(flags.options.key_file).encode()
+    name = user_name(flags)
+    key = arguments.read_file(flags.options.key_file).encode()
     cas = arguments.read_file(flags.options.ca_file)
     with ExitStack() as cleanup:
 

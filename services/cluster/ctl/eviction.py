@@ -93,7 +93,8 @@ def another_member(
 def _evict(client: Client, flags: Arguments, machine: Json, is_endpoint: bool) -> int:
     from services.cluster.ctl import rotation
 
-    label, is_member = machine_label(machine["id"], machine["address"]), machine["role"] == "member"
+    label = machine_label(machine["id"], machine["address"])
+    is_member = machine["role"] == "member"
     request = {"keepToken": flags.keep_token}
     result = arguments.call(client, "POST", f"machines/{machine['id']}/evict", request)
     print(f"Machine {label} evicted", flush=True)
@@ -112,7 +113,8 @@ def _evict(client: Client, flags: Arguments, machine: Json, is_endpoint: bool) -
         print(LOSES_OWN_CA, file=sys.stderr)
     if flags.no_block:
         return 0
-    started, explained = time.monotonic(), False
+    started = time.monotonic()
+    explained = False
     for listing in rotation.poll(client, flags, "machines"):
         if find(listing["machines"], machine["id"])["state"] != "evicting":
             break

@@ -7,7 +7,8 @@ from pathlib import Path
 from services.cluster.ca import certificate
 from services.lib.machine.identity import MACHINE_PREFIX
 
-_MAX_NOTICE_S, _NOTICE_FRACTION = 30 * 86400, 0.2
+_MAX_NOTICE_S = 30 * 86400
+_NOTICE_FRACTION = 0.2
 
 
 def warning(cert_file: str, now: float) -> str:

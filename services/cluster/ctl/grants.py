@@ -49,7 +49,9 @@ def add(client: Client, flags: Arguments) -> int:
 
 def show(client: Client, flags: Arguments) -> int:
     arguments.expect(flags)
-    found, objects, rows = granted(client), [], []
+    found = granted(client)
+    objects = []
+    rows = []
     for prefix, read_only in found.items():
         wider = grants.covering(prefix, found, writable=True) if read_only else ""
         objects.append(

@@ -127,7 +127,8 @@ def _ask_all(options: Options, cleanup: ExitStack) -> list[_Server]:
 
 def _examine(options: Options, servers: Sequence[_Server]) -> _Health:
     """Collect the best server's report, the other servers' errors, and what the registry shows."""
-    best, found = servers[0], _Health()
+    best = servers[0]
+    found = _Health()
     local_fleetd_fails = best.error and is_local(options)
     if local_fleetd_fails and (not_joined := _why_not_joined()):
         return _Health(problems=[not_joined])
@@ -184,7 +185,8 @@ def _etcd_config(options: Options) -> GatewayConfig | None:
         return None
     if is_local(options):
         with suppress(StrakeError):
-            configured, own = settings.load(os.environ), identity.load()
+            configured = settings.load(os.environ)
+            own = identity.load()
             if own and not os.access(own.paths.key, os.R_OK):
                 return None
             # `own` is this machine's identity in a secure cluster, if it has one. The machine ID
@@ -213,7 +215,8 @@ def _examine_registry(client: Client, found: _Health) -> None:
             # means that this server lacks the route. And if a critical problem is known already,
             # that is the likely cause, and says more.
             if error.code != _NOT_FOUND and found.is_good:
-                message, hint = f"cannot read {what}: {error.message}", "see `journalctl -u fleet`"
+                message = f"cannot read {what}: {error.message}"
+                hint = "see `journalctl -u fleet`"
                 found.problems.append(Problem("unreadable", message, hint, "critical"))
             return None
 
@@ -222,8 +225,10 @@ def _examine_registry(client: Client, found: _Health) -> None:
 
     # After an alarm, etcd takes no writes, and the records of machines and units go stale. They are
     # then not judged, because the alarm is the problem to report.
-    configs, is_writable = get("config"), not diagnosis.alarms(found.members)
-    found.machines, unpinned = attempt("the machines", client.machines), list[str]()
+    configs = get("config")
+    is_writable = not diagnosis.alarms(found.members)
+    found.machines = attempt("the machines", client.machines)
+    unpinned = list[str]()
     if found.machines is not None and is_writable:
         found.problems += diagnosis.of_machines(found.machines)
         units = attempt("the units", client.units) or []
@@ -235,7 +240,8 @@ def _examine_registry(client: Client, found: _Health) -> None:
     if configs:
         found.problems += _of_configs(configs)
     if (found.secure is not False) and (enrolled := get("cluster/machines")):
-        found.secure, found.enrolled = True, enrolled["machines"]
+        found.secure = True
+        found.enrolled = enrolled["machines"]
         # A member whose etcd is unhealthy has been reported already.
         unhealthy = {member.host for member in found.members if member.state is not State.HEALTHY}
         rows = [row for row in enrolled["machines"] if row["address"] not in unhealthy]
@@ -294,7 +300,8 @@ def _with_credentials(found: list[Problem], options: Options) -> list[Problem]:
 def _of_credentials(options: Options) -> Iterator[Problem]:
     with suppress(FleetError, ValueError):  # The connection has reported an unusable file.
         if options.cert_file:
-            end, now = certificate.read(arguments.read_file(options.cert_file)).expires, time.time()
+            end = certificate.read(arguments.read_file(options.cert_file)).expires
+            now = time.time()
             hint = "run `fleetctl user renew`"
             if end <= now:
                 hint = "get new credentials with `sudo fleetctl user add NAME` on a member"
@@ -302,7 +309,8 @@ def _of_credentials(options: Options) -> Iterator[Problem]:
 
 
 def _to_json(found: _Health) -> Json:
-    fullest, voters = diagnosis.fullest_of(found.members), _voters(found)
+    fullest = diagnosis.fullest_of(found.members)
+    voters = _voters(found)
     backup = found.facts.get("backup")
     return {
         "healthy": found.is_good,
@@ -364,8 +372,10 @@ def _row(member: EtcdMember) -> list[str]:
 
 def _summary(found: _Health) -> Iterator[tuple[str, str]]:
     """Yield each line's name and text. An empty text means that it is unknown."""
-    voters, facts = _voters(found), found.facts
-    has_quorum, fullest = diagnosis.has_quorum(voters), diagnosis.fullest_of(found.members)
+    voters = _voters(found)
+    facts = found.facts
+    has_quorum = diagnosis.has_quorum(voters)
+    fullest = diagnosis.fullest_of(found.members)
     healthy = sum(member.state is State.HEALTHY for member in voters)
     count = f"{healthy} of {len(voters)} members are healthy, and {len(voters) // 2 + 1} must be"
     yield "Quorum", f"{'yes' if has_quorum else 'NO'}: {count}" if voters else ""

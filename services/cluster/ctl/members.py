@@ -82,7 +82,8 @@ COMMANDS = in_package(
         standalone=True,
     ),
 )
-_ACCEPT_S, _FINISH_S = 90.0, 600.0
+_ACCEPT_S = 90.0
+_FINISH_S = 600.0
 
 
 def promote(client: Client, flags: Arguments) -> int:
@@ -119,7 +120,8 @@ def _order(client: Client, flags: Arguments, role: str) -> tuple[Json, Json]:
     text = arguments.expect(flags, "machine")
     machines = arguments.call(client, "GET", "machines")["machines"]
     machine = eviction.find(machines, text, prefer_up=True)
-    path, deadline = f"machines/{machine['id']}/role", time.monotonic() + _ACCEPT_S
+    path = f"machines/{machine['id']}/role"
+    deadline = time.monotonic() + _ACCEPT_S
     result = calls.call(client, "POST", path, {"role": role})
     say(f"Waiting for {_label(machine)} to become a {role}")
     for progress in rotation.poll(client, flags, path):
@@ -185,7 +187,8 @@ def _refresh_machine(given: tuple[str, ...]) -> tuple[str, ...]:
     if own.is_member:
         hint = "if the cluster has lost this one, run `sudo fleetctl member rejoin ADDRESS`"
         raise StrakeError("a member follows the others by itself", hint)
-    name, key = MACHINE_PREFIX + read_machine_id(), PATHS.key.read_bytes()
+    name = MACHINE_PREFIX + read_machine_id()
+    key = PATHS.key.read_bytes()
     try:
         admission = joining.renew(
             given or own.members, name, key, PATHS.ca.read_text(), signing.successor, issue=False

@@ -22,7 +22,8 @@ from services.fleet.client.errors import ApiError, FleetError
 from services.fleet.ctl.flags import Arguments, UsageError
 from services.lib.errors import StrakeError
 
-POLL_S, EXPLAIN_AFTER_S = 0.5, 10.0
+POLL_S = 0.5
+EXPLAIN_AFTER_S = 10.0
 _MAX_OUTAGE_S = 60.0
 _LAST_WORKERS_S = 5.0
 """How long to wait for workers to drop the old CA, once the members have."""
@@ -61,14 +62,16 @@ def print_revoked(tokens: Sequence[str]) -> None:
 
 
 def _own_authority(flags: Arguments, cluster: str) -> str:
-    certificates, key = arguments.read_file(flags.ca_cert), arguments.read_file(flags.ca_key)
+    certificates = arguments.read_file(flags.ca_cert)
+    key = arguments.read_file(flags.ca_key)
     password = None
     if own_ca.is_encrypted(key):
         prompt = f"Passphrase of {flags.ca_key}: "
         typed = getpass.getpass(prompt) if sys.stdin.isatty() else sys.stdin.readline()
         password = typed.rstrip("\r\n").encode()
     try:
-        now, dedicated = time.time(), flags.ca_dedicated
+        now = time.time()
+        dedicated = flags.ca_dedicated
         return own_ca.adopt(cluster, certificates, key, now, password, dedicated=dedicated).encode()
     except StrakeError as error:
         raise FleetError(f"Cannot use {flags.ca_cert}: {error.message}", error.hint) from error
@@ -102,11 +105,16 @@ def poll(client: Client, flags: Arguments, path: str) -> Iterator[Json]:
 
 def await_rotation(client: Client, flags: Arguments) -> None:
     """Wait until the members have dropped the old CA. Raises FleetError."""
-    phase, since, explained = "", 0.0, False
+    phase = ""
+    since = 0.0
+    explained = False
     for progress in poll(client, flags, "ca"):
-        members, workers = progress["laggingMembers"], progress["laggingWorkers"]
+        members = progress["laggingMembers"]
+        workers = progress["laggingWorkers"]
         if progress["phase"] != phase:
-            phase, since, explained = progress["phase"], time.monotonic(), False
+            phase = progress["phase"]
+            since = time.monotonic()
+            explained = False
             if phase in _PHASES:
                 print(_PHASES[phase], flush=True)
                 _renew(client, flags)

@@ -70,7 +70,8 @@ def create(client: Client, flags: Arguments) -> int:
         raise UsageError("--json cannot be used with --config or --butane")
     if flags.ssh_key and not as_config:
         raise UsageError("--ssh-key needs --config")
-    keys, ttl = arguments.ssh_keys(flags), arguments.seconds(flags.ttl, "--ttl")
+    keys = arguments.ssh_keys(flags)
+    ttl = arguments.seconds(flags.ttl, "--ttl")
     request = {"ttl": ttl, "uses": flags.uses, "metadata": parse_pairs(flags.metadata)}
     new = arguments.call(client, "POST", "tokens", request)
     if flags.json:

@@ -62,10 +62,12 @@ def add(client: Client, flags: Arguments) -> int:
     role = flags.role or ("admin" if name == "root" else "")
     if not role:
         raise UsageError("--role is required: viewer, operator or admin")
-    directory, stem = Path(flags.output or name).expanduser(), "admin" if name == "root" else "user"
+    directory = Path(flags.output or name).expanduser()
+    stem = "admin" if name == "root" else "user"
     if directory.exists():
         raise FleetError(f"{directory} already exists", "name another directory with --output")
-    key, ttl = pki.new_key(), arguments.seconds(flags.ttl, "--ttl")
+    key = pki.new_key()
+    ttl = arguments.seconds(flags.ttl, "--ttl")
     digest = proof.digest(key.encode())
     request = {"role": role, "ttl": ttl, "publicKey": pki.public_key(key), "proofDigest": digest}
     try:

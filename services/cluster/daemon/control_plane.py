@@ -48,7 +48,8 @@ async def run(
     listeners: list[Listener],
 ) -> None:
     """Serve the API and run the engine, after the agent's first attempt to join the cluster."""
-    config, registry = host.settings(), host.registry
+    config = host.settings()
+    registry = host.registry
     backend = RegistryBackend(registry, etcd_members.health)
     make_api = partial(Api, backend, access, host.metrics, lambda: agent.join_error)
     await agent.join_attempted.wait()
@@ -107,7 +108,8 @@ async def _migrate_v2(store: Store, config: settings.Settings) -> None:
     it responds. Without it, the cluster's own etcd is read, with as many attempts as it has
     configured endpoints.
     """
-    endpoints, last_error = config.take_over_from, ""
+    endpoints = config.take_over_from
+    last_error = ""
     client = GatewayClient(replace(config.etcd, servers=endpoints or config.etcd.servers))
     for _ in itertools.count() if endpoints else config.etcd.servers:
         try:

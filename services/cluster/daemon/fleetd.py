@@ -73,7 +73,8 @@ class Daemon:
     """The fleetd process: its settings, and the tasks of the agent, the engine and the API."""
 
     def __init__(self, file: Path | None) -> None:
-        self._file, self._machine_id = file, machine_id.read()
+        self._file = file
+        self._machine_id = machine_id.read()
         self._identity = identity.load()
         self._is_worker = self._identity is not None and not self._identity.is_member
         self.settings, self._access = self._read()
@@ -109,7 +110,8 @@ class Daemon:
         except StrakeError as error:
             log.warning("keeping the previous settings: %s", error)
         else:
-            self.settings, self._access = loaded, roles
+            self.settings = loaded
+            self._access = roles
             for name in settings.needing_restart(self._at_start, loaded):
                 log.warning("the change of %s takes effect after `systemctl restart fleet`", name)
             for callback in self._on_reload:
@@ -120,7 +122,8 @@ class Daemon:
 
     async def run(self) -> None:
         """Run until SIGINT or SIGTERM. Raises StrakeError, possibly inside an ExceptionGroup."""
-        loop, stop = asyncio.get_running_loop(), asyncio.Event()
+        loop = asyncio.get_running_loop()
+        stop = asyncio.Event()
         for signum in (signal.SIGINT, signal.SIGTERM):
             loop.add_signal_handler(signum, stop.set)
         loop.add_signal_handler(signal.SIGHUP, self.reload)
@@ -133,7 +136,8 @@ class Daemon:
             loaded = features.create(hosted)
             routes = [route for feature in loaded.values() for route in feature.routes]
             etcd_members = Members(hosted.etcd, self.settings.etcd)
-            store, units = hosted.registry.store, hosted.units
+            store = hosted.registry.store
+            units = hosted.units
             parts = (
                 agent.run(),
                 etcd_members.follow(),
@@ -164,9 +168,11 @@ class Daemon:
         hosted.etcd.close()
 
     async def _assemble(self, systemd: Systemd) -> tuple[FeatureHost, Agent]:
-        config, files = self.settings, UnitFiles()
+        config = self.settings
+        files = UnitFiles()
         etcd = GatewayClient(config.etcd, self._etcd_urls if self._identity else None)
-        members, prefix = MemberClient(etcd=etcd), config.etcd_key_prefix
+        members = MemberClient(etcd=etcd)
+        prefix = config.etcd_key_prefix
         registry = Registry(
             WorkerStore(etcd, prefix, members) if self._is_worker else GatewayStore(etcd, prefix)
         )

@@ -74,7 +74,8 @@ def _interface_ip(interface: str) -> str:
 
 
 def _capacity(disk: os.statvfs_result, declared_disk: int) -> Resources:
-    pages, page = os.sysconf("SC_PHYS_PAGES"), os.sysconf("SC_PAGE_SIZE")
+    pages = os.sysconf("SC_PHYS_PAGES")
+    page = os.sysconf("SC_PAGE_SIZE")
     return Resources(
         cpu=float(len(os.sched_getaffinity(0))),
         memory=pages * page,

@@ -72,7 +72,8 @@ async def serve_cluster(api: HttpHandler, activated: list[Listener], paths: Path
     tls = TlsConfig(
         str(paths.certificate), str(paths.key), str(paths.ca), accept_expired=True, reverify=True
     )
-    listeners, logged = [Listener(listener.sockets, tls=True) for listener in activated], ""
+    listeners = [Listener(listener.sockets, tls=True) for listener in activated]
+    logged = ""
     while True:
         try:
             listeners = listeners or [listen(f"https://:{API_PORT}")]

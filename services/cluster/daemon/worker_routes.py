@@ -26,7 +26,8 @@ class WorkerRoutes:
 
     async def _commit(self, request: Request) -> HttpResponse:
         """Check a worker's changes to the registry, and write them on its behalf."""
-        machine, rows = request.caller.machine, request.json().get("changes")
+        machine = request.caller.machine
+        rows = request.json().get("changes")
         if not machine:
             raise RequestError(403, "only a machine can change the registry in this way")
         if not isinstance(rows, list):

@@ -49,7 +49,10 @@ class ContainerWatch:
         """The containers, by a key that differs for each run; see `_list`."""
         self.health: dict[str, Health] = {}
         """The health of each running container, by ID."""
-        self._engines, self._changed, self._path, self._run = engines, changed, path, run
+        self._engines = engines
+        self._changed = changed
+        self._path = path
+        self._run = run
         self._inspected: set[str] = set()
         """The keys of the containers about which the engine has been asked, and need not be
         again."""
@@ -60,9 +63,11 @@ class ContainerWatch:
         self._followed_uids = {0}
         self._events: asyncio.Task[None] | None = None
         self._tasks = Owner()
-        self._wakeup, self._logged_error = asyncio.Event(), ""
+        self._wakeup = asyncio.Event()
+        self._logged_error = ""
         with suppress(OSError, *inspection.ERRORS):
-            saved, present = json.loads(path.read_bytes()), self._list()
+            saved = json.loads(path.read_bytes())
+            present = self._list()
             self.running = {key: inspection.restore(saved[key]) for key in saved if key in present}
         self._read_health()
 
@@ -84,7 +89,8 @@ class ContainerWatch:
 
     async def run(self) -> None:
         """Follow the containers until cancelled. Raises OSError."""
-        loop, before = asyncio.get_running_loop(), dict(self.running)
+        loop = asyncio.get_running_loop()
+        before = dict(self.running)
         try:
             with closing(Watcher(self._wakeup)) as watcher:
                 while True:

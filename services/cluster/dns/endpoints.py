@@ -106,7 +106,8 @@ def _machine_ports(
     nor reserved cannot be reached, and is left out.
     """
     # Each pair is the port on which the program listens, and the host's port that leads to it.
-    pairs, taken = list[tuple[Port, Port]](), set[int]()
+    pairs = list[tuple[Port, Port]]()
+    taken = set[int]()
     for container in containers:
         if container.network == "host":
             pairs += [(port, port) for port in _ports(container.exposed)]
@@ -133,7 +134,8 @@ def _texts(named: Sequence[Port], others: Sequence[Port]) -> tuple[str, ...]:
     Suppose that `http:8080/tcp` is named. Among the others, `8080/tcp` is then left out, and
     `http:80/tcp` becomes `80/tcp`.
     """
-    numbers, names = set(map(_unnamed, named)), {(port.name, port.protocol) for port in named}
+    numbers = set(map(_unnamed, named))
+    names = {(port.name, port.protocol) for port in named}
     rest = (
         _unnamed(port) if (port.name, port.protocol) in names else port
         for port in others

@@ -38,7 +38,8 @@ class ServiceDiscovery:
     """Reports this machine's units, resolves those of the cluster, and may publish them."""
 
     def __init__(self, host: FeatureHost) -> None:
-        self._host, self._settings = host, host.settings()
+        self._host = host
+        self._settings = host.settings()
         self._store = PagedStore(host.etcd, self._settings.etcd_key_prefix)
         self._zone = Zone(self._settings.dns_domain)
         self._replica = Replica(

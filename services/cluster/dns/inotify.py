@@ -10,7 +10,12 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
-_CLOSE_WRITE, _MOVED_FROM, _MOVED_TO, _CREATE, _DELETE, _DELETE_SELF = 8, 64, 128, 256, 512, 1024
+_CLOSE_WRITE = 8
+_MOVED_FROM = 64
+_MOVED_TO = 128
+_CREATE = 256
+_DELETE = 512
+_DELETE_SELF = 1024
 _EVENTS = _CLOSE_WRITE | _MOVED_FROM | _MOVED_TO | _CREATE | _DELETE | _DELETE_SELF
 _ONLY_DIRECTORY = 0x01000000
 _EVENT = struct.Struct("iIII")
@@ -56,7 +61,8 @@ class Watcher:
 
     def _read(self) -> None:
         with suppress(BlockingIOError):
-            data, offset = os.read(self._descriptor, 1 << 14), 0
+            data = os.read(self._descriptor, 1 << 14)
+            offset = 0
             while offset < len(data):
                 watch, _, _, length = _EVENT.unpack_from(data, offset)
                 offset += _EVENT.size + length

@@ -51,10 +51,12 @@ class Container:
 
 def parse(row: Mapping[str, Any], uid: int = 0) -> Container | None:
     """Return a container, or None if it is not running. Raises one of `ERRORS`."""
-    state, config = row["State"], row["Config"]
+    state = row["State"]
+    config = row["Config"]
     if not (state["Running"] and state["Pid"]):
         return None
-    settings, check = row.get("NetworkSettings") or {}, config.get("Healthcheck") or {}
+    settings = row.get("NetworkSettings") or {}
+    check = config.get("Healthcheck") or {}
     ports = settings.get("Ports") or {}
     # A rootless container's networks are private, whatever addresses they use.
     networks = () if uid else (settings.get("Networks") or {}).values()

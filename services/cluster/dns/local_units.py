@@ -77,14 +77,17 @@ class LocalUnits:
         engines: Containers,
         run: Path = Path("/run"),
     ) -> None:
-        self._machine_address, self._changed = machine_address, changed
-        self._path, self._subnet_path = directory / "dns-checks", run / "flannel/subnet.env"
+        self._machine_address = machine_address
+        self._changed = changed
+        self._path = directory / "dns-checks"
+        self._subnet_path = run / "flannel/subnet.env"
         self.containers = ContainerWatch(
             engines, self._on_containers, directory / "dns-containers", run
         )
         self._subnet = self._read_subnet()
         self._runs: dict[str, _Run] = {}
-        self._checks, self._is_closed = Owner(), False
+        self._checks = Owner()
+        self._is_closed = False
         self._saved: dict[str, tuple[str, Health, float, list[str]]] = {}
         """What the previous fleetd process knew, by unit: the run's `identity`, `checked`,
         `wait_until` and `were_healthy`. Without it, a restart of fleetd would make healthy units
@@ -150,7 +153,8 @@ class LocalUnits:
 
     def _run_of(self, unit: Unit, state: UnitState) -> _Run:
         """Return a unit's current run. If the unit has started again, begin a new one."""
-        identity, run = f"{state.hash} {state.since}", self._runs.get(unit.name)
+        identity = f"{state.hash} {state.since}"
+        run = self._runs.get(unit.name)
         if run is None or run.identity != identity or run.restarts < state.restarts:
             saved = self._saved.get(unit.name)
             self.forget(unit.name)
@@ -209,12 +213,14 @@ class LocalUnits:
             self._stop_check(run)
             report = partial(self._on_checked, run)
             checks = health_check.follow(name, run.settings, address, run.checked, report)
-            run.check, run.checked_address = self._checks.start(checks), address
+            run.check = self._checks.start(checks)
+            run.checked_address = address
 
     def _stop_check(self, run: _Run) -> None:
         if run.check is not None:
             run.check.cancel()
-            run.check, run.checked = None, Health.STARTING
+            run.check = None
+            run.checked = Health.STARTING
 
     def _on_checked(self, run: _Run, health: Health) -> None:
         run.checked = health
@@ -245,7 +251,8 @@ class LocalUnits:
 
 def _new_run(unit: Unit, identity: str) -> _Run:
     try:
-        name, options = units.check_name(unit.name), units.parse(unit.contents)
+        name = units.check_name(unit.name)
+        options = units.parse(unit.contents)
         settings = discovery.read(name, options)
     except units.UnitError as error:  # An older fleetd accepts any value for keys it does not know.
         log.warning("%s: ignoring its ports and its health check: %s", unit.name, error.message)

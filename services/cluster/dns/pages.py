@@ -25,7 +25,8 @@ class PagedStore(GatewayStore):
         The first page is read at the current revision, which etcd takes 0 to mean. The other pages
         are read at that same revision, so together they are one consistent snapshot.
         """
-        request, revision = {**self._range(prefix), "limit": str(PAGE_KEYS)}, 0
+        request = {**self._range(prefix), "limit": str(PAGE_KEYS)}
+        revision = 0
         while True:
             page = await self._client.call("kv/range", {**request, "revision": str(revision)})
             revision = revision or int(page["header"]["revision"])

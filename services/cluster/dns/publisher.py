@@ -54,10 +54,12 @@ class _Term:
     """One period as the publisher. Every write has `guard`, which holds while the period lasts."""
 
     def __init__(self, store: PagedStore, guard: Guard) -> None:
-        self._store, self._guard = store, guard
+        self._store = store
+        self._guard = guard
         self._published: dict[Copy, Record] = {}
         self._invalid: list[str] = []
-        self._catalog, self._wakeup = Catalog(), asyncio.Event()
+        self._catalog = Catalog()
+        self._wakeup = asyncio.Event()
 
     async def run(self, former: Callable[[], Iterable[Copy]]) -> None:
         log.info("this machine now publishes the DNS records")
@@ -138,7 +140,8 @@ class _Term:
 
     def _change(self, copy: Copy) -> Change | None:
         """Return the transaction that updates a copy's record, and count that as published."""
-        old, new = self._published.pop(copy, None), self._catalog.record(copy)
+        old = self._published.pop(copy, None)
+        new = self._catalog.record(copy)
         if new:
             self._published[copy] = new
         if old == new:

@@ -55,14 +55,19 @@ class Replica:
     ) -> None:
         self.is_current = asyncio.Event()
         """Set while the zone follows etcd."""
-        self._store, self._zone, self._path, self._on_disk = store, zone, path, on_disk
-        self._marker, self._revision = "", 0
+        self._store = store
+        self._zone = zone
+        self._path = path
+        self._on_disk = on_disk
+        self._marker = ""
+        self._revision = 0
         self._cluster = ""
         self._held: dict[str, set[str]] = {}
         """The keys of the held records, by unit."""
         self._former: list[tuple[str, str]] = []
         self._hold_until = 0.0
-        self._unsaved, self._uncopied = asyncio.Event(), asyncio.Event()
+        self._unsaved = asyncio.Event()
+        self._uncopied = asyncio.Event()
         self._holding = asyncio.Event()
         if path.exists():
             self._load()
@@ -107,7 +112,8 @@ class Replica:
 
     async def _read(self) -> None:
         """Read etcd's records into the zone. If the registry was replaced, hold the old ones."""
-        found, marker = dict[str, Record](), ""
+        found = dict[str, Record]()
+        marker = ""
 
         def receive(item: Item) -> None:
             nonlocal marker
@@ -130,7 +136,8 @@ class Replica:
                 self._zone.delete(record.key)
         for record in found.values():
             self._put(record)
-        self._marker, self._revision = marker, revision
+        self._marker = marker
+        self._revision = revision
         self._cluster = cluster
         self._zone.is_loaded = True
         self._unsaved.set()
@@ -188,7 +195,8 @@ class Replica:
             if now() >= self._hold_until:
                 for key in set[str]().union(*self._held.values()):
                     self._zone.delete(key)
-                self._held, self._former = {}, []
+                self._held = {}
+                self._former = []
                 self._holding.clear()
                 self._unsaved.set()
 
@@ -234,7 +242,8 @@ class Replica:
             header = json.loads(file.readline())
             for line in file:
                 self._zone.put(records.decode(line))
-            self._marker, self._revision = header["marker"], header["revision"]
+            self._marker = header["marker"]
+            self._revision = header["revision"]
             self._cluster = header.get("cluster", "")
             self._zone.is_loaded = True
             if header["held"]:

@@ -36,7 +36,8 @@ _STUB = "127.0.0.53"
 _NAMESERVER = re.compile(r"^nameserver[ \t]+(\d+\.\d+\.\d+\.\d+)\s*$", re.MULTILINE | re.ASCII)
 _SEARCH = re.compile(r"^search[ \t]+(.*)", re.MULTILINE)
 _MAX_NAME_CHARS = 253
-_HOST_CONF, _UPSTREAM_CONF = Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf")
+_HOST_CONF = Path("/etc/resolv.conf")
+_UPSTREAM_CONF = Path("/run/systemd/resolve/resolv.conf")
 _STUB_CONF = _UPSTREAM_CONF.with_name("stub-resolv.conf")
 _DROP_IN = Path(f"/run/systemd/resolved.conf.d/{NAME}.conf")
 _INTERFACE = Path("/sys/class/net", NAME)
@@ -109,7 +110,9 @@ async def maintain(domain: str, path: Path, applied: asyncio.Event) -> None:
     `path` keeps the redirected servers for the next process, in the format of resolv.conf.
     `applied` is set once everything has been set up.
     """
-    changed, routed, loaded = asyncio.Event(), None, None
+    changed = asyncio.Event()
+    routed = None
+    loaded = None
     servers = _NAMESERVER.findall(_read(path))
     await _add_interface()
     await _listen_for_containers()
@@ -120,7 +123,8 @@ async def maintain(domain: str, path: Path, applied: asyncio.Event) -> None:
         while True:
             changed.clear()
             watcher.watch((_HOST_CONF, _STUB_CONF, _UPSTREAM_CONF))
-            host_conf, upstream_conf = _read(_HOST_CONF), _read(_UPSTREAM_CONF)
+            host_conf = _read(_HOST_CONF)
+            upstream_conf = _read(_UPSTREAM_CONF)
             if (domains := routed_domains(domain, upstream_conf)) != routed:
                 await _run("resolvectl", "domain", NAME, *domains)
                 routed = domains

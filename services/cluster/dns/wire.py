@@ -11,15 +11,24 @@ from typing import NamedTuple
 Name = tuple[bytes, ...]
 """The labels of a name, in lowercase."""
 
-_HEADER, _QUESTION, _RECORD = struct.Struct("!6H"), struct.Struct("!HH"), struct.Struct("!HHIH")
-_RESPONSE, _OPCODE, _AUTHORITATIVE, _TRUNCATED = 0x8000, 0x7800, 0x0400, 0x0200
+_HEADER = struct.Struct("!6H")
+_QUESTION = struct.Struct("!HH")
+_RECORD = struct.Struct("!HHIH")
+_RESPONSE = 0x8000
+_OPCODE = 0x7800
+_AUTHORITATIVE = 0x0400
+_TRUNCATED = 0x0200
 _ECHOED_FLAGS = _OPCODE | 0x0100 | 0x0010
 """The opcode, Recursion Desired and Checking Disabled."""
 _DNSSEC_OK = 0x8000
 _POINTER = 0xC000
-_MAX_LABEL_BYTES, _MAX_NAME_BYTES = 63, 255
-_UDP_BYTES, _EDNS_BYTES, _TCP_BYTES = 512, 4096, 65535
-_IN, _ANY_CLASS = 1, 255
+_MAX_LABEL_BYTES = 63
+_MAX_NAME_BYTES = 255
+_UDP_BYTES = 512
+_EDNS_BYTES = 4096
+_TCP_BYTES = 65535
+_IN = 1
+_ANY_CLASS = 255
 _TTL_S = 0
 """No record may be cached, because any of them may change at once."""
 
@@ -98,7 +107,8 @@ def respond(message: bytes, look_up: Callable[[Name, int], Answer], *, tcp: bool
     try:
         query = _parse(message)
     except (ValueError, IndexError, struct.error):
-        query, answer = _Query(), Answer(Code.NOTIMP if flags & _OPCODE else Code.FORMERR)
+        query = _Query()
+        answer = Answer(Code.NOTIMP if flags & _OPCODE else Code.FORMERR)
     else:
         code = _error_code(query, flags)
         answer = Answer(code) if code else look_up(query.name, query.type)
@@ -126,7 +136,8 @@ def _parse(message: bytes) -> _Query:
     name, offset = _read_name(message, _HEADER.size, may_point=False)
     type_, class_ = _QUESTION.unpack_from(message, offset)
     offset += _QUESTION.size
-    question, edns = message[_HEADER.size : offset], None
+    question = message[_HEADER.size : offset]
+    edns = None
     # Go through all records. Those of the answer and authority sections have a negative index.
     for index in range(-answers - authorities, additionals):
         start = offset
@@ -147,7 +158,8 @@ def _parse(message: bytes) -> _Query:
 
 def _read_name(message: bytes, start: int, *, may_point: bool) -> tuple[Name, int]:
     """Return a name's labels up to a pointer, which is not followed, and the offset after it."""
-    labels, offset = list[bytes](), start
+    labels = list[bytes]()
+    offset = start
     while length := message[offset]:
         is_pointer = length << 8 >= _POINTER  # The two high bits of the byte are set.
         if may_point and is_pointer:
@@ -167,7 +179,8 @@ def _encode(identifier: int, flags: int, query: _Query, answer: Answer, limit: i
         ttl = (answer.code >> 4 << 24) | (query.edns.ttl & _DNSSEC_OK)
         opt = b"\0" + _RECORD.pack(Type.OPT, _EDNS_BYTES, ttl, 0)
     writer = _Writer(query, limit - len(opt))
-    answers, authorities = writer.add(answer.records), writer.add(answer.authority)
+    answers = writer.add(answer.records)
+    authorities = writer.add(answer.authority)
     flags = _RESPONSE | flags & _ECHOED_FLAGS | answer.code & 0xF
     if answer.code in (Code.NOERROR, Code.NXDOMAIN):
         flags |= _AUTHORITATIVE
@@ -187,7 +200,8 @@ class _Writer:
     """A message of limited size, in which the names of records are compressed."""
 
     def __init__(self, query: _Query, limit: int) -> None:
-        self.message, self._limit = bytearray(_HEADER.size) + query.question, limit
+        self.message = bytearray(_HEADER.size) + query.question
+        self._limit = limit
         self._offsets: dict[Name, int] = {}
         offset = _HEADER.size
         for index, label in enumerate(query.name):

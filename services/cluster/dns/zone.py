@@ -29,7 +29,8 @@ T = TypeVar("T")
 MAX_ANSWERS = 1000
 """A name with more copies or ports resolves to a random sample of them."""
 _PROTOCOLS = {"_tcp": "tcp", "_udp": "udp"}
-_PRIORITY, _WEIGHT = 10, 10
+_PRIORITY = 10
+_WEIGHT = 10
 _SOA_NUMBERS = struct.pack("!5I", 1, 3600, 600, 86400, 0)
 """The serial number, the timers of secondary servers, and the TTL of negative answers."""
 
@@ -140,7 +141,8 @@ class Zone:
     ) -> Answer:
         """Return SRV records, with the addresses of their targets as additional records."""
         pairs = ((copy, port) for copy in _sample(copies) for port in copy.ports if wanted(port))
-        records, additional = dict[ResourceRecord, None](), dict[ResourceRecord, None]()
+        records = dict[ResourceRecord, None]()
+        additional = dict[ResourceRecord, None]()
         for copy, port in islice(pairs, MAX_ANSWERS):
             target = *_name(copy.target), *self._origin
             data = struct.pack("!3H", _PRIORITY, _WEIGHT, port.number) + encode_name(target)

@@ -57,7 +57,8 @@ async def _run(given: Options) -> tuple[socket.socket, list[str]]:
             await loop.sock_recv(knocks, 1)
         return connection
 
-    machine_id, found = read_machine_id(), identity.load()
+    machine_id = read_machine_id()
+    found = identity.load()
     with handover.bind(handover.FLANNELD_SOCKET, socket.SOCK_DGRAM) as knocks:
         async with asyncio.TaskGroup() as group:
             work = group.create_task(

@@ -25,7 +25,9 @@ from services.cluster.flannel.leases import Endpoint
 from services.cluster.flannel.network_config import NetworkConfig
 from services.lib.errors import StrakeError
 
-CONFIG, SUBNETS, OWNERS = "config", "subnets/", "owners/"
+CONFIG = "config"
+SUBNETS = "subnets/"
+OWNERS = "owners/"
 _CANDIDATES = 100
 """A new subnet is chosen at random from this many free ones, so that machines that start together
 seldom choose the same."""
@@ -73,7 +75,8 @@ class Snapshot:
         an administrator leases the subnet, and neither writes an owner. The key under `owners/` is
         then older than the lease's key, which shows that A is not the present owner.
         """
-        lease, owner = self.entries.get(SUBNETS + name), self.entries.get(OWNERS + name)
+        lease = self.entries.get(SUBNETS + name)
+        owner = self.entries.get(OWNERS + name)
         return self.last_owner(name) if lease and owner and owner.modified >= lease.created else ""
 
 
@@ -111,7 +114,8 @@ def choose(snapshot: Snapshot, config: NetworkConfig, claim: Claim, *, secure: b
     Raises:
         ExhaustedError: no subnet is free.
     """
-    present, owners = snapshot.under(SUBNETS), snapshot.under(OWNERS)
+    present = snapshot.under(SUBNETS)
+    owners = snapshot.under(OWNERS)
     mine = [name for name in present if _is_mine(snapshot, name, claim, secure)]
     once_owned = [name for name in owners if snapshot.last_owner(name) == claim.machine]
     # `subnet_of` gives None for a name that is not a subnet.
@@ -188,7 +192,8 @@ def _pick(
 def _free(config: NetworkConfig, taken: Sequence[IPv4Network]) -> Iterator[IPv4Network]:
     """Yield the subnets of the config's range that overlap nothing in `taken`."""
     size = 1 << (32 - config.subnet_len)
-    start, end = int(config.subnet_min), int(config.subnet_max) + size
+    start = int(config.subnet_min)
+    end = int(config.subnet_max) + size
     spans = sorted((int(net.network_address), int(net.broadcast_address)) for net in taken)
     # Yield the subnets in the gap before each taken span, and go on at the first subnet boundary
     # after the span. The extra span at `end` covers the gap after the last real one.

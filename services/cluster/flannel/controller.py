@@ -61,9 +61,15 @@ class Controller:
         paths: Paths,
         say: Callable[[str], object],
     ) -> None:
-        self._machine_id, self._options, self._paths, self._say = machine_id, options, paths, say
-        self._subnets, self._acquire, self._local = subnets, acquire, local
-        self.ready, self._changed = asyncio.Event(), asyncio.Event()
+        self._machine_id = machine_id
+        self._options = options
+        self._paths = paths
+        self._say = say
+        self._subnets = subnets
+        self._acquire = acquire
+        self._local = local
+        self.ready = asyncio.Event()
+        self._changed = asyncio.Event()
         self.state: State | None = None
         self.must_claim = False
         """Whether to acquire the lease again even if etcd has it as it should be. A worker needs
@@ -106,7 +112,9 @@ class Controller:
                 snapshot = await self._subnets.read()
                 if self._etcd_error:
                     self._say("connected to etcd")
-                self._snapshot, self._etcd_error, self._written_at = snapshot, "", 0
+                self._snapshot = snapshot
+                self._etcd_error = ""
+                self._written_at = 0
                 self.wake()
                 async with aclosing(self._subnets.watch(snapshot)) as changes:
                     async for _ in changes:
@@ -115,7 +123,8 @@ class Controller:
             except StoreError as error:
                 # Record only the first error of an outage, so that it is logged once.
                 if self._snapshot or not self._etcd_error:
-                    self._snapshot, self._etcd_error = None, describe(error)
+                    self._snapshot = None
+                    self._etcd_error = describe(error)
                     self.wake()
             await asyncio.sleep(next(delays))
 
@@ -125,7 +134,8 @@ class Controller:
         Once the network is ready, an error is only a warning. Before that, it ends the controller.
         The exception is a missing network interface, which may take `_UPLINK_TIMEOUT_S` to appear.
         """
-        loop, failures = asyncio.get_running_loop(), 0
+        loop = asyncio.get_running_loop()
+        failures = 0
         wait_until = loop.time() + _UPLINK_TIMEOUT_S
         while not follower.done():
             self._changed.clear()
@@ -158,7 +168,8 @@ class Controller:
 
     async def _pass(self, notes: list[str]) -> bool:
         """Compare everything once. Return False if something must be tried again."""
-        survey, succeeded = await _in_thread(self._local.survey), True
+        survey = await _in_thread(self._local.survey)
+        succeeded = True
         if self.state and self._peers is None:
             # On the first pass, apply the saved state, so that traffic does not wait for etcd.
             # `local` thereby also learns the saved network, whose routes it has to remove if the
@@ -195,7 +206,8 @@ class Controller:
     async def _apply(self, current: State, survey: Survey, notes: list[str]) -> None:
         outcome = await _in_thread(self._local.apply, current, survey)
         notes += [f"warning: {note}" for note in outcome.notes]
-        found, peers = survey.uplink, set(outcome.peers)
+        found = survey.uplink
+        peers = set(outcome.peers)
         notes.append(
             f"this machine has {current.subnet} of {current.config.network}, with"
             f" {current.config.backend.type} on {found.interface.name} ({found.public})"
@@ -237,7 +249,8 @@ class Controller:
         # Limit the rate of writes, in case another machine keeps overwriting the lease.
         if now < self._next_claim:
             return False
-        self._next_claim, self.must_claim = now + _RETRY.first, True
+        self._next_claim = now + _RETRY.first
+        self.must_claim = True
         host_networks = survey.host.attached(config.network, survey.uplink, previous)
         acquired = await self._acquire(Claim(self._machine_id, endpoint, previous, host_networks))
         # The config may have changed since the snapshot, and the subnet be from the new network.
@@ -253,7 +266,8 @@ class Controller:
                 (name, value) for name, value in known if leases.subnet_of(name) != previous
             )
         self.state = State(self._options, config, acquired.subnet, known)
-        self._written_at, self.must_claim = acquired.revision, False
+        self._written_at = acquired.revision
+        self.must_claim = False
         self._paths.settled.touch()
         return True
 
@@ -271,7 +285,8 @@ class Controller:
         """
         if self.state is None:
             return
-        now, values = asyncio.get_running_loop().time(), _values(snapshot)
+        now = asyncio.get_running_loop().time()
+        values = _values(snapshot)
         if not self._holds_lease(snapshot):
             self._keep_peers_until = now + _KEEP_PEERS_S
         if now < self._keep_peers_until:

@@ -38,7 +38,8 @@ class Flannel:
 
     def __init__(self, host: FeatureHost) -> None:
         self._host = host
-        self._allocating, self._handed_over = asyncio.Lock(), asyncio.Event()
+        self._allocating = asyncio.Lock()
+        self._handed_over = asyncio.Event()
 
     async def await_network(self) -> None:
         """Delay units by up to `_BARRIER_S` while flanneld starts for the first time.
@@ -81,7 +82,9 @@ class Flannel:
         from services.cluster.flannel import session
         from services.cluster.flannel.options import Options
 
-        host, loop, request = self._host, asyncio.get_running_loop(), json.loads(line)
+        host = self._host
+        loop = asyncio.get_running_loop()
+        request = json.loads(line)
 
         def write(message: str) -> None:
             if not writer.is_closing():

@@ -28,7 +28,9 @@ def nat_rules(state: State, host_networks: Sequence[IPv4Network]) -> str:
     Connections to a published port (`ct status dnat`) are left to the engines, which must
     masquerade those that return to the same bridge.
     """
-    network, subnet, options = state.config.network, state.subnet, state.options
+    network = state.config.network
+    subnet = state.subnet
+    options = state.options
     inside = "".join(f" ip daddr != {other}" for other in host_networks)
     rules = [
         "ct status dnat return",

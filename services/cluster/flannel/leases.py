@@ -57,7 +57,8 @@ class Endpoint:
     def from_json(cls, fields: object) -> Endpoint:
         """Raises ValueError."""
         address = _address(fields)
-        backend, data = _field(fields, "BackendType", ""), _field(fields, "BackendData", {})
+        backend = _field(fields, "BackendType", "")
+        data = _field(fields, "BackendData", {})
         if backend == "vxlan":
             mac = _field(data, "VtepMAC", "").lower()
             if not _MAC.fullmatch(mac) or mac == "00:00:00:00:00:00":
@@ -124,7 +125,8 @@ def select_peers(
     with different addresses have the same VtepMAC or PublicKey, only the first of them is routed.
     """
     peers: dict[IPv4Network, Lease] = {}
-    notes, identities = list[str](), dict[str | bytes, IPv4Address]()
+    notes = list[str]()
+    identities = dict[str | bytes, IPv4Address]()
     for name, value in values:
         if name == name_of(own.subnet):
             continue
@@ -148,7 +150,9 @@ def _check(
     lease: Lease, config: NetworkConfig, own: Lease, host_networks: Sequence[IPv4Network]
 ) -> None:
     """Raise ValueError, with the reason, if this machine must not route another machine's lease."""
-    subnet, endpoint, backend = lease.subnet, lease.endpoint, config.backend
+    subnet = lease.subnet
+    endpoint = lease.endpoint
+    backend = config.backend
     if not subnet.subnet_of(config.network):
         raise ValueError(f"it is outside of the network {config.network}")
     if subnet.overlaps(own.subnet):

@@ -56,13 +56,16 @@ class Tables:
 
 def tables(config: NetworkConfig, peers: Sequence[Lease], host: HostNetwork) -> Tables:
     """Return the entries for some peers."""
-    backend, result, own_routes = config.backend, Tables(), host.own_routes()
+    backend = config.backend
+    result = Tables()
+    own_routes = host.own_routes()
     if backend.type == "wireguard":
         # With one route for all, packets for an unknown subnet never leave unencrypted.
         result.routes[config.network] = Route(config.network, backend.device)
         return result
     for peer in peers:
-        subnet, address = peer.subnet, peer.endpoint.address
+        subnet = peer.subnet
+        address = peer.endpoint.address
         direct = backend.type == "host-gw" or backend.direct_routing
         route = route_to(own_routes, address) if direct else None
         # The peer is on a directly attached network, so its subnet needs no tunnel.
@@ -82,7 +85,8 @@ def tables(config: NetworkConfig, peers: Sequence[Lease], host: HostNetwork) -> 
 
 def device_commands(backend: Backend, own: Lease, uplink: Uplink, host: HostNetwork) -> list[str]:
     """Return the `ip` commands that create or correct the device, and delete previous ones."""
-    name, kind = backend.device, _kind(backend, uplink)
+    name = backend.device
+    kind = _kind(backend, uplink)
     alias = f"{_MARK}{kind}"
     if own.endpoint.mac:  # Only VXLAN has a MAC. Its device is also bound to the uplink's index.
         alias += f", {own.endpoint.mac}, {uplink.interface.index}"
@@ -94,7 +98,8 @@ def device_commands(backend: Backend, own: Lease, uplink: Uplink, host: HostNetw
             commands.append(f"link delete {found.name}")
     if not name:  # host-gw has no device.
         return commands
-    device, mtu = host.interface(name), backend.inner_mtu(uplink.interface.mtu)
+    device = host.interface(name)
+    mtu = backend.inner_mtu(uplink.interface.mtu)
     mac = f" address {own.endpoint.mac}" if own.endpoint.mac else ""
     if device is None or device.alias != alias:
         # udev replaces a MAC that the kernel has chosen, but not one that is given at creation.
@@ -105,7 +110,8 @@ def device_commands(backend: Backend, own: Lease, uplink: Uplink, host: HostNetw
         device = None  # The old device is gone, and its addresses with it.
     elif device.mtu != mtu or (mac and device.mac != own.endpoint.mac):
         commands.append(f"link set {name}{mac} mtu {mtu}")
-    address, present = IPv4Interface(own.subnet.network_address), device.addresses if device else ()
+    address = IPv4Interface(own.subnet.network_address)
+    present = device.addresses if device else ()
     if address not in present:
         commands.append(f"address add {address} dev {name}")
     commands += [f"address delete {other} dev {name}" for other in present if other != address]
@@ -194,7 +200,8 @@ def run_batch(program: str, commands: Sequence[str]) -> None:
     """
     if not commands:
         return
-    argv, script = [program, "-force", "-batch", "-"], "\n".join((*commands, "")).encode()
+    argv = [program, "-force", "-batch", "-"]
+    script = "\n".join((*commands, "")).encode()
     result = proc.run(argv, stdin=script, check=False, timeout=TIMEOUT_S)
     if result.returncode:
         output = result.stderr.decode(errors="replace")

@@ -60,9 +60,13 @@ class Local:
         paths: Paths,
         say: Callable[[str], object],
     ) -> None:
-        self._machine_id, self._options, self._members = machine_id, options, members
-        self._paths, self._engines = paths, engines.Engines(paths, say)
-        self._firewall, self._wireguard = firewall.Firewall(), wireguard.Device()
+        self._machine_id = machine_id
+        self._options = options
+        self._members = members
+        self._paths = paths
+        self._engines = engines.Engines(paths, say)
+        self._firewall = firewall.Firewall()
+        self._wireguard = wireguard.Device()
         self._keys: wireguard.KeyPair | None = None
         self._networks: dict[IPv4Network, None] = {}
         """Every network that this process has routed, so that the routes into an earlier network
@@ -100,7 +104,8 @@ class Local:
 
     def apply(self, state: State, survey: Survey) -> Outcome:
         """Make the machine match a state. The subnet file is written last."""
-        config, chosen_uplink = state.config, survey.uplink
+        config = state.config
+        chosen_uplink = survey.uplink
         own = Lease(state.subnet, self.endpoint(config.backend, chosen_uplink))
         # The parts of flannel's network that the host uses for something else, such as its LAN.
         attached = survey.host.attached(config.network, chosen_uplink, state.subnet)
@@ -108,7 +113,8 @@ class Local:
         notes += _warnings(state, survey)
         self._firewall.apply_nat(firewall.nat_rules(state, attached))
         notes += self._route(state, own, peers, survey)
-        mtu, moved = config.backend.inner_mtu(chosen_uplink.interface.mtu), False
+        mtu = config.backend.inner_mtu(chosen_uplink.interface.mtu)
+        moved = False
         forwarded = config.network if state.options.iptables_forward_rules else None
         try:
             self._firewall.apply_forward(forwarded)
@@ -129,7 +135,8 @@ class Local:
 
     def _route(self, state: State, own: Lease, peers: Sequence[Lease], survey: Survey) -> list[str]:
         """Set up the tunnel device and the peers' routes. Return notes on those that failed."""
-        backend, host = state.config.backend, survey.host
+        backend = state.config.backend
+        host = survey.host
         settings = self._paths.root / "proc/sys/net"
         (settings / "ipv4/ip_forward").write_text("1")
         if commands := links.device_commands(backend, own, survey.uplink, host):
@@ -154,7 +161,8 @@ class Local:
 
 
 def _warnings(state: State, survey: Survey) -> list[str]:
-    network, interface = state.config.network, survey.uplink.interface
+    network = state.config.network
+    interface = survey.uplink.interface
     notes = [
         f"the network {network} overlaps {address.network} on {interface.name}: choose a Network"
         " that the machines do not use"

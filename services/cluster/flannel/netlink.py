@@ -12,10 +12,17 @@ _HEADER = struct.Struct("=IHHII")
 _COMMAND = struct.Struct("=BBxx")
 _ATTRIBUTE = struct.Struct("=HH")
 _NETLINK_GENERIC = 16
-_REQUEST, _ACK, _DUMP = 0x1, 0x4, 0x300
-_ERROR, _DONE = 2, 3
-_NESTED, _TYPE_MASK = 0x8000, 0x3FFF
-_CONTROLLER, _GET_FAMILY, _FAMILY_ID, _FAMILY_NAME = 16, 3, 1, 2
+_REQUEST = 0x1
+_ACK = 0x4
+_DUMP = 0x300
+_ERROR = 2
+_DONE = 3
+_NESTED = 0x8000
+_TYPE_MASK = 0x3FFF
+_CONTROLLER = 16
+_GET_FAMILY = 3
+_FAMILY_ID = 1
+_FAMILY_NAME = 2
 _TIMEOUT_S = 30.0
 
 
@@ -58,7 +65,8 @@ def _exchange(
     sock.send(_HEADER.pack(_HEADER.size + len(body), family, _REQUEST | flags, 1, 0) + body)
     replies: list[bytes] = []
     while True:
-        data, offset = sock.recv(1 << 16), 0
+        data = sock.recv(1 << 16)
+        offset = 0
         while offset < len(data):
             length, kind, *_ = _HEADER.unpack_from(data, offset)
             message = data[offset + _HEADER.size : offset + length]

@@ -17,7 +17,8 @@ BACKENDS = ("vxlan", "host-gw", "wireguard")
 EXAMPLE = '{"Network": "10.244.0.0/16", "Backend": {"Type": "vxlan"}}'
 _RESERVED = tuple(map(IPv4Network, ("0.0.0.0/8", "127.0.0.0/8", "224.0.0.0/3")))
 _KEY_BYTES = 32
-_MIN_MTU, _MAX_U16 = 576, 65535
+_MIN_MTU = 576
+_MAX_U16 = 65535
 _MAX_VNI = 9_999_999
 """A higher VNI does not fit into the name of the device."""
 

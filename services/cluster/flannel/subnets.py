@@ -55,7 +55,8 @@ class Subnets:
     def __init__(
         self, etcd: GatewayClient, prefix: str = PREFIX, permissions: Permissions | None = None
     ) -> None:
-        self._etcd, self._permissions = etcd, permissions
+        self._etcd = etcd
+        self._permissions = permissions
         self._secure = permissions is not None
         self.prefix = f"{prefix.rstrip('/')}/"
         # All keys below the prefix. "0" is the character after "/".
@@ -141,7 +142,9 @@ class Subnets:
         always deleted. Their leases are deleted only if they are still this machine's, because
         another machine may have leased one of those subnets since.
         """
-        entries, key, value = snapshot.entries, SUBNETS + name, claim.endpoint.encode()
+        entries = snapshot.entries
+        key = SUBNETS + name
+        value = claim.endpoint.encode()
         old = entries.get(key)
         if old and old.value == value and snapshot.owner(name) == claim.machine and not dropped:
             return old.modified
@@ -210,7 +213,8 @@ def encode_claim(claim: Claim) -> Json:
 
 def decode_claim(machine: str, fields: Json) -> Claim:
     """Decode a worker's request. Raises ValueError."""
-    previous, avoid = fields.get("previous", ""), fields.get("avoid", [])
+    previous = fields.get("previous", "")
+    avoid = fields.get("avoid", [])
     if not isinstance(avoid, list) or not all(isinstance(net, str) for net in (previous, *avoid)):
         raise ValueError("its networks are not strings")
     endpoint = Endpoint.from_json(fields.get("lease"))

@@ -16,7 +16,8 @@ from services.lib.errors import StrakeError
 
 TIMEOUT_S = 60.0
 """The time limit for each program that configures the network."""
-PODMAN_BRIDGE, DOCKER_BRIDGE = "podman0", "docker0"
+PODMAN_BRIDGE = "podman0"
+DOCKER_BRIDGE = "docker0"
 _OVERLAY_PREFIXES = ("flannel", PODMAN_BRIDGE, DOCKER_BRIDGE, "cni0")
 _CONTAINER_PREFIXES = ("flannel", "podman", "docker", "cni", "br-", "veth")
 

@@ -23,12 +23,25 @@ from services.cluster.flannel.uplink import TIMEOUT_S
 from services.lib import proc
 from services.lib.errors import StrakeError
 
-_FAMILY, _GET_DEVICE, _SET_DEVICE = "wireguard", 0, 1
+_FAMILY = "wireguard"
+_GET_DEVICE = 0
+_SET_DEVICE = 1
 # The attributes of a device, of a peer and of an allowed IP range, and then the flags of a peer.
-_IFNAME, _PRIVATE_KEY, _LISTEN_PORT, _PEERS = 2, 3, 6, 8
-_PUBLIC_KEY, _PRESHARED_KEY, _FLAGS, _ENDPOINT, _KEEPALIVE, _ALLOWED_IPS = 1, 2, 3, 4, 5, 9
-_IP_FAMILY, _IP_ADDRESS, _IP_PREFIX = 1, 2, 3
-_REMOVE_ME, _REPLACE_ALLOWED_IPS = 1, 2
+_IFNAME = 2
+_PRIVATE_KEY = 3
+_LISTEN_PORT = 6
+_PEERS = 8
+_PUBLIC_KEY = 1
+_PRESHARED_KEY = 2
+_FLAGS = 3
+_ENDPOINT = 4
+_KEEPALIVE = 5
+_ALLOWED_IPS = 9
+_IP_FAMILY = 1
+_IP_ADDRESS = 2
+_IP_PREFIX = 3
+_REMOVE_ME = 1
+_REPLACE_ALLOWED_IPS = 2
 _PEERS_PER_MESSAGE = 50
 _PKCS8_X25519 = bytes.fromhex("302e020100300506032b656e04220420")
 """What precedes an X25519 private key in its DER encoding (RFC 8410)."""

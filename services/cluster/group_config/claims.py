@@ -33,7 +33,8 @@ async def deny_by_default(registry: Store, *guards: Guard) -> None:
     for _ in range(_MAX_ATTEMPTS):
         if await registry.get([_ALLOWED, records.BOUND_GROUPS]):
             return
-        snapshot, wanted = await store.read(registry), []
+        snapshot = await store.read(registry)
+        wanted = []
         live = {machine.id: machine.metadata for machine in await Registry(registry).machines()}
         for node in snapshot.nodes().values():
             if metadata := _to_store(snapshot, node, live.get(node.id, node.metadata)):

@@ -32,7 +32,8 @@ class Leader:
     """The rollouts of one term. `guard` holds for as long as the term lasts."""
 
     def __init__(self, store: Store, machine_id: str, guard: Guard) -> None:
-        self._store, self._guard = store, guard
+        self._store = store
+        self._guard = guard
         self._snapshot = Snapshot()
         self._rollout = Rollout(self._snapshot, machine_id)
         self._read_at: dict[str, int] = {}

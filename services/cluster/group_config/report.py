@@ -132,7 +132,8 @@ def _describe(
 
     `goal` is the layer that the machine should get, or None for no config of this group.
     """
-    layer, status = node.layer(history.group), node.status
+    layer = node.layer(history.group)
+    status = node.status
     last = history.revisions[-1] if history.revisions else None
     failure = (
         f"revision {last.number} failed: {last.reason}" if last and last.machine == node.id else ""

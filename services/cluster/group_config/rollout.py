@@ -91,7 +91,8 @@ class Rollout:
 
     def __init__(self, snapshot: Snapshot, leader: str = "") -> None:
         self.timers = Timers()
-        self._snapshot, self._leader = snapshot, leader
+        self._snapshot = snapshot
+        self._leader = leader
         self._retries: dict[str, tuple[int, int]] = {}
         """For each machine that was passed over: the etcd revision of its `live` key, and how often
         it has been given a target again. The count starts again when that revision changes, which
@@ -100,7 +101,8 @@ class Rollout:
     def step(self, now: float) -> list[Change]:
         """Return the transactions that are due. `now` is in seconds, on a monotonic clock."""
         self.timers.begin_step(now)
-        snapshot, nodes = self._snapshot, self._snapshot.nodes()
+        snapshot = self._snapshot
+        nodes = self._snapshot.nodes()
         # A machine that has a status but is not among the nodes has been evicted.
         changes = [self._forget(m) for m in snapshot.statuses if m not in nodes]
         survey = _Survey(list(nodes.values()))
@@ -228,7 +230,8 @@ class Rollout:
 
     def _withdraw_if_ignored(self, node: Node) -> Iterator[Change]:
         """Delete the target of a machine that is down, or withdraw one not taken in time."""
-        target, status = keys.TARGETS + node.id, keys.STATUSES + node.id
+        target = keys.TARGETS + node.id
+        status = keys.STATUSES + node.id
         if not node.live:
             yield Change(self._snapshot.unchanged(target, status), (), (target,))
         elif self.timers.expired(ANSWER_S, "ordered", self._snapshot.unchanged(target)):
@@ -264,7 +267,8 @@ class Rollout:
         if not (node and reason and turn.group):
             yield Change(self._snapshot.unchanged(*guarded_keys), (), (keys.TURN,))
             return
-        stored, key = self._snapshot.history(turn.group), keys.GROUPS + turn.group
+        stored = self._snapshot.history(turn.group)
+        key = keys.GROUPS + turn.group
         puts = []
         for revision in stored.revisions:
             if revision.number == turn.revision:

@@ -38,8 +38,11 @@ class ConfigApi:
     def __init__(
         self, registry: Registry, ungranted: Ungranted, check: Validate = validate
     ) -> None:
-        self._registry, self._store, self._ungranted = registry, registry.store, ungranted
-        self._check, self._checking = check, asyncio.Lock()
+        self._registry = registry
+        self._store = registry.store
+        self._ungranted = ungranted
+        self._check = check
+        self._checking = asyncio.Lock()
         self.routes = (
             Route("GET", "config", Role.VIEWER, self._status),
             Route("POST", "config", Role.ADMIN, self._set),
@@ -55,7 +58,8 @@ class ConfigApi:
         `stalled` in the response is why no rollout can go on, or "".
         """
         only = set(map(groups.parse, request.query.get("group", ())))
-        snapshot, machines = await store.read(self._store), await self._registry.machines()
+        snapshot = await store.read(self._store)
+        machines = await self._registry.machines()
         # The key `engine` has "MACHINE_ID LEASE" of the leader, which carries out the rollouts.
         # Only a fleetd that supports configs writes its machine's key under `keys.LIVE`.
         engine = (await self._store.get(["engine"])).get("engine")
@@ -138,7 +142,8 @@ class ConfigApi:
 
     async def _roll_back(self, request: Request) -> HttpResponse:
         """Return a group's config to an earlier revision."""
-        fields, group = request.json(), groups.parse(request.name)
+        fields = request.json()
+        group = groups.parse(request.name)
         number = _read_revision(fields.get("revision"))
         author = _author(request.caller, fields.get("author"))
         return reply(asdict(await store.roll_back(self._store, group, number, author, time.time())))
@@ -151,12 +156,14 @@ class ConfigApi:
 
 
 def _read_configs(fields: Json) -> Mapping[str, bytes]:
-    entries, configs = fields.get("configs"), dict[str, bytes]()
+    entries = fields.get("configs")
+    configs = dict[str, bytes]()
     if not isinstance(entries, list) or not 0 < len(entries) <= MAX_GROUPS:
         raise RequestError(400, f"configs must be a list of 1 to {MAX_GROUPS} objects")
     for entry in entries:
         try:
-            group, data = groups.parse(entry["group"]), b64decode(entry["data"], validate=True)
+            group = groups.parse(entry["group"])
+            data = b64decode(entry["data"], validate=True)
         except keys.DECODE_ERRORS:
             raise RequestError(400, "each config needs a group, and data in base64") from None
         if group in configs:

@@ -153,7 +153,8 @@ class Snapshot:
             self._revisions[item.key] = item.revision
         if prefix not in self._tables:
             return
-        (table, decode), name = self._tables[prefix], item.key.removeprefix(prefix)
+        table, decode = self._tables[prefix]
+        name = item.key.removeprefix(prefix)
         table.pop(name, None)
         if item.value is not None:
             try:
@@ -258,7 +259,8 @@ def _wanted(node: Node, stored: History) -> Layer | None:
 
 def awaits(node: Node, stored: History) -> bool:
     """Return whether a group's pending revision has yet to reach a machine."""
-    own, pending = node.layer(stored.group), stored.pending
+    own = node.layer(stored.group)
+    pending = stored.pending
     if pending is None or own == stored.layer(pending):
         return False
     if own and own.time > pending.time:

@@ -194,7 +194,8 @@ async def _retry(store: Store, snapshot: Snapshot, stored: History) -> int:
     for node in snapshot.nodes().values():
         if not (node.stuck or node.passed_over):
             continue
-        wanted, running = snapshot.wanted(node), node.layer(stored.group)
+        wanted = snapshot.wanted(node)
+        running = node.layer(stored.group)
         has_wrong_layer = running is not None and running not in wanted
         lacks_layer = running is None and stored.layer(stored.good) in wanted
         if has_wrong_layer or lacks_layer:

@@ -24,7 +24,8 @@ from services.lib.runtime import tasks
 
 T = TypeVar("T")
 
-APPLY_TICKS, CUT_TICKS = 2, 45
+APPLY_TICKS = 2
+CUT_TICKS = 45
 
 
 @dataclass
@@ -84,7 +85,8 @@ class World:
         """Cut a machine's power, and let its lease expire."""
         machine = self.machines[name]
         self._disconnect(machine)
-        machine.up, machine.cut_off = False, False
+        machine.up = False
+        machine.cut_off = False
         if machine.target:
             machine.target = None
             machine.status = replace(machine.status, state=State.FAILED, detail="it rebooted")
@@ -152,7 +154,8 @@ class World:
         item = self.store.keys.get(keys.TARGETS + machine.id)
         target = keys.decode_target(item.value or b"") if item else Target(0)
         if machine.is_new:
-            machine.is_new, machine.status = False, replace(machine.status, serial=target.serial)
+            machine.is_new = False
+            machine.status = replace(machine.status, serial=target.serial)
         if not machine.lease and not machine.cut_off:
             self._connect(machine)
         if machine.hangs:
@@ -171,18 +174,21 @@ class World:
             return
         self.on_take(machine, target)
         machine.tried += [layer for layer in target.layers if layer not in status.layers]
-        machine.status, machine.target = replace(status, state=State.APPLYING), target
+        machine.status = replace(status, state=State.APPLYING)
+        machine.target = target
         machine.remaining = APPLY_TICKS
         if "cut" in self._words(target):
             self.report(machine)
             self._disconnect(machine)
-            machine.cut_off, machine.remaining = True, CUT_TICKS
+            machine.cut_off = True
+            machine.remaining = CUT_TICKS
 
     def _go_on(self, machine: ModelMachine, target: Target) -> None:
         machine.remaining -= 1
         if machine.remaining > 0:
             return
-        machine.target, machine.cut_off = None, False
+        machine.target = None
+        machine.cut_off = False
         if self._words(target) & {"bad", f"bad@{machine.id}", "cut"}:
             machine.status = replace(
                 machine.status, state=State.FAILED, detail="web.service failed"
@@ -195,7 +201,8 @@ class World:
         return frozenset(word for layer in target.layers for word in self.texts[layer.digest])
 
     def report(self, machine: ModelMachine) -> None:
-        key, value = keys.STATUSES + machine.id, keys.encode_status(machine.status)
+        key = keys.STATUSES + machine.id
+        value = keys.encode_status(machine.status)
         if (item := self.store.keys.get(key)) is None or item.value != value:
             self.put(key, value)
 

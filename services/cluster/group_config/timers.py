@@ -24,7 +24,8 @@ class Timers:
         self._before: dict[Hashable, float] = {}
 
     def begin_step(self, now: float) -> None:
-        self._now, self.deadline = now, math.inf
+        self._now = now
+        self.deadline = math.inf
         self._before, self._since = self._since, {}
 
     def expired(self, seconds: float, *condition: Hashable) -> bool:

@@ -34,7 +34,8 @@ class ConflictSearch:
     """One member's search. `prefix` is the registry's."""
 
     def __init__(self, own: Identity, prefix: str) -> None:
-        self._own, self._prefix = own, prefix
+        self._own = own
+        self._prefix = prefix
         self._former: set[str] = set()
         self._trust = Trust()
 

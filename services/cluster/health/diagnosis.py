@@ -151,7 +151,8 @@ def _of_member(member: EtcdMember, secure: bool) -> Problem | None:
 
 
 def _of_space(members: Sequence[EtcdMember], secure: bool) -> Iterator[Problem]:
-    raised, fullest = alarms(members), fullest_of(members)
+    raised = alarms(members)
+    fullest = fullest_of(members)
     usage = f" ({describe_space(fullest)})" if fullest else ""
     if "CORRUPT" in raised:
         message = "etcd has found corrupt data, and refuses all requests"
@@ -163,7 +164,8 @@ def _of_space(members: Sequence[EtcdMember], secure: bool) -> Iterator[Problem]:
             "cluster-full", message, f"{_FREE_SPACE} and `etcdctl alarm disarm`", "critical"
         )
     elif fullest and fullest.size >= WARN_AT * fullest.quota:
-        size, quota = fullest.size, fullest.quota
+        size = fullest.size
+        quota = fullest.quota
         # With a small quota, large writes are refused even below `RESERVED_FROM`. If 6.2 of 8 MiB
         # are used, which is 78 %, one request of 1.5 MiB would already pass `FULL_AT`.
         fits_large_write = size + _MAX_REQUEST_BYTES <= FULL_AT * quota
@@ -265,9 +267,11 @@ def of_units(units: Iterable[Json], machines: Sequence[Json]) -> Iterator[Proble
     A launched unit that keeps a machine which is down, as for its data, is an outage.
     """
     running = {machine["id"] for machine in machines}
-    down, waiting = list[str](), list[str]()
+    down = list[str]()
+    waiting = list[str]()
     for unit in units:
-        desired, machine_id = unit.get("desiredState", "inactive"), unit.get("machineID")
+        desired = unit.get("desiredState", "inactive")
+        machine_id = unit.get("machineID")
         if desired != "inactive" and not unit.get("finished") and machine_id not in running:
             (down if machine_id and desired == "launched" else waiting).append(unit["name"])
     if down:
@@ -292,7 +296,8 @@ def of_states(units: Iterable[Json], states: Iterable[UnitState], now: float) ->
         if has_failed or is_late or is_crashing or state.active == "failed":
             failed.add(state.name)
     if names := sorted(failed & desired.keys()):
-        message, hint = f"units have failed: {_some(names)}", f"run `fleetctl explain {names[0]}`"
+        message = f"units have failed: {_some(names)}"
+        hint = f"run `fleetctl explain {names[0]}`"
         yield Problem("failed-units", message, hint, "critical")
 
 
@@ -307,7 +312,8 @@ def unpinned_data(names: Sequence[str], older: Sequence[str]) -> Problem:
 def of_enrolled(rows: Iterable[Json]) -> Iterator[Problem]:
     """Judge the machines of a secure cluster, as `list-certificates` shows them."""
     for row in rows:
-        label, is_member = machine_label(row["id"], row["address"]), row["role"] == "member"
+        label = machine_label(row["id"], row["address"])
+        is_member = row["role"] == "member"
         evict = f"if it is lost for good, run `fleetctl evict {row['id'][:8]}`"
         if row["state"] == "down":
             message = f"fleet is not running on the {row['role']} {label}, or cannot reach etcd"
@@ -322,7 +328,8 @@ def of_enrolled(rows: Iterable[Json]) -> Iterator[Problem]:
             hint = f"run `sudo fleetctl member rejoin` on it, or `fleetctl evict {row['id'][:8]}`"
             yield Problem("former-member", message, hint, subject=row["id"])
         elif row["state"] == "up" and row["problem"]:
-            hint, has_expired = "see `journalctl -u fleet` there", "expired" in row["problem"]
+            hint = "see `journalctl -u fleet` there"
+            has_expired = "expired" in row["problem"]
             message = f"the certificate of {label} needs attention: {row['problem']}"
             yield Problem(
                 "certificate", message, hint, "critical" if has_expired else "warning", row["id"]

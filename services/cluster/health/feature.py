@@ -40,7 +40,8 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("strake.fleet")
 
-_MEMBER_INTERVAL_S, _INTERVAL_S = 10.0, 30.0
+_MEMBER_INTERVAL_S = 10.0
+_INTERVAL_S = 30.0
 _CONFIRM_S = 8.0
 """A new problem counts only if it is still there after this time, which outlasts an election."""
 _READ_S = 8.0
@@ -81,9 +82,11 @@ class Monitor:
     """
 
     def __init__(self, host: FeatureHost, directory: Path = problems.DIRECTORY) -> None:
-        self._host, self._directory = host, directory
+        self._host = host
+        self._directory = directory
         self._is_worker = host.identity is not None and not host.identity.is_member
-        self._surveyor, self._checking = Surveyor(host.settings().etcd), asyncio.Lock()
+        self._surveyor = Surveyor(host.settings().etcd)
+        self._checking = asyncio.Lock()
         self._conflicts: ConflictSearch | None = None
         if host.identity and host.identity.is_member:
             # Imported late, to save memory on the machines that are not members.
@@ -105,7 +108,8 @@ class Monitor:
 
     async def _health(self, _request: Request) -> HttpResponse:
         """Check the cluster's health now."""
-        report, identity = await self.check(fresh=True), self._host.identity
+        report = await self.check(fresh=True)
+        identity = self._host.identity
         fields = {
             "servedBy": self._host.machine_id,
             "cluster": identity.name if identity else None,
@@ -154,7 +158,8 @@ class Monitor:
         again soon. A problem that is not due yet, such as a future expiry, is posted without
         confirmation, because the login message hides it until its time.
         """
-        now, by_key = time.time(), {(problem.kind, problem.subject): problem for problem in found}
+        now = time.time()
+        by_key = {(problem.kind, problem.subject): problem for problem in found}
         due = {key: problem for key, problem in by_key.items() if problem.not_before <= now}
         not_yet_due = [problem for problem in by_key.values() if problem.not_before > now]
         confirmed = {key: problem for key, problem in due.items() if key in self._seen}
@@ -167,7 +172,8 @@ class Monitor:
         if {kind for kind, _ in due}.isdisjoint((*_CUT_OFF, "no-member-api")):
             for key in self._logged.keys() - due.keys():
                 log.info("no longer a problem: %s", self._logged.pop(key).message)
-        self.current, self._seen = confirmed, set(due)
+        self.current = confirmed
+        self._seen = set(due)
         self._post_for_login([*confirmed.values(), *not_yet_due], now)
         return len(confirmed) == len(due)
 
@@ -188,7 +194,8 @@ class Monitor:
 
         `fresh` is set when a person asks. Nothing is then taken from an earlier check.
         """
-        report, identity = Report(), self._host.identity
+        report = Report()
+        identity = self._host.identity
         if not self._is_worker:
             await self._check_as_member(report, fresh)
         elif fresh:
@@ -299,7 +306,8 @@ class Monitor:
             message = "this machine is not registered, so it gets no units"
             hint = "see `journalctl -u fleet`"
             if host.join_error():
-                message, hint = f"{message}: {host.join_error()}", "give each machine its own ID"
+                message = f"{message}: {host.join_error()}"
+                hint = "give each machine its own ID"
             report.problems.append(Problem("not-registered", message, hint, "critical"))
             return
         own = changes.decode_machine(host.machine_id, stored, overrides)
@@ -377,7 +385,8 @@ def _of_certificates(identity: Identity, facts: Json) -> Iterator[Problem]:
     # Imported late, to save memory in an open cluster.
     from services.cluster.ca import certificate, token
 
-    now, paths = time.time(), identity.paths
+    now = time.time()
+    paths = identity.paths
     try:
         own = certificate.read(paths.certificate.read_text()).expires
         cas = token.fingerprints(paths.ca.read_text()).values()

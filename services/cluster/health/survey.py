@@ -152,7 +152,8 @@ class Surveyor:
         4. It responds nowhere, and its state is the failure at its URL. Without a URL that this
            client may use, it is `UNKNOWN`, or `UNSTARTED` if the list has no client URL for it.
         """
-        member_id, urls = f"{int(entry['ID']):x}", self._urls(entry)
+        member_id = f"{int(entry['ID']):x}"
+        urls = self._urls(entry)
         at_url = replies[urls[0]].member if urls else None
         found = next(
             (reply.member for reply in replies.values() if reply.member.id == member_id), None
@@ -168,7 +169,8 @@ class Surveyor:
             state = State.UNKNOWN if entry.get("clientURLs") else State.UNSTARTED
             found = at_url or EtcdMember(state=state)
         host = urlsplit(_peer_url(entry, default=found.url)).hostname or ""
-        name, learner = entry.get("name", ""), bool(entry.get("isLearner"))
+        name = entry.get("name", "")
+        learner = bool(entry.get("isLearner"))
         return replace(found, id=member_id, name=name, host=host, learner=learner)
 
     async def _ask_all(self, urls: Iterable[str]) -> dict[str, _Reply]:
@@ -190,7 +192,8 @@ class Surveyor:
                 member = replace(_described(member, status), skew=session.skew)
             except _FAILURES as error:
                 return _Reply(_failed(member, error))
-            listed, has_leader = list[Json](), bool(int(status.get("leader", 0)))
+            listed = list[Json]()
+            has_leader = bool(int(status.get("leader", 0)))
             # A learner is asked nothing more. It is healthy if it follows a leader.
             if member.learner:
                 return _Reply(replace(member, state=State.HEALTHY) if has_leader else member)

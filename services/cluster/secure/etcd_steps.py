@@ -36,8 +36,10 @@ class EtcdSteps:
     """The steps, for one etcd client. `prefix` is the prefix of fleet's own keys in etcd."""
 
     def __init__(self, etcd: GatewayClient, prefix: str) -> None:
-        self._etcd, self._prefix = etcd, prefix
-        self._store, self._auth = GatewayStore(etcd, prefix), EtcdAuth(etcd)
+        self._etcd = etcd
+        self._prefix = prefix
+        self._store = GatewayStore(etcd, prefix)
+        self._auth = EtcdAuth(etcd)
 
     async def describe(self) -> dict[str, Any]:
         """Return the `ClusterFacts`.
@@ -49,7 +51,8 @@ class EtcdSteps:
         learners = [member["ID"] for member in members if member.get("isLearner")]
         if await self._has_auth() is None:
             return asdict(ClusterFacts(hosts, {}, has_auth=True, learners=learners))
-        live, holders = await self._read("machines/"), await self._read("holder/")
+        live = await self._read("machines/")
+        holders = await self._read("holder/")
         # A *grant* lets workers use the keys with some prefix, such as /app/. `prefixes` reports
         # the applications' prefixes that have no grant yet. The key `BOOTSTRAPPED` shows that an
         # earlier run of `fleetctl secure` has set up the roles. Without that key, anybody may have

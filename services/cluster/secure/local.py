@@ -21,9 +21,11 @@ from services.lib.errors import StrakeError
 from services.lib.machine.identity import CLIENT_PORT, PATHS, member_url
 from services.lib.systemd import systemctl
 
-ETCD, FLEET = "etcd.service", "fleet.service"
+ETCD = "etcd.service"
+FLEET = "fleet.service"
 TIMEOUT_S = 120.0
-_RETRY_S, _REQUEST_TIMEOUT_S = 0.5, 15.0
+_RETRY_S = 0.5
+_REQUEST_TIMEOUT_S = 15.0
 _T = TypeVar("_T")
 
 

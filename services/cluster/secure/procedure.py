@@ -44,7 +44,9 @@ class Procedure:
 
     def survey(self, allow_outage: bool = False) -> Survey:
         """Examine the cluster, and refuse if it cannot be secured. Nothing is changed."""
-        members, machines, problems = self.seed.members, {}, []
+        members = self.seed.members
+        machines = {}
+        problems = []
         for host in dict.fromkeys((*members, *self.workers)):
             try:
                 facts = self.call(host, "describe-machine", {"member": host in members})

@@ -80,7 +80,8 @@ async def _run(step: _Step, arguments: Mapping[str, Any]) -> Mapping[str, Any]:
 def main() -> int:
     parser = argparse.ArgumentParser("fleet-securing", description=__doc__)
     parser.add_argument("step", choices=STEPS)
-    step, arguments = STEPS[parser.parse_args().step], json.load(sys.stdin)
+    step = STEPS[parser.parse_args().step]
+    arguments = json.load(sys.stdin)
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # Finish the step even if the connection is lost.
     try:
         with system.exclusive():

@@ -45,7 +45,9 @@ log = logging.getLogger("strake.fleet.setup")
 
 ADDRESS_GRACE_S = 60
 """How long a member waits for its address to come back before it takes another."""
-_FAST_RETRIES, _FAST_RETRY_S, _RETRY_S = 60, 2.0, 15.0
+_FAST_RETRIES = 60
+_FAST_RETRY_S = 2.0
+_RETRY_S = 15.0
 _REGISTRATION_WAIT_S = 240
 _QUIET_CONFIRMATIONS = 12
 """etcd gets about this many seconds to start and catch up, before that is reported as a problem."""
@@ -95,7 +97,8 @@ class Setup:
 
     def _keep_trying(self, probe_server: BootstrapProbeServer) -> int:
         """Repeat `_attempt` until it works or fails for good. Return the exit status."""
-        reported, delays = "", _delays()
+        reported = ""
+        delays = _delays()
         while True:
             try:
                 with system.exclusive():
@@ -135,11 +138,13 @@ class Setup:
             probe_server.stop()
             system.admit_etcd(variables)
 
-        own, is_admitted = identity.load(self.paths), False
+        own = identity.load(self.paths)
+        is_admitted = False
         if own is None:
             if markers.LEFT.get(self.paths):
                 return None
-            own, is_admitted = self._first_join(configure_etcd), True
+            own = self._first_join(configure_etcd)
+            is_admitted = True
         if clones.is_clone(own, self.sleep):
             raise clones.stay_out(own, seed.own_subnet(self.paths, self.seeds))
         own = self._change_role(own)
@@ -164,7 +169,8 @@ class Setup:
         log.warning("%s has admitted this machine, but fleet has not registered it", own.name)
 
     def _is_registered(self, own: Identity) -> bool:
-        prefix, machine_id = system.registry_prefix(), read_machine_id()
+        prefix = system.registry_prefix()
+        machine_id = read_machine_id()
         keys = [f"{prefix}machines/{machine_id}"]
         if own.is_member:  # Reading this needs the rights of a member.
             keys.append(prefix + records.MACHINES + machine_id)
@@ -213,8 +219,10 @@ class Setup:
         new etcd, which is expected to have no data. Any other member without data has to be added
         to etcd again: either its join was interrupted, or it has lost its data.
         """
-        paths, machine_id = self.paths, read_machine_id()
-        stage, subnet = markers.JOINING.get(paths), seed.own_subnet(paths, self.seeds)
+        paths = self.paths
+        machine_id = read_machine_id()
+        stage = markers.JOINING.get(paths)
+        subnet = seed.own_subnet(paths, self.seeds)
         has_begun_before = not is_admitted and (stage or markers.HAD_DATA.get(paths))
         if has_begun_before and not self._has_data():
             if not stage:

@@ -17,14 +17,17 @@ from contextlib import suppress
 from services.lib.machine.identity import PEER_PORT, Paths
 
 _RESPONSE = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\n[]"
-_TIMEOUT_S, _POLL_S = 2.0, 0.2
+_TIMEOUT_S = 2.0
+_POLL_S = 0.2
 
 
 class BootstrapProbeServer:
     """A listener in a thread. Starting or stopping it twice does no harm."""
 
     def __init__(self, paths: Paths, port: int = PEER_PORT, host: str = "") -> None:
-        self._paths, self._port, self._host = paths, port, host
+        self._paths = paths
+        self._port = port
+        self._host = host
         self._thread: threading.Thread | None = None
         self._stopping = threading.Event()
 

@@ -14,7 +14,8 @@ from services.fleet.client.errors import ApiError
 from services.fleet.client.options import Options
 from services.lib.machine.identity import API_PORT, Identity, member_url
 
-_TIMEOUT_S, _WAIT_S = 5.0, 60.0
+_TIMEOUT_S = 5.0
+_WAIT_S = 60.0
 
 
 def other_members(own: Identity) -> AbstractContextManager[Client]:

@@ -24,7 +24,8 @@ from services.lib.http.tls import client_context
 from services.lib.machine.identity import API_PORT, CLIENT_PORT, PEER_PORT, Paths, member_url
 
 LOOPBACK = "127.0.0.1"
-_CONNECT_TIMEOUT_S, _REQUEST_TIMEOUT_S = 2.0, 10.0
+_CONNECT_TIMEOUT_S = 2.0
+_REQUEST_TIMEOUT_S = 10.0
 _PROBES = 8
 _PROXY_DELAY_S = 0.5
 """The time that a proxy gets to pass on a connection that it has accepted."""

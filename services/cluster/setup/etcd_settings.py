@@ -28,7 +28,8 @@ class InitialCluster:
 
 def environment(identity: Identity, initial: InitialCluster | None = None) -> dict[str, str]:
     """Return etcd's variables. They name files, and contain no secret."""
-    paths, address = identity.paths, identity.address
+    paths = identity.paths
+    address = identity.address
     # Listen on IPv6 too if the address is an IPv6 address. A host name may resolve to one, so it
     # gets the same if the kernel has IPv6.
     ipv6 = ":" in address or (not is_ip(address) and _IPV6.exists())

@@ -31,7 +31,8 @@ class Withdrawn(StrakeError):
 
 def promote(own: Identity, machine_id: str, now: float) -> Identity:
     """Turn a worker into a member, except that it has yet to join etcd's cluster."""
-    seed, paths = MemberSeed.decode(_accept(own, machine_id)["seed"]), own.paths
+    seed = MemberSeed.decode(_accept(own, machine_id)["seed"])
+    paths = own.paths
     system.set_aside_etcd_data()
     address = member.own_address(seed.subnet, seed.members)
     promoted = replace(member.prepare(seed, address, machine_id, now, paths), metadata=own.metadata)
@@ -69,7 +70,8 @@ def demote(own: Identity, machine_id: str) -> Identity:
 
 
 def _renew(own: Identity, machine_id: str) -> Admission:
-    key, bundle = own.paths.key.read_bytes(), own.paths.ca.read_text()
+    key = own.paths.key.read_bytes()
+    bundle = own.paths.ca.read_text()
     others = [host for host in own.members if host != own.address]
     return joining.renew(others, MACHINE_PREFIX + machine_id, key, bundle, signing.successor)
 

@@ -51,7 +51,11 @@ def take(hosts: Iterable[str], paths: Paths) -> Survey:
         fleets = pool.map(lambda etcd: _outcome(etcd.check_fleet), servers)
         answers = list(zip(servers, current, known, fleets, strict=True))
     quorum: tuple[Etcd, list[Member]] | None = None
-    views, blank, without_etcd, refusals, running = {}, [], [], {}, []
+    views = {}
+    blank = []
+    without_etcd = []
+    refusals = {}
+    running = []
     # `members` and `view` are each a list of members, or an error. `view` is an empty list if the
     # host has no data yet. `fleet_error` is None if fleetd has responded.
     for etcd, members, view, fleet_error in answers:

@@ -26,7 +26,9 @@ from services.lib.runtime import locks
 from services.lib.systemd import systemctl, unit_path
 from services.lib.text.controls import replace_unprintable
 
-JOIN_UNIT, ETCD, FLEET = "fleet-join.service", "etcd.service", "fleet.service"
+JOIN_UNIT = "fleet-join.service"
+ETCD = "etcd.service"
+FLEET = "fleet.service"
 FLANNEL = "flanneld.service"
 _RUNTIME = Path("/run/fleet-setup")
 _SKIPPED = _RUNTIME / "skipped"
@@ -152,7 +154,8 @@ def etcd_directories() -> tuple[Path, Path | None]:
         data, _, wal = _DATA_DIRECTORY.read_text().removesuffix("\n").partition("\n")
     else:
         variables = _environment(ETCD)
-        data, wal = variables.get("ETCD_DATA_DIR", ""), variables.get("ETCD_WAL_DIR", "")
+        data = variables.get("ETCD_DATA_DIR", "")
+        wal = variables.get("ETCD_WAL_DIR", "")
     return Path(data or "/var/lib/etcd"), Path(wal) if wal else None
 
 

@@ -86,7 +86,8 @@ def handshake(
     `server` and `client` are PEM texts, each with that side's certificate chain and private key.
     Both sides trust the CAs in `trusted`, and the client expects the server to be `host`.
     """
-    there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
+    there = ssl.MemoryBIO()
+    back = ssl.MemoryBIO()
     contexts = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     for context, text in zip(contexts, (server, client), strict=True):
         (directory / "own.pem").write_text(text)

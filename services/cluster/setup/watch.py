@@ -34,7 +34,9 @@ from services.lib.systemd import systemctl
 
 log = logging.getLogger("strake.fleet.setup")
 
-_ADDRESS_POLL_S, _PLACE_POLL_S, _RETRY_S = 5.0, 30.0, 2.0
+_ADDRESS_POLL_S = 5.0
+_PLACE_POLL_S = 30.0
+_RETRY_S = 2.0
 _REMOVED = (
     "This machine's etcd is no longer a member of its cluster, which was recovered or has removed"
     " it (to add it again: sudo fleetctl member rejoin)"
@@ -47,7 +49,9 @@ class Watch:
     routes: Sequence[Route] = ()
 
     def __init__(self, host: FeatureHost, own: Identity) -> None:
-        self._host, self._own, self._paths = host, own, own.paths
+        self._host = host
+        self._own = own
+        self._paths = own.paths
 
     async def run(self) -> None:
         parts = {"the watch for a new role": self._follow_orders}
@@ -57,7 +61,8 @@ class Watch:
         await until_first_error(*(supervise(name, part) for name, part in parts.items()))
 
     async def _follow_orders(self) -> None:
-        store, key = self._host.registry.store, records.role_order_key(self._host.machine_id)
+        store = self._host.registry.store
+        key = records.role_order_key(self._host.machine_id)
         while True:
             with suppress(StoreError):  # The agent logs that the registry is unreachable.
                 items, revision = await store.read(key)
@@ -69,7 +74,8 @@ class Watch:
     async def _obey(self, items: Sequence[Item]) -> None:
         """Have `fleet-join` carry out the latest order, if it is new and has not expired."""
         with suppress(ValueError, IndexError):
-            order, own = RoleOrder.decode(items[-1].value or b""), identity.load(self._paths)
+            order = RoleOrder.decode(items[-1].value or b"")
+            own = identity.load(self._paths)
             is_open = not order.accepted and time.time() < order.until
             if own and order.role != own.role and is_open:
                 log.info("an administrator wants this machine to become a %s", order.role)

@@ -95,7 +95,8 @@ def _folded(users: Iterable[User]) -> list[User]:
         if earlier := result.get(user.name):
             changes: dict[str, Any] = {}
             for field in fields(User):
-                old, new = getattr(earlier, field.name), getattr(user, field.name)
+                old = getattr(earlier, field.name)
+                new = getattr(user, field.name)
                 if new != field.default:
                     changes[field.name] = (*(old or ()), *new) if isinstance(new, tuple) else new
             changes["keys_only"] = earlier.keys_only or user.keys_only

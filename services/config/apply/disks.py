@@ -80,10 +80,8 @@ def plan(desired: DesiredState, machine: MachineView, refusals: list[str]) -> Di
                 if filesystem.mount_options
                 else ()
             )
-            mount, umount = (
-                ("mount", *options, filesystem.device, filesystem.path),
-                ("umount", filesystem.path),
-            )
+            mount = ("mount", *options, filesystem.device, filesystem.path)
+            umount = ("umount", filesystem.path)
             before += (MakeDirectory(filesystem.path), Run(mount, undo=umount))
             after.insert(0, Run(umount, undo=mount))
     return DiskPlan(tuple(before), tuple(after))

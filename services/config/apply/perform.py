@@ -167,7 +167,8 @@ def _run_script(step: RunScript, root: Path) -> list[str]:
 
 def _ensure_array(step: EnsureArray) -> None:
     refusals: list[str] = []
-    array, machine = step.array, LocalMachine(device_timeout=DEVICE_TIMEOUT_S)
+    array = step.array
+    machine = LocalMachine(device_timeout=DEVICE_TIMEOUT_S)
     found = [machine.volume(device) for device in array.devices]
     create = arrays.commands(array, found, refusals, overwrite=step.overwrite)
     if refusals:
@@ -192,12 +193,14 @@ def _run(step: Run) -> None:
     for argv, stdin in step.processes():
         if argv[0] == "systemctl":
             done = _systemctl(*argv[1:])
-            status, errors = done.returncode, done.stderr.decode(errors="replace")
+            status = done.returncode
+            errors = done.stderr.decode(errors="replace")
         else:
             process = subprocess.run(
                 argv, input=stdin, capture_output=True, text=True, errors="replace", check=False
             )
-            status, errors = process.returncode, process.stderr
+            status = process.returncode
+            errors = process.stderr
         if status:
             lines = [line.strip() for line in errors.splitlines() if line.strip()]
             raise ConfigError(" ".join(lines[-2:]) or f"exit status {status}")

@@ -37,7 +37,8 @@ _RECORD = '_record() {{ set -- "$1" "$?"; echo "$1 $2" >>{results}; return "$2";
 
 def run(step: RunScript, root: Path) -> list[str]:
     """Run a script to its end. Return a message for each failure. Raises OSError."""
-    name, commands = step.script.name, step.script.commands
+    name = step.script.name
+    commands = step.script.commands
     script, launcher, results = (
         root / DIRECTORY / f"{name}{suffix}" for suffix in ("", "-launcher", "-results")
     )

@@ -117,8 +117,10 @@ class Run:
         """
         if not (self.secret and "--password" in self.argv[:-2]):
             return [(self.argv, self.stdin)]
-        at, name = self.argv.index("--password"), self.argv[-1]
-        hashed, rest = self.argv[at + 1], (*self.argv[:at], *self.argv[at + 2 :])
+        at = self.argv.index("--password")
+        name = self.argv[-1]
+        hashed = self.argv[at + 1]
+        rest = (*self.argv[:at], *self.argv[at + 2 :])
         if not re.fullmatch(r"[^:\n]{4,}", hashed):  # no hash, or one for the program to refuse
             return [(self.argv, self.stdin)]
         setter = "chgpasswd" if rest[0].startswith("group") else "chpasswd"

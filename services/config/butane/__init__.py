@@ -158,7 +158,8 @@ def _version(tree: Any, report: Report) -> tuple[str, str, Version]:
         key: document.scalar(tree.get(key), "str") if isinstance(tree, dict) else None
         for key in ("variant", "version")
     }
-    variant, version = header["variant"], header["version"]
+    variant = header["variant"]
+    version = header["version"]
     if not variant:
         old = isinstance(tree, dict) and (
             _CONTAINER_LINUX_KEYS & tree.keys() or _uses_enable_key(tree)

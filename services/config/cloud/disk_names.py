@@ -25,8 +25,10 @@ Identify = Callable[[int], bytes]
 _ADMIN_COMMAND = 0xC0484E41  # NVME_IOCTL_ADMIN_CMD
 _COMMAND = struct.Struct("=B3xI16xQ4xII28x")
 """struct nvme_admin_cmd, with the fields opcode, nsid, addr, data_len and cdw10."""
-_IDENTIFY, _IDENTIFY_BYTES = 0x06, 4096
-_CONTROLLER_VENDOR_DATA, _NAMESPACE_VENDOR_DATA = 3072, 384
+_IDENTIFY = 0x06
+_IDENTIFY_BYTES = 4096
+_CONTROLLER_VENDOR_DATA = 3072
+_NAMESPACE_VENDOR_DATA = 384
 _EBS_NAME = re.compile(r"(?:/dev/)?((?:sd|xvd)[a-z]+[0-9]*)")
 _GOOGLE_LOCAL_SSD = re.compile(r"nvme_card([0-9]*)")
 _AZURE_KEYS = ("type", "index", "lun", "name")
@@ -87,7 +89,8 @@ def _text(field: bytes) -> str:
 
 def main(device: str) -> int:
     """Print the properties. udev uses them only if the exit status is 0."""
-    model, namespace = os.environ.get("ID_MODEL", ""), int(os.environ.get("ID_NSID", "1"))
+    model = os.environ.get("ID_MODEL", "")
+    namespace = int(os.environ.get("ID_NSID", "1"))
     status = 1
     try:
         for key, value in properties(model, namespace, partial(identify, device)):

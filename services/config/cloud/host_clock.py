@@ -29,7 +29,9 @@ def offset(host: Callable[[], int], system: Callable[[], int]) -> int:
     """
     samples = []
     for _ in range(_SAMPLES):
-        before, reading, after = system(), host(), system()
+        before = system()
+        reading = host()
+        after = system()
         if reading < _EARLIEST_NS:
             raise ValueError("the host has not provided its time")
         samples.append((abs(after - before), reading - (before + after) // 2))

@@ -53,7 +53,8 @@ def read(config: Record, report: Report) -> list[File]:
             report.error(record.line_of("content"), f'content cannot be decoded as "{encoding}"')
             corrupt = True
             continue
-        path, mode = _path(record, report), _mode(record, report)
+        path = _path(record, report)
+        mode = _mode(record, report)
         if not path:
             continue
         try:
@@ -177,7 +178,8 @@ def _mode(record: Record, report: Report) -> int | None:
     CoreOS reads any number as octal. A YAML library writes 0644 back as the decimal 420, which is
     how cloud-init reads it. The reading that gives a reasonable mode wins.
     """
-    scalar, line = record.scalar("permissions"), record.line_of("permissions")
+    scalar = record.scalar("permissions")
+    line = record.line_of("permissions")
     if scalar is None or not scalar.text:
         return 0o644
     text = scalar.text.strip().replace("0o", "0", 1)

@@ -27,7 +27,8 @@ def hostname(config: Record, report: Report) -> str | None:
     """Return the hostname to set. As in cloud-init, `fqdn` stands in for a missing `hostname`."""
     if config.flag("preserve_hostname"):
         return None
-    written, fqdn = config.text("hostname").strip(), config.text("fqdn").strip()
+    written = config.text("hostname").strip()
+    fqdn = config.text("fqdn").strip()
     line = config.line_of("hostname" if written else "fqdn")
     if fqdn and config.flag("prefer_fqdn_over_hostname"):
         written = fqdn

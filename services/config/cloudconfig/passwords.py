@@ -62,7 +62,8 @@ def top_level(config: Record, default_user: str, report: Report) -> Iterator[Pas
 def _entries(section: Record, report: Report) -> Iterator[tuple[int, str, str, str]]:
     """Yield the line, user, password and type of each entry of `chpasswd`."""
     for record in section.records("users"):
-        name, kind = record.text("name").strip(), record.text("type") or "hash"
+        name = record.text("name").strip()
+        kind = record.text("type") or "hash"
         if record.unclear_fields or not name or kind not in ("hash", "text", "RANDOM"):
             report.skip(record.line, "an entry of chpasswd", "want name, password and type")
         else:

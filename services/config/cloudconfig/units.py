@@ -73,7 +73,8 @@ def _unit(name: str, record: Record, report: Report) -> Unit:
 
 def _drop_ins(unit: str, record: Record, report: Report) -> Iterator[DropIn]:
     for drop_in in record.records("drop_ins"):
-        name, content = drop_in.text("name").strip(), drop_in.text("content")
+        name = drop_in.text("name").strip()
+        content = drop_in.text("content")
         if not (name and content):
             missing = "content" if name else "name"
             report.remark(drop_in.line, f"a drop-in of {unit} without {missing} is skipped")

@@ -61,7 +61,8 @@ def format_device(
     """
     with host.locked():
         device = check_format(host, request)
-        target, key = device.path, secrets.token_hex(32) if request.encrypt else ""
+        target = device.path
+        key = secrets.token_hex(32) if request.encrypt else ""
         if key:
             show_key(key)
         progress(f"Erasing {device.path}")
@@ -226,7 +227,8 @@ def _mount(host: Host, device: Device, path: str, *, is_new: bool = False) -> No
     try:
         if is_new and label:
             os.setxattr(directory, _SELINUX_LABEL, label)
-        fstab, crypttab = host.read(tables.FSTAB), host.read(tables.CRYPTTAB)
+        fstab = host.read(tables.FSTAB)
+        crypttab = host.read(tables.CRYPTTAB)
         host.write(tables.FSTAB, tables.with_mount(fstab, device, path, crypttab))
     except OSError:
         host.run("umount", path)

@@ -86,7 +86,8 @@ def parse(rows: Iterable[Row], system_nodes: Iterable[str] = ()) -> list[Device]
     `system_nodes`, which are kernel names such as /dev/vda4. With multipath, the same disk appears
     under several names. So a disk with the system disk's World Wide Name (WWN) is marked too.
     """
-    disks, nodes = [_device(row) for row in rows], set(system_nodes)
+    disks = [_device(row) for row in rows]
+    nodes = set(system_nodes)
     system_disks = [
         disk
         for disk in disks

@@ -24,8 +24,12 @@ UNIT = "strake-mounts.service"
 _RECORD = "var/lib/strake/mount-points"
 _FOR_HOOK = "run/strake/disk-mounts"
 _PARENTS = ("/var/", "/mnt/", "/media/")
-_OPEN_TREE, _OPEN_TREE_CLONE, _AT_FDCWD = 428, 1, -100
-_GET_FLAGS, _SET_FLAGS, _IMMUTABLE = 0x80086601, 0x40086602, 0x10
+_OPEN_TREE = 428
+_OPEN_TREE_CLONE = 1
+_AT_FDCWD = -100
+_GET_FLAGS = 0x80086601
+_SET_FLAGS = 0x40086602
+_IMMUTABLE = 0x10
 
 Protect = Callable[[Path, bool], None]
 

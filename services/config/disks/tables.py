@@ -70,7 +70,8 @@ def with_mount(text: str, device: Device, path: str, crypttab: str) -> str:
         for entry in table_entries(CRYPTTAB, crypttab)
     )
     source, wait = (device.path, "5min") if is_unlocked_at_boot else (f"UUID={device.uuid}", "30s")
-    where, order = path.replace(" ", r"\040"), 2 if device.content in _CHECKED else 0
+    where = path.replace(" ", r"\040")
+    order = 2 if device.content in _CHECKED else 0
     line = f"{source} {where} {device.content} {_OPTIONS}{wait} 0 {order}\n"
     if text and not text.endswith("\n"):
         text += "\n"

@@ -169,7 +169,8 @@ def _render_state(facts: dict[str, Any]) -> str:
 
 
 def _render_volume(facts: dict[str, Any]) -> str:
-    name, method = facts["name"], _METHODS[facts["method"]]
+    name = facts["name"]
+    method = _METHODS[facts["method"]]
     lines = [f"{name} ({facts['device']}) is {facts['state']}."]
     if facts["unlocks_at_boot"] is False:
         lines += [f"At boot:      the {method} does not unlock it", f"Next step:    {_BIND} {name}"]

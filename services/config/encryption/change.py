@@ -26,7 +26,8 @@ def allow(root: Path) -> dict[str, bool]:
     Raises:
         StrakeError: a key slot cannot be added.
     """
-    earlier, devices = pcr7.read(root), pcr7.devices(root)
+    earlier = pcr7.read(root)
+    devices = pcr7.devices(root)
     volumes = earlier.volumes if earlier else {}
     volumes |= {name: _temporary(name, devices[name]) for name in pcr7.at_risk(root)}
     pcr7.write(root, Consent(pcr7.boot_id(root), volumes))
@@ -43,7 +44,9 @@ def finish(root: Path) -> list[str]:
     Raises:
         StrakeError: a volume cannot be bound. It keeps its temporary slot.
     """
-    consent, devices, bound = pcr7.read(root), pcr7.devices(root), []
+    consent = pcr7.read(root)
+    devices = pcr7.devices(root)
+    bound = []
     if consent is None or consent.boot == pcr7.boot_id(root) or pcr7.is_transient(root):
         return []
     for name, bindings in list(consent.volumes.items()):

@@ -28,7 +28,8 @@ def decode(text: str) -> bytes:
 
 def encrypt(fields: Json, key: bytes, plaintext: bytes) -> str:
     """Return a JWE in the compact serialization, with `fields` in its protected header."""
-    protected, iv = encode(json.dumps({**fields, "enc": ENCRYPTION}).encode()), os.urandom(12)
+    protected = encode(json.dumps({**fields, "enc": ENCRYPTION}).encode())
+    iv = os.urandom(12)
     sealed = AESGCM(key).encrypt(iv, plaintext, protected.encode())
     parts = (b"", iv, sealed[:-_TAG_BYTES], sealed[-_TAG_BYTES:])
     return ".".join((protected, *map(encode, parts)))

@@ -25,7 +25,8 @@ from services.lib.secureboot.esp import running_uki
 from services.lib.text.sizes import mebibytes
 
 CRYPT_STATE = "/usr/lib/strake/crypt-state"
-_RECOVERED, _BOUND_SINCE = "/run/strake/recovered", "/run/strake/recovered-and-bound"
+_RECOVERED = "/run/strake/recovered"
+_BOUND_SINCE = "/run/strake/recovered-and-bound"
 _HEADROOM = 64 << 20
 """The space for the LUKS2 header and the metadata of the new file system."""
 
@@ -69,7 +70,8 @@ class State:
 
     def configure(self, volume: Luks) -> None:
         """Add a config's key file to the encrypted STATE, and store its flags in the header."""
-        device, key = self._device, volume.key
+        device = self._device
+        key = volume.key
         if key == b"":
             raise ConfigError("the key file is empty")
         if isinstance(key, bytes) and not cryptsetup.accepts(device, key):
@@ -177,14 +179,16 @@ class State:
                 raise ConfigError(" ".join(path.read_text(errors="replace").split()))
         self._require_measured_boot()
         with mounted_esp(self.root) as esp:
-            key, room = self._policy_key(esp), shutil.disk_usage(esp).free
+            key = self._policy_key(esp)
+            room = shutil.disk_usage(esp).free
         usage = shutil.disk_usage(self._path("/state"))
         if usage.used > (limit := min(room, usage.total) - _HEADROOM):
             raise ConfigError(
                 f"it holds {mebibytes(usage.used)}, and at most {mebibytes(max(limit, 0))} can be "
                 "moved; delete data, or erase it all with `strakectl reset`"
             )
-        request, draft = self._path("/state/encrypt"), self._path("/state/encrypt.new")
+        request = self._path("/state/encrypt")
+        draft = self._path("/state/encrypt.new")
         draft.mkdir(exist_ok=True)
         options = "".join(f"{option}\n" for option in cryptsetup.format_options(volume))
         files.write(draft / "options", options.encode())

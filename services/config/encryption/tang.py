@@ -71,7 +71,8 @@ def encrypt(url: str, trusted: str, advertisement: bytes, plaintext: bytes) -> s
 def decrypt(compact: str, post: Post) -> bytes:
     """Decrypt a JWE with the help of its server. Raises ConfigError."""
     fields = jwe.header(compact)
-    url, name = fields["clevis"]["tang"]["url"], fields["epk"]["crv"]
+    url = fields["clevis"]["tang"]["url"]
+    name = fields["epk"]["crv"]
     keys = fields["clevis"]["tang"]["adv"]["keys"]
     server = _public_key(next(key for key in keys if _has_thumbprint(key, fields["kid"])))
     blinding = ec.generate_private_key(server.curve)
@@ -90,7 +91,8 @@ def decrypt(compact: str, post: Post) -> bytes:
 
 def http_post(url: str, body: bytes) -> bytes:
     """Send a request to a Tang server, without a proxy. Raises ConfigError."""
-    client, headers = Client(_TIMEOUT_S, proxies={}), {"Content-Type": "application/jwk+json"}
+    client = Client(_TIMEOUT_S, proxies={})
+    headers = {"Content-Type": "application/jwk+json"}
     try:
         return client.read(url, _MAX_RESPONSE_BYTES, headers=headers, body=body)
     except HttpError as error:
@@ -106,7 +108,8 @@ def thumbprint(key: Json, algorithm: str = "sha256") -> str:
 
 def to_jwk(name: str, key: ec.EllipticCurvePublicKey) -> Json:
     """Return a public key on the curve `name` as a JWK."""
-    point, size = key.public_numbers(), (key.curve.key_size + 7) // 8
+    point = key.public_numbers()
+    size = (key.curve.key_size + 7) // 8
     x, y = (jwe.encode(value.to_bytes(size, "big")) for value in (point.x, point.y))
     return {"crv": name, "kty": "EC", "x": x, "y": y}
 
@@ -142,7 +145,8 @@ def _add(
 ) -> ec.EllipticCurvePublicKey:
     """Add two points that have different x coordinates. Raises ValueError otherwise."""
     curve, _, prime = _CURVES[name]
-    a, b = first.public_numbers(), second.public_numbers()
+    a = first.public_numbers()
+    b = second.public_numbers()
     slope = (b.y - a.y) * pow(b.x - a.x, -1, prime) % prime
     x = (slope * slope - a.x - b.x) % prime
     return ec.EllipticCurvePublicNumbers(x, (slope * (a.x - x) - a.y) % prime, curve).public_key()

@@ -22,7 +22,8 @@ class Cryptenroll:
     """
 
     def __init__(self) -> None:
-        self.pcr, self.calls_left = "first value", -1
+        self.pcr = "first value"
+        self.calls_left = -1
 
     def unlocks(self, device: Path) -> bool:
         """Return whether the TPM would unlock a device now."""

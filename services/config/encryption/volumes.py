@@ -104,7 +104,8 @@ def _needs_format(volume: Luks, found: Volume) -> bool:
 
 def _create(volume: Luks, root: Path) -> None:
     """Format the device. After a power cut at any point, the next attempt starts over."""
-    device, given = volume.device, _downloaded(volume.key)
+    device = volume.device
+    given = _downloaded(volume.key)
     key = given or secrets.token_hex(32).encode()
     token = _network_token(volume) if volume.tang else None  # it may fail, so before the wipe
     if is_open(volume.name):
@@ -127,7 +128,8 @@ def _create(volume: Luks, root: Path) -> None:
 
 
 def _reuse(volume: Luks, found: Volume, root: Path) -> None:
-    device, stored = volume.device, root / KEYS / volume.name
+    device = volume.device
+    stored = root / KEYS / volume.name
     key = _downloaded(volume.key) or (stored.read_bytes() if stored.exists() else None)
     kind = "clevis" if volume.tang else luks.TPM_TOKEN
     is_bound = bool(luks.tokens(Path(device), kind)) and volume.is_bound

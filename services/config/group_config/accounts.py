@@ -78,7 +78,8 @@ def converge(
     for name in old.users:
         if name not in named and name in present:
             run(Run(("userdel", "--force", name)))
-    before, groups_before = _users(machine), _groups(machine)
+    before = _users(machine)
+    groups_before = _groups(machine)
     for state in states:
         for command in _commands(state, changed, old, machine):
             run(command)
@@ -179,7 +180,8 @@ def _groups(machine: MachineView) -> dict[str, list[str]]:
 
 
 def _users(machine: MachineView) -> dict[str, Fields]:
-    shadow, groups = _rows(machine, "/etc/shadow", 9), _groups(machine)
+    shadow = _rows(machine, "/etc/shadow", 9)
+    groups = _groups(machine)
     users = {}
     for name, (_, _, _, gid, comment, _, shell) in _rows(machine, "/etc/passwd", 7).items():
         _, password, lastday, _, _, _, inactive, expires, _ = shadow.get(name, [""] * 9)

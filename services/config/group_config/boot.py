@@ -27,7 +27,8 @@ def restore_files(store: Store, system: System) -> None:
     undo = store.undo()
     changed = revert.finish(store, system, at_boot=True)
     state = store.state()
-    wanted, live = store.wanted(state), store.live
+    wanted = store.wanted(state)
+    live = store.live
     originals = store.runtime / "originals"
     if not originals.exists():
         originals.mkdir()
@@ -63,7 +64,8 @@ def start_units(store: Store, system: System, release_fleet: Callable[[], object
     timer.start()
     with store.locked():
         _follow_addresses(store, system)
-    state, failures = store.state(), []
+    state = store.state()
+    failures = []
     for commands in state.bootcmd:
         lines = tuple(Command(**command) for command in commands)
         failures += system.run_script(Script("bootcmd", Frequency.BOOT, lines))
@@ -79,6 +81,7 @@ def start_units(store: Store, system: System, release_fleet: Callable[[], object
 
 def _follow_addresses(store: Store, system: System) -> None:
     """Apply the config again if the machine has come up with other addresses."""
-    state, known = store.state(), system.addresses()
+    state = store.state()
+    known = system.addresses()
     if any(known.get(name, used) != used for name, used in state.addresses.items()):
         transaction.attempt(Request(state.serial, state.layers), store, system, in_cluster=False)

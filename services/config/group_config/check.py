@@ -31,7 +31,8 @@ class ShippedRelease:
     """The running release as it was shipped: its /usr and its /etc, and nothing of this machine."""
 
     def __init__(self, root: Path = Path("/")) -> None:
-        self._machine, self._listed = LocalMachine(root), Inventory()
+        self._machine = LocalMachine(root)
+        self._listed = Inventory()
         for directory in ("/", "/etc", *_UNKNOWN_TREES, *writable_paths.LINKS.values()):
             self._listed.add(directory, Node("directory", 0o755))
         for directory in _UNKNOWN_TREES:
@@ -80,7 +81,8 @@ def check(data: bytes, release: LowerLayer, cmdline: str) -> dict[str, Any]:
     """Return `valid`, `format`, `summary`, `findings` and the `watched` keys of templates."""
     context = Context(addresses=addresses.UNSUBSTITUTED, cmdline=cmdline)
     parsed = layers.parse(data, context, layers.downloader(_DOWNLOAD_TIMEOUT_S))
-    summary, templates = "", list[resources.Resource]()
+    summary = ""
+    templates = list[resources.Resource]()
     if desired := parsed.desired:
         templates, _ = resources.read(desired.files)
         summary = describe.summary(desired, parsed.source).partition(": ")[2]

@@ -24,7 +24,9 @@ class Diversion:
     """A `MachineView` in which the held paths are their originals."""
 
     def __init__(self, machine: MachineView, store: Store, held: Iterable[str]) -> None:
-        self._machine, self._store, self._held = machine, store, frozenset(held)
+        self._machine = machine
+        self._store = store
+        self._held = frozenset(held)
 
     def holds(self, path: str) -> bool:
         return self._diverted(path) != path

@@ -73,7 +73,8 @@ def is_directory(path: Path) -> bool:
 
 def same(one: Path, other: Path) -> bool:
     """Return whether two nodes have the same type, mode, owner and content, or are both missing."""
-    left, right = _status(one), _status(other)
+    left = _status(one)
+    right = _status(other)
     if left is None or right is None:
         return left is right
     if (left.st_mode, left.st_uid, left.st_gid) != (right.st_mode, right.st_uid, right.st_gid):

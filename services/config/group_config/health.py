@@ -96,7 +96,8 @@ def lost_paths(system: System, working: Sequence[str], timeout_s: int = CONTACT_
 
     A path that can no longer be tested, because its machine or container is gone, does not count.
     """
-    deadline, lost = system.now() + timeout_s, list[str]()
+    deadline = system.now() + timeout_s
+    lost = list[str]()
     while working:
         try:
             found = system.paths()
@@ -119,7 +120,8 @@ class Watch:
     def __init__(
         self, system: System, before: Baseline, names: Iterable[str], touched: Iterable[str]
     ) -> None:
-        self._system, self._before = system, before
+        self._system = system
+        self._before = before
         self._start = system.units(names)
         self._bystanders = set(ESSENTIAL_UNITS).difference(touched)
 

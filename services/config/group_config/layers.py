@@ -65,7 +65,8 @@ def downloader(total_s: int) -> Fetch:
 
 def parse(data: bytes, context: Context, fetch: Fetch) -> Parsed:
     """Parse a config for use in a cluster. Any error refuses all of it."""
-    result, decoded = read(data, context, fetch), userdata.decode(data)
+    result = read(data, context, fetch)
+    decoded = userdata.decode(data)
     source = "\n".join(part.text for part in (decoded, *decoded.parts) if part.text)
     findings = (*rules.disk_sections(decoded, result.desired), *result.findings)
     parsed = Parsed(result.desired and _adapted(result.desired), findings, source[:_MAX_SEARCHED])

@@ -29,7 +29,8 @@ def finish(store: Store, system: System, *, reason: str = "", at_boot: bool = Fa
     Raises:
         OSError: a file cannot be restored. The record stays for another attempt.
     """
-    undo, state = store.undo(), store.state()
+    undo = store.undo()
+    state = store.state()
     restored: list[str] = []
     if undo and undo.id == state.id:
         store.save_result(Result(undo.serial, "applied", "", state.notes, undo.concerns_metadata))

@@ -123,7 +123,8 @@ class Store:
 
     def __init__(self, root: Path = Path("/")) -> None:
         self.root = root
-        self.directory, self.runtime = root / DIRECTORY[1:], root / RUNTIME_DIRECTORY[1:]
+        self.directory = root / DIRECTORY[1:]
+        self.runtime = root / RUNTIME_DIRECTORY[1:]
         self.trial = self.directory / "trial"
         self.live = Tree(root)
         self.originals = FileCopies(self.directory / "originals", self.runtime / "originals")

@@ -42,12 +42,15 @@ class FakeSystem(System):
     """A unit's file says how it behaves: `# fails`, `# fails later` or `# loops`."""
 
     def __init__(self, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.root, self.store, self.machine = root, Store(root), LocalMachine(root)
+        self.root = root
+        self.store = Store(root)
+        self.machine = LocalMachine(root)
         for name, text in _FILES.items():
             self.write(f"/{name}", text)
         (root / "home").symlink_to("var/home")
         monkeypatch.setattr(os, "fsync", lambda _: None)
-        self.time, self.serial = 0.0, 0
+        self.time = 0.0
+        self.serial = 0
         self.started = {"fleet.service": 0.0, "multi-user.target": 0.0}
         self.log: list[str] = []
         """The commands that change something."""
@@ -129,7 +132,8 @@ class FakeSystem(System):
         simulation = Simulation(self.machine)
         shadow.run(argv, stdin, simulation)
         accounts = simulation.accounts
-        users, members = accounts.users.values(), accounts.members
+        users = accounts.users.values()
+        members = accounts.members
         rows = {
             "/etc/passwd": [f"{u.name}:x:{u.uid}:{u.gid}::{u.home}:{u.shell}" for u in users],
             "/etc/shadow": [f"{u.name}:{u.password}:1::::::" for u in users],

@@ -107,7 +107,9 @@ class _Transaction:
     """One attempt to get from the configs in effect (`_old`) to the requested ones (`_new`)."""
 
     def __init__(self, request: Request, store: Store, system: System, in_cluster: bool) -> None:
-        self._store, self._system, self._in_cluster = store, system, in_cluster
+        self._store = store
+        self._system = system
+        self._in_cluster = in_cluster
         self._old = store.state()
         self._new = State(os.urandom(8).hex(), request.serial, request.layers)
         self._undo = Undo(self._new.id, request.serial)
@@ -200,7 +202,8 @@ class _Transaction:
         """Parse the requested layers, and note in `_new` the addresses that they use."""
         known = self._system.addresses()
         cmdline = self._store.live.text("/proc/cmdline")
-        macs, generated = sources.System().renamed_macs, foreign_networks.with_generated_macs()
+        macs = sources.System().renamed_macs
+        generated = foreign_networks.with_generated_macs()
         context = Context(socket.gethostname(), known, cmdline, macs, generated)
         running = {(layer["group"], layer["digest"]) for layer in self._old.layers}
         result = []
@@ -284,7 +287,8 @@ class _Transaction:
                 raise ConfigError(failure)
 
     def _download(self, desired: DesiredState) -> DesiredState:
-        users, problems = [], []
+        users = []
+        problems = []
         for user in desired.users:
             user, failures = with_imported_keys(user, self._fetch, self._base, draft.KEYS)
             users.append(user)
@@ -307,7 +311,8 @@ class _Transaction:
                 if failure := self._system.run(argv, stdin=stdin).failure:
                     raise ConfigError(f"{argv[0]} {failure}: see {_JOURNAL}")
 
-        states, machine = [layer.desired for layer in parsed], self._system.machine
+        states = [layer.desired for layer in parsed]
+        machine = self._system.machine
         record = accounts.Record(**self._old.accounts)
         if accounts.fingerprints(states) != record.fingerprints:
             self._undo.homes = accounts.new_homes(desired, machine)
@@ -322,8 +327,10 @@ class _Transaction:
         Return each path that has to change, mapped to the version that it gets: `originals` or the
         new `wanted`.
         """
-        store, previous = self._store, self._store.wanted(self._old)
-        self._new.held, self._new.templates = sorted(wanted.held), list(map(asdict, templates))
+        store = self._store
+        previous = self._store.wanted(self._old)
+        self._new.held = sorted(wanted.held)
+        self._new.templates = list(map(asdict, templates))
         self._new.notes += wanted.notes
         wanted.save(self._wanted)
         for path in wanted.held.difference(self._old.held):
@@ -382,7 +389,9 @@ class _Transaction:
         Each unit that may be affected is added to the baseline `before`. `_new` notes what the
         configs want of each unit, and whether it ran before any config named it.
         """
-        old, new, files = self._old, self._new, UnitFiles(wanted)
+        old = self._old
+        new = self._new
+        files = UnitFiles(wanted)
         wanted_units = units.wanted_units(desired, wanted, self._system)
         edited = {path for path in changes if not file_copies.is_directory(self._wanted.slot(path))}
         changed = units.affected(
@@ -402,7 +411,8 @@ class _Transaction:
         # A unit's `command:` runs only if its own layer is new, and not whenever any layer changes.
         commanded = {files.real_name(unit.name) for unit in units_of_new_layers if unit.command}
         actions = units.actions(old, wanted_units, changed, gone, commanded, before.units)
-        new.running, new.stopped = wanted_units.running, wanted_units.stopped
+        new.running = wanted_units.running
+        new.stopped = wanted_units.stopped
         new.commands = [[verb, name] for name, verb in wanted_units.commands.items()]
         new.original_units = {
             name: old.original_units.get(name, units.is_running(before.units[name]))
@@ -442,7 +452,8 @@ class _Transaction:
 
     def _restore_kernel_parameters(self) -> None:
         """Give the kernel parameters that no config sets any more their original values."""
-        originals, kept = self._old.original_kernel, self._new.original_kernel
+        originals = self._old.original_kernel
+        kept = self._new.original_kernel
         released = {name: value for name, value in originals.items() if name not in kept}
         self._new.notes += kernel.write(released, self._store.live)
 

@@ -86,7 +86,8 @@ def wanted_units(desired: DesiredState, draft: Draft, system: System) -> WantedU
     An enabled unit is started now only if the unit in its `WantedBy=` is active or is being
     started. For example, a unit with `WantedBy=shutdown.target` is enabled, but must not start now.
     """
-    files, result = UnitFiles(draft), WantedUnits()
+    files = UnitFiles(draft)
+    result = WantedUnits()
     should_run: dict[str, bool] = {}
     enabled = set()
     for unit in desired.units:
@@ -128,7 +129,8 @@ def _dependencies(draft: Draft, enabled: Collection[str]) -> Iterator[tuple[str,
     """
     for path in (p for top in ("etc", "run") for p in draft.glob(f"/{top}/systemd/system/*.*s/*")):
         if match := _DEPENDENCY.fullmatch(path):
-            wanted_by, name = match[1], match[2]
+            wanted_by = match[1]
+            name = match[2]
             if path in draft.held or name in enabled:
                 yield wanted_by, name
     for path in sorted(path for path in draft.held if path.startswith(quadlets.DIRECTORIES)):

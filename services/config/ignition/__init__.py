@@ -232,7 +232,8 @@ class _Parser:
         if config.version < (3, 0):
             standalone = standalone and not references.get("append")
             translation = spec2.Translation(tree, config.version, report, standalone=standalone)
-            tree, report = translation.tree, report.remapped(translation.origins)
+            tree = translation.tree
+            report = report.remapped(translation.origins)
         rules.check_size(tree, self._budget, report)
         rules.check(tree, config.version, report)
         unsupported.check(tree, self._context.cmdline, report)
@@ -366,7 +367,9 @@ def _version(tree: Object, report: Report) -> Version | None:
         report.error(path, f"invalid config version (couldn't parse): {text}")
         return None
     version = int(match["major"]), int(match["minor"])
-    patch, suffix = match["patch"], match["suffix"]  # A suffix is, for example, "-experimental".
+    # A suffix is, for example, "-experimental".
+    patch = match["patch"]
+    suffix = match["suffix"]
     is_known = version[0] in NEWEST and version[1] <= NEWEST[version[0]]
     if not is_known or patch != "0" or suffix:
         known = " and ".join(f"{major}.0.0 to {major}.{minor}.0" for major, minor in NEWEST.items())

@@ -21,7 +21,8 @@ _NO_PASSWORD = "*"
 
 def convert(tree: Object, transport: Transport) -> DesiredState:
     """Return the first-boot desired state for a config tree."""
-    storage, passwd = tree.get("storage", {}), tree.get("passwd", {})
+    storage = tree.get("storage", {})
+    passwd = tree.get("passwd", {})
     state = luks.state_entries(tree)
     omitted = [*state, *luks.state_filesystems(tree), *luks.enrolling_units(tree)]
     omitted += [*kernel.addon_files(tree), *system_disk.var_units(tree), *mirror.entries(tree)]

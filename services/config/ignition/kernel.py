@@ -23,7 +23,8 @@ def addon_files(tree: Object) -> list[Object]:
 
 def check(tree: Object, cmdline: str, report: Report) -> None:
     """Report the arguments that cannot be added or removed, and those that have no effect."""
-    section, fixed = tree.get("kernelArguments", {}), arguments.fixed(cmdline)
+    section = tree.get("kernelArguments", {})
+    fixed = arguments.fixed(cmdline)
     wanted = _words(section, "shouldExist")
     for index, entry in enumerate(section.get("shouldExist", ())):
         path: Path = ("kernelArguments", "shouldExist", index)

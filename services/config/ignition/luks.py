@@ -126,7 +126,8 @@ def check_limits(tree: Object, report: Report) -> None:
 
 def convert(entry: Object, transport: Transport) -> Luks:
     """Convert a valid entry."""
-    pins, key = _pins(entry.get("clevis", {})), entry.get("keyFile", {})
+    pins = _pins(entry.get("clevis", {}))
+    key = entry.get("keyFile", {})
     return Luks(
         entry["name"],
         entry["device"],
@@ -145,7 +146,9 @@ def convert(entry: Object, transport: Transport) -> Luks:
 
 
 def _tang(server: Object, transport: Transport) -> Tang:
-    url, thumbprint, given = server["url"], server["thumbprint"], server.get("advertisement")
+    url = server["url"]
+    thumbprint = server["thumbprint"]
+    given = server.get("advertisement")
     remote = Remote(f"{url.rstrip('/')}/adv/{thumbprint}", transport=transport)
     return Tang(url, thumbprint, given.encode() if given else remote, offline=bool(given))
 

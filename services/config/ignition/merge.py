@@ -32,7 +32,8 @@ def merge(parent: Object, child: Object, kind: str = "Config") -> dict[str, Any]
 
 
 def _lists(parent: Object, child: Object, kind: str, key: str, inner: str) -> list[Any]:
-    before, after = parent.get(key, []), child.get(key, [])
+    before = parent.get(key, [])
+    after = child.get(key, [])
     if (kind, key) in schema.APPENDED or not (after or kind in schema.SHARED_KEYS):
         return [*before, *after]
     names = [schema.key_of(inner, item) for item in before]

@@ -44,7 +44,8 @@ def check(tree: Object, is_supported: bool, report: Report) -> None:
     """Report what keeps a machine from mirroring its system disk as the config says."""
     if not (disks := _disks(tree)):
         return
-    storage, own = tree["storage"], entries(tree)
+    storage = tree["storage"]
+    own = entries(tree)
     array = _array(tree)
     place: Path = ("storage", "raid", storage["raid"].index(array))
     if not is_supported:

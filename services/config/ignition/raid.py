@@ -24,7 +24,8 @@ def check(tree: Object, report: Report) -> None:
     """Report the errors in the arrays of a config."""
     for index, entry in enumerate(tree.get("storage", {}).get("raid", ())):
         path = ("storage", "raid", index)
-        level, devices = _LEVELS.get(entry.get("level", "")), entry.get("devices", ())
+        level = _LEVELS.get(entry.get("level", ""))
+        devices = entry.get("devices", ())
         spares = entry.get("spares", 0)
         if not _NAME.fullmatch(entry.get("name", "")):
             report.error((*path, "name"), "an array's name has up to 28 letters, digits and _.-")

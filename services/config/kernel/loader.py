@@ -56,7 +56,8 @@ def prepare(config: KernelArguments, cmdline: str, root: Path) -> bool:
 
 def _differences(config: KernelArguments, cmdline: str) -> tuple[list[str], list[str]]:
     """Return the arguments that the running kernel lacks, and those that it should not have."""
-    running, wanted = cmdline.split(), (*config.wanted, *_supplied(config))
+    running = cmdline.split()
+    wanted = (*config.wanted, *_supplied(config))
     missing = [word for word in dict.fromkeys(wanted) if word not in running]
     return missing, [word for word in config.unwanted if word in running and word not in wanted]
 
@@ -67,10 +68,12 @@ def _supplied(config: KernelArguments) -> list[str]:
 
 def _contents(config: KernelArguments, cmdline: str, esp: Path, root: Path) -> dict[str, bytes]:
     """Return the files that the ESP should have. An empty one is to be deleted."""
-    supplied, stored = _supplied(config), _stored(esp)
+    supplied = _supplied(config)
+    stored = _stored(esp)
     is_uefi = (root / "sys/firmware/efi").exists()
     if not is_uefi:  # GRUB reads no add-ons
-        config, supplied = KernelArguments((*supplied, *config.wanted), config.unwanted), []
+        config = KernelArguments((*supplied, *config.wanted), config.unwanted)
+        supplied = []
     words = arguments.to_add(config, stored, [*arguments.fixed(cmdline), *supplied])
     contents = {f"{_ADDONS}/{name}": data for name, data in config.addons}
     if Firmware(root).state == "on":

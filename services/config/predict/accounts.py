@@ -50,7 +50,8 @@ class Accounts:
                 accounts.users.setdefault(name, Account(name, int(uid), int(gid), home, shell))
         for name, password, changed, *_, expires, _ in rows("/etc/shadow", 9):
             if user := accounts.users.get(name):
-                user.password, user.must_change_password = password, changed == "0"
+                user.password = password
+                user.must_change_password = changed == "0"
                 user.expires = int(expires) if is_number(expires) else None
         for name, _, gid, members in rows("/etc/group", 4):
             if is_number(gid):

@@ -148,7 +148,8 @@ def _check_not_directory(path: str, machine: Simulation) -> None:
 def _chown(path: str, owner: Owner, machine: Simulation) -> None:
     uid, gid = _owner_ids(owner, machine)
     if (owner.user or owner.group) and (node := machine.node(path)):
-        uid, gid = node.uid if uid is None else uid, node.gid if gid is None else gid
+        uid = node.uid if uid is None else uid
+        gid = node.gid if gid is None else gid
         machine.put(path, replace(node, uid=uid, gid=gid))
 
 

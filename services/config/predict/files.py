@@ -210,7 +210,8 @@ def _secrets(setup: ProvisionedMachine) -> Iterator[Notice]:
     for path, text in setup.texts.items():
         node = setup.machine.node(path)
         for match in islice(_SECRET.finditer(text), 1):
-            environment_prefix, key = match[1], match[2]
+            environment_prefix = match[1]
+            key = match[2]
             is_world_readable = node and node.mode & 0o004
             if environment_prefix and "/systemd/" in path:
                 advice = "`systemctl show` prints it: use EnvironmentFile= with a file of mode 0600"

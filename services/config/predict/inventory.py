@@ -72,7 +72,8 @@ class Inventory:
         """Return the entries that `base` lacks or has in another form."""
         difference = Inventory()
         for path, node in self.nodes.items():
-            target, content = self.targets.get(path, ""), self.contents.get(path)
+            target = self.targets.get(path, "")
+            content = self.contents.get(path)
             if self._describe(path) != base._describe(path) or content != base.contents.get(path):
                 difference.add(path, node, target=target, content=content)
         return difference

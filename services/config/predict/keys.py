@@ -43,7 +43,8 @@ def problem(line: str) -> str:
     match = _ENTRY.search(line)
     if not match or not is_public_key(line):
         return "is not a public key"
-    kind, options = match[1], line[: match.start()].strip()
+    kind = match[1]
+    options = line[: match.start()].strip()
     if kind == "ssh-dss":
         return "is a DSA key, which OpenSSH no longer supports: create an Ed25519 key"
     if "-cert-" in kind:

@@ -100,7 +100,8 @@ class _Login:
         return [path if path.startswith("/") else f"{user.home}/{path}" for path in paths]
 
     def _stored_paths(self) -> list[str]:
-        machine, name = self.setup.machine, self.user.name
+        machine = self.setup.machine
+        name = self.user.name
         stores = [f"{KEYS}/{store}" for store in machine.listdir(KEYS)]
         return [p for d in (*stores, "/run/strake/ssh") if machine.stat(p := f"{d}/{name}")]
 
@@ -109,7 +110,8 @@ class _Login:
         return [path for path in dict.fromkeys(paths) if self.setup.machine.stat(path)]
 
     def _key_files(self) -> Iterator[Notice]:
-        machine, name = self.setup.machine, self.user.name
+        machine = self.setup.machine
+        name = self.user.name
         stored = self._stored_paths()
         for path in self._paths():
             lines = keys.entries(machine.text(path))
@@ -134,7 +136,8 @@ class _Login:
 
     def _strict_modes_problem(self, path: str) -> str:
         """Return why sshd does not use a key file. It opens the file with the user's rights."""
-        machine, user = self.setup.machine, self.user
+        machine = self.setup.machine
+        user = self.user
         if obstacle := machine.obstacle(user, path, 4):
             return f"{user.name} may not read {obstacle}: make {user.name} its owner"
         file = machine.stat(path)
@@ -179,12 +182,14 @@ class _Login:
             yield Notice(text, (user.name,), Level.INFO)
 
     def _owners(self) -> set[str]:
-        machine, intent = self.setup.machine, self.setup.intent
+        machine = self.setup.machine
+        intent = self.setup.intent
         nodes = (machine.node(path) for path in (*intent.paths, *intent.directories))
         return {machine.accounts.user_name(uid) for uid in {node.uid for node in nodes if node}}
 
     def _account_problem(self) -> str:
-        user, machine = self.user, self.setup.machine
+        user = self.user
+        machine = self.setup.machine
         shell = user.shell or "/bin/sh"
         if shell.rpartition("/")[2] in _NO_LOGIN:
             return f"its shell is {shell}"
@@ -201,7 +206,8 @@ class _Login:
         return ""
 
     def _may_use_password(self) -> bool:
-        config, user = self.config, self.user
+        config = self.config
+        user = self.user
         if user.uid == 0 and config.value("permitrootlogin", "", user) != "yes":
             return False
         methods = ("passwordauthentication", "kbdinteractiveauthentication")
@@ -211,7 +217,8 @@ class _Login:
 
     def _sshd_problem(self) -> str:
         """Return the setting of sshd that rejects the user, with the reason."""
-        config, user = self.config, self.user
+        config = self.config
+        user = self.user
         groups = list(self.setup.machine.accounts.groups_of(user))
         for kind, names in (("users", [user.name]), ("groups", groups)):
             for setting in config.all(f"deny{kind}", user):
@@ -232,7 +239,8 @@ class _Login:
         return self._method_problem()
 
     def _method_problem(self) -> str:
-        config, user = self.config, self.user
+        config = self.config
+        user = self.user
         methods = config.first("authenticationmethods", user)
         usable = {"publickey", "any"}
         usable |= {"password", "keyboard-interactive"} if self._may_use_password() else set()

@@ -27,7 +27,8 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
         if kind not in ("mount", "automount", "swap"):
             continue
         values = {entry.key: entry.value for entry in file.entries}
-        source, options = values.get("What", ""), values.get("Options", "")
+        source = values.get("What", "")
+        options = values.get("Options", "")
         if reason := _type_problem(values.get("Type", ""), source, options, setup):
             yield file.notice(f"{file.unit} fails: {reason}", "Type")
         if _UNSTABLE.fullmatch(source):

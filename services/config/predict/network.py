@@ -97,7 +97,8 @@ def _unknown_settings(path: str, text: str) -> Iterator[Notice]:
     if not re.search(r"\.(?:network|netdev)(?:\.d/[^/]+\.conf)?$", path):
         return
     for entry in unit_file.entries(text):
-        section, key = entry.section, entry.key
+        section = entry.section
+        key = entry.key
         if section.startswith("X-") or key.startswith("X-"):
             continue
         known = accepted(section)

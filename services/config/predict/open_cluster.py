@@ -51,7 +51,8 @@ def _is_open(etcd: Mapping[str, str], name: str, side: str, has_password: bool) 
 
 def _settings(unit: str, prefix: str, setup: ProvisionedMachine) -> dict[str, str] | None:
     """Return a service's settings without their prefix, or None if the config does not run it."""
-    stem, intent = unit.removesuffix(".service"), setup.intent
+    stem = unit.removesuffix(".service")
+    intent = setup.intent
     names = {unit, f"{stem}.socket", f"{stem}2.service", f"{stem}-member.service"}
     if not names & {*intent.enabled, *intent.started} or unit in intent.stopped:
         return None

@@ -57,7 +57,8 @@ class ProvisionedMachine:
     @cached_property
     def texts(self) -> dict[str, str]:
         """The text of each of the config's files, without very long lines."""
-        texts, total = {}, 0
+        texts = {}
+        total = 0
         for path in self.intent.paths:
             node = self.machine.node(path)
             if node and node.kind == "file" and total < _MAX_TEXTS:

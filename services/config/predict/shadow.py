@@ -44,7 +44,8 @@ def run(argv: Sequence[str], stdin: str, machine: Simulation) -> None:
         argv = ("usermod", "--password", secret if "--encrypted" in argv else "$hash", name)
     program, *words, name = argv
     action, kind, function = _PROGRAMS[program]
-    options, rest = {}, iter(words)
+    options = {}
+    rest = iter(words)
     for word in rest:
         options[word] = next(rest) if word in _WITH_VALUE else ""
     try:
@@ -160,7 +161,8 @@ def _day(text: str) -> int | None:
 
 
 def _useradd(name: str, options: Options, machine: Simulation) -> None:
-    accounts, system = machine.accounts, "--system" in options
+    accounts = machine.accounts
+    system = "--system" in options
     if name in accounts.users:
         raise ValueError("the config creates it twice")
     if "--user-group" in options and name in accounts.groups:
@@ -198,7 +200,8 @@ def _usermod(name: str, options: Options, machine: Simulation) -> None:
     moves = options.get("--home", user.home) != user.home
     if name in _RUNNING and (moves or "--uid" in options):
         raise ValueError("its UID and home directory cannot change while it runs processes")
-    before, old_home = user.uid, machine.resolve(user.home)
+    before = user.uid
+    old_home = machine.resolve(user.home)
     _update(user, options, machine)
     if moves and "--move-home" in options and (node := machine.stat(old_home)):
         if machine.node(user.home):

@@ -188,7 +188,8 @@ class Simulation:
                 node = self._node(real) if follow or pending else None
                 if node and node.kind == "link" and links < _MAX_LINKS:
                     target = self._target(real)
-                    real, links = "" if target.startswith("/") else parent, links + 1
+                    real = "" if target.startswith("/") else parent
+                    links = links + 1
                     pending += target.split("/")[::-1]
             if len(real) > _PATH_MAX:
                 break

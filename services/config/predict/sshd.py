@@ -270,7 +270,8 @@ def _is_listening(name: str, setup: ProvisionedMachine) -> bool:
     In the image, sshd.socket is only an alias, for which the result is False. If the config has its
     own sshd.socket, provisioning starts that socket even if it is not enabled.
     """
-    units, intent = setup.units, setup.intent
+    units = setup.units
+    intent = setup.intent
     if units.real_name(name) != name or not units.path(name) or units.is_masked(name):
         return False
     if any(units.real_name(other) == name for other in _stopped_now(setup)):

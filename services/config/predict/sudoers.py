@@ -73,7 +73,8 @@ def is_valid(line: str) -> bool:
 
 
 def _why_ignored(path: str, setup: ProvisionedMachine) -> str:
-    node, name = setup.machine.stat(path), path.rpartition("/")[2]
+    node = setup.machine.stat(path)
+    name = path.rpartition("/")[2]
     if node is None or path not in setup.texts:
         return ""
     if "." in name or name.endswith("~"):
@@ -107,7 +108,8 @@ def _unknown_names(lines: list[_Line], setup: ProvisionedMachine) -> Iterator[No
         ):
             continue
         for word in _names(rule[1]):
-            name, known = word.lstrip("%"), accounts.names("group" if word[:1] == "%" else "user")
+            name = word.lstrip("%")
+            known = accounts.names("group" if word[:1] == "%" else "user")
             if name not in known and (suggestion := misspelling_of(name, known)) and name.islower():
                 text = f"{line.path} has a rule for {word}, which does not exist"
                 yield about_file(line.path, text + did_you_mean(suggestion), name)
@@ -117,7 +119,8 @@ def _why_denied(user: Account, lines: list[_Line], setup: ProvisionedMachine) ->
     """Return why a user has no usable rule, if the config means it to have one."""
     groups = setup.machine.accounts.groups_of(user)
     own = {user.name, f"#{user.uid}", "ALL", *(f"%{group}" for group in groups)}
-    authenticate, rules = True, []
+    authenticate = True
+    rules = []
     for line in lines:
         if line.text.startswith("User_Alias") and own & set(_names(line.text.partition("=")[2])):
             own.add(re.split(r"[\s=]+", line.text)[1])

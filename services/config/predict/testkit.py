@@ -227,7 +227,8 @@ class RandomConfig:
 
         def service() -> dict[str, Any]:
             name, text = self._unit()
-            enabled, mask = self._pick((True,), (False, None)), self._pick((None,), (True,))
+            enabled = self._pick((True,), (False, None))
+            mask = self._pick((None,), (True,))
             return {"name": name, "contents": text, "enabled": enabled, "mask": mask}
 
         return butane(

@@ -192,7 +192,9 @@ def _dependencies(file: OwnFile, setup: ProvisionedMachine) -> Iterator[Notice]:
 
 def _activation(file: OwnFile, setup: ProvisionedMachine) -> Iterator[Notice]:
     """Yield the reasons why a unit with its own unit file does not run anything."""
-    name, units, intent = file.unit, setup.units, setup.intent
+    name = file.unit
+    units = setup.units
+    intent = setup.intent
     stem, _, kind = name.rpartition(".")
     if kind == "service" and not any(
         units.values(name, section, key)

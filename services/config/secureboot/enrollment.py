@@ -24,7 +24,8 @@ from services.lib.secureboot.firmware import LOADER, SHIM, Firmware
 Method = Literal["mok", "key lists"]
 
 FIRMWARE_SETUP = "sudo systemctl reboot --firmware-setup"
-_ONE_SHOT, _KEYS_ENTRY = "LoaderEntryOneShot", "secure-boot-keys-"
+_ONE_SHOT = "LoaderEntryOneShot"
+_KEYS_ENTRY = "secure-boot-keys-"
 _WAIT_S = 120
 """How long MokManager waits for the owner. It then drops the request, and the boot goes on."""
 _LETTERS = "cbdefghijklnrtuv"
@@ -51,19 +52,24 @@ class Plan:
 
 def plan(host: Host, certificate: bytes | None = None, *, with_microsoft: bool = True) -> Plan:
     """Choose the way to enroll a certificate, by default the brand's. Raises ConfigError."""
-    state, new, esp = host.firmware.state, host.files, host.esp
+    state = host.firmware.state
+    new = host.files
+    esp = host.esp
     _require_possible(host, is_own=certificate is None, with_microsoft=with_microsoft)
-    certificate, had_shim = certificate or new.certificate, bool(esp.shim)
+    certificate = certificate or new.certificate
+    had_shim = bool(esp.shim)
     lists = boot_files.WITH_MICROSOFT if with_microsoft else boot_files.WITHOUT_MICROSOFT
     shim = esp.shim or new.shim
     method: Method | None = None
     if state == "setup":
         db = signature_lists.parse_signed(new.key_lists[boot_files.key_list(lists, "db")])
-        method, with_shim = "key lists", had_shim and signed.is_listed(io.BytesIO(shim), db)
+        method = "key lists"
+        with_shim = had_shim and signed.is_listed(io.BytesIO(shim), db)
     elif any(signed.vouches(entry, certificate) for entry in host.firmware.db.certificates):
         with_shim = had_shim and host.accepts(shim, by_shim=False)
     elif host.accepts(shim, by_shim=False):
-        method, with_shim = (None if host.firmware.where(certificate) else "mok"), True
+        method = None if host.firmware.where(certificate) else "mok"
+        with_shim = True
     else:
         raise ConfigError(
             "the firmware trusts neither this key nor the shim",

@@ -27,7 +27,8 @@ _COMMON_NAME = bytes.fromhex("550403")
 
 def collect(root: Path) -> dict[str, Any]:
     """Return the facts that `status --json` prints."""
-    firmware, host = Firmware(root), Host.running(root)
+    firmware = Firmware(root)
+    host = Host.running(root)
     facts: dict[str, Any] = {
         "state": firmware.state,
         "pending_enrollment": enrollment.pending(firmware),
@@ -79,7 +80,8 @@ def render(facts: dict[str, Any]) -> str:
 
 def warnings(host: Host) -> list[str]:
     """Return what makes Secure Boot worth less than it seems, or what it would take away."""
-    firmware, found = host.firmware, []
+    firmware = host.firmware
+    found = []
     if host.files.test_key:
         found.append("this release is signed with a test key, with which anybody can sign")
     if firmware.read("MokSBStateRT", SHIM) == b"\1":

@@ -46,11 +46,14 @@ class Plan:
 
 def plan(host: Host) -> Plan:
     """Work out what an update would do."""
-    result, esp, new = Plan(), host.esp, host.files
+    result = Plan()
+    esp = host.esp
+    new = host.files
     chain = esp.chain
     if chain == "other":
         return result
-    loader, places = esp.loader, esp.places
+    loader = esp.loader
+    places = esp.places
     in_use = places.second if chain == "shim" else places.first
     if _is_due(loader, new.loader, loader_version(loader), loader_version(new.loader)):
         name = f"systemd-boot {loader_version(new.loader)}"
@@ -78,7 +81,8 @@ def apply(host: Host) -> Plan:
 
 def shim_obstacle(host: Host, loader: bytes) -> tuple[str, str] | None:
     """Return why the release's shim must not be installed before this loader, and a hint."""
-    shim, firmware = host.files.shim, host.firmware
+    shim = host.files.shim
+    firmware = host.firmware
     if firmware.state == "on" and not host.accepts(shim, by_shim=False):
         return "the firmware does not trust its signatures", "update the firmware's db"
     if found := sbat.revoked(io.BytesIO(shim), firmware.sbat_level):
@@ -113,7 +117,8 @@ def _admit(
 
 
 def _loader_obstacle(host: Host) -> tuple[str, str] | None:
-    loader, shim = host.files.loader, host.esp.shim
+    loader = host.files.loader
+    shim = host.esp.shim
     if host.firmware.state == "on" and not host.accepts(loader, by_shim=bool(shim)):
         return "this machine does not trust its signature", "see: sudo strakectl secure-boot"
     if _signers(host.esp.loader) and not _signers(loader):

@@ -95,9 +95,11 @@ class Client:
             SourceError: the service rejected the request, or `total_timeout` expired.
         """
         delays = _BACKOFF.delays()
-        deadline, allowed = self._deadline, self._total_timeout
+        deadline = self._deadline
+        allowed = self._total_timeout
         if request.is_optional and self._now() + _OPTIONAL_TIMEOUT_S < deadline:
-            deadline, allowed = self._now() + _OPTIONAL_TIMEOUT_S, _OPTIONAL_TIMEOUT_S
+            deadline = self._now() + _OPTIONAL_TIMEOUT_S
+            allowed = _OPTIONAL_TIMEOUT_S
         while True:
             try:
                 return self._try(request)

@@ -50,7 +50,8 @@ def _stanzas(text: str) -> Iterator[tuple[str, str, list[tuple[str, str]]]]:
         key, *words = line.split() or ["#"]
         if key == "iface" and words:
             yield *current, options
-            current, options = (words[0], " ".join(words[1:])), []
+            current = (words[0], " ".join(words[1:]))
+            options = []
         elif not key.startswith("#") and key not in _UNNEEDED:
             options.append((key.replace("_", "-"), " ".join(words)))
     yield *current, options

@@ -26,7 +26,8 @@ def _numbered(names: str) -> Converter:
 
 
 _MODES = "balance-rr active-backup balance-xor broadcast 802.3ad balance-tlb balance-alb"
-_MILLISECONDS, _SECONDS = duration("ms"), duration("s")
+_MILLISECONDS = duration("ms")
+_SECONDS = duration("s")
 _BOND = {
     "mode": ("Bond.Mode", _numbered(_MODES)),
     "lacp-rate": ("Bond.LACPTransmitRate", _numbered("slow fast")),

@@ -16,7 +16,8 @@ Converter = Callable[[str], str]
 Table = Mapping[str, tuple[str, Converter]]
 """For each key of a config, the `Section.Key` of systemd and the converter of the value."""
 
-_TRUE, _FALSE = ("true", "yes", "on", "y", "t", "1"), ("false", "no", "off", "n", "f", "0")
+_TRUE = ("true", "yes", "on", "y", "t", "1")
+_FALSE = ("false", "no", "off", "n", "f", "0")
 
 
 class Entry:

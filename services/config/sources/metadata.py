@@ -84,7 +84,8 @@ def _directory(file: File) -> str:
 
 def valid_keys(lines: Iterable[str]) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """Return the valid SSH keys without duplicates, and a warning for each invalid line."""
-    keys, notes = [], []
+    keys = []
+    notes = []
     for line in lines:
         key = line.strip()
         if is_public_key(key):

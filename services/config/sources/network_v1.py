@@ -35,7 +35,9 @@ _STATIC = ("static", "static6")
 
 def read(root: Entry) -> tuple[Link, ...]:
     """Return the links of the list `config`. Raises ValueError."""
-    links, nameservers, routes = [], [], []
+    links = []
+    nameservers = []
+    routes = []
     for entry in root.children("config"):
         kind = entry.text("type")
         if kind in ("physical", *_MEMBERS):
@@ -96,7 +98,8 @@ def _link(entry: Entry, kind: str) -> Link:
         if entry.flag("wakeonlan"):
             link.device_options["Link.WakeOnLan"] = "magic"
     else:
-        link.kind, link.members = kind, entry.words(_MEMBERS[kind], str)
+        link.kind = kind
+        link.members = entry.words(_MEMBERS[kind], str)
         link_parameters.read(link, entry.child("params"))
     if kind == "vlan":
         entry.require("vlan_link", str)

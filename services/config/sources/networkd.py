@@ -160,7 +160,8 @@ def _network(
     master = next((upper for upper in upper_devices if upper.kind != "vlan"), None)
     if master and master.kind == "bond" and link.has_addresses:
         notes.append(f"{link.name}: its addresses are ignored: it is a member of {master.name}")
-        link, dhcp4 = Link(link.name, link.mac, link.name_pattern, link.driver, link.kind), False
+        link = Link(link.name, link.mac, link.name_pattern, link.driver, link.kind)
+        dhcp4 = False
     options["Network.DHCP"] = _DHCP[dhcp4, link.dhcp6]
     if (accept_ra := _accepts_ra(link)) is not None:
         options["Network.IPv6AcceptRA"] = "yes" if accept_ra else "no"

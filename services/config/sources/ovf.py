@@ -50,7 +50,8 @@ def with_properties(environment: str, values: Mapping[str, str]) -> str:
 
     def replaced(element: re.Match[str]) -> str:
         attributes = {match[1]: match for match in _ATTRIBUTE.finditer(element[0])}
-        key, value = attributes.get("key"), attributes.get("value")
+        key = attributes.get("key")
+        value = attributes.get("value")
         if not key or not value or key[2][1:-1] not in values:
             return element[0]
         start, end = value.span(2)

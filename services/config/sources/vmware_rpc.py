@@ -30,11 +30,15 @@ _EPILOGUE = bytes.fromhex("48873c24 488907 48895f08 48894f10 48895718 48897720 5
 """The epilogue: restore rdi, store the registers in the array, pop rbx and return."""
 
 _HYPERVISOR_LEAF = 0x40000000
-_MAGIC, _PORT = 0x564D5868, 0x5658
-_VERSION, _MESSAGE = 10, 30
+_MAGIC = 0x564D5868
+_PORT = 0x5658
+_VERSION = 10
+_MESSAGE = 30
 _OPEN, _SEND_SIZE, _SEND, _RECEIVE_SIZE, _RECEIVE, _RECEIVED, _CLOSE = range(7)
 _RPCI = 0x49435052 | 0x80000000  # "RPCI", with the flag that requests a cookie
-_SUCCESS, _WAITING, _CHECKPOINT = 0x01, 0x02, 0x10
+_SUCCESS = 0x01
+_WAITING = 0x02
+_CHECKPOINT = 0x10
 _TRIES = 5
 
 

@@ -20,7 +20,8 @@ _FIRST = 16 * _SECTOR
 _DESCRIPTORS = 16
 _UDF = (b"NSR02", b"NSR03")
 _ENTRY = 32
-_VOLUME, _LONG_NAME = 0x08, 0x0F
+_VOLUME = 0x08
+_LONG_NAME = 0x0F
 _DELETED = 0xE5
 
 
@@ -53,12 +54,16 @@ def _fat(device: FileIO, start: bytes) -> str:
     def field(offset: int, size: int) -> int:
         return int.from_bytes(start[offset : offset + size], "little")
 
-    sector, reserved, tables = field(11, 2), field(14, 2), field(16, 1)
+    sector = field(11, 2)
+    reserved = field(14, 2)
+    tables = field(16, 1)
     if size := field(22, 2):
-        root, label = reserved + tables * size, start[43:54]
+        root = reserved + tables * size
+        label = start[43:54]
     else:  # FAT32: the root directory is a cluster chain, usually at the first cluster
         cluster = (field(44, 4) - 2) * field(13, 1)
-        root, label = reserved + tables * field(36, 4) + cluster, start[71:82]
+        root = reserved + tables * field(36, 4) + cluster
+        label = start[71:82]
     entries = os.pread(device.fileno(), 8 * 512, root * sector)
     for position in range(0, len(entries), _ENTRY):
         entry = entries[position : position + _ENTRY]

@@ -34,7 +34,8 @@ def provider() -> Provider:
         get_str(interface, "network-type") or get_str(interface, "networktype"): interface
         for interface in reversed(get_list(document, "interfaces"))
     }
-    public, private = interfaces.get("public"), interfaces.get("private")
+    public = interfaces.get("public")
+    private = interfaces.get("private")
     network = links_to_metadata(lambda notes: _links(document, notes), [], "network settings")
     return Metadata(
         platform="vultr",
@@ -64,7 +65,8 @@ def _links(document: object, notes: list[str]) -> Iterator[Link]:
             routes=tuple(read_routes(entry)),
             options=entry.options({"mtu": ("Link.MTUBytes", link_values.mtu)}),
         )
-        ipv4, ipv6 = entry.child("ipv4"), entry.child("ipv6")
+        ipv4 = entry.child("ipv4")
+        ipv6 = entry.child("ipv6")
         for item in (
             *([ipv4] if index else ()),
             *ipv4.children("additional"),

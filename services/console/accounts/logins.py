@@ -32,7 +32,8 @@ def logins(entries: Iterable[Mapping[str, object]]) -> list[Login]:
     origins: dict[object, str] = {}
     current: dict[object, int] = {}
     for entry in sorted(entries, key=_microseconds):
-        process, message = (entry.get("_BOOT_ID"), entry.get("_PID")), str(entry.get("MESSAGE"))
+        process = (entry.get("_BOOT_ID"), entry.get("_PID"))
+        message = str(entry.get("MESSAGE"))
         way = PROGRAMS.get(str(entry.get("SYSLOG_IDENTIFIER")), "other")
         time = datetime.fromtimestamp(_microseconds(entry) // 10**6, UTC)
         if accepted := _ACCEPTED.match(message):

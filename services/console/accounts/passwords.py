@@ -9,7 +9,8 @@ import itertools
 
 from services.lib.errors import StrakeError
 
-_MIN_LENGTH, _BEST_LENGTH = 8, 20
+_MIN_LENGTH = 8
+_BEST_LENGTH = 20
 _MIN_DIFFERENT = 5
 _COMMON = ("password", "passw0rd", "qwertyuiop", "qwerty", "qwertz", "letmein", "welcome", "admin")
 

@@ -17,7 +17,8 @@ def _send(message: Json) -> None:
 
 async def serve() -> None:
     """Handle requests concurrently, so that a member that is down does not delay the keys."""
-    reader, session = asyncio.StreamReader(_MAX_LINE_BYTES), Session(_send)
+    reader = asyncio.StreamReader(_MAX_LINE_BYTES)
+    session = Session(_send)
     loop = asyncio.get_running_loop()
     await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), sys.stdin)
     try:

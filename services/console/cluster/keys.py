@@ -38,7 +38,8 @@ async def listing(etcd: Client, prefix: bytes, ranges: Sequence[Range], start: b
     total = revision = 0
     for each in ranges:
         counted = await etcd.kv.do(Get(*each, count_only=True, revision=revision))
-        total, revision = total + counted.count, revision or counted.header.revision
+        total = total + counted.count
+        revision = revision or counted.header.revision
     entries: dict[bytes, Json] = {}
     following = None
     async with aclosing(_scan(etcd, prefix, ranges, start, revision)) as scan:
@@ -72,7 +73,8 @@ async def _scan(
 ) -> AsyncGenerator[tuple[KeyValue, int]]:
     """Yield keys, each with the number of keys that it stands for."""
     for each in ranges:
-        position, unread = max(start, each.start), 0
+        position = max(start, each.start)
+        unread = 0
         last: KeyValue | None = None
         while each.ends_after(position):
             get = Get(position, each.end, limit=_BATCH, keys_only=True, revision=revision)

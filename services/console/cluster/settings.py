@@ -39,7 +39,8 @@ def client_config(
     ca, certificate, key = (
         Path(chosen[n]) if chosen[n] else None for n in ("cacert", "cert", "key")
     )
-    user, password = chosen["user"], chosen["password"]
+    user = chosen["user"]
+    password = chosen["password"]
     if not password:
         user, _, password = user.partition(":")
     return ClientConfig(

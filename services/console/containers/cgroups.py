@@ -53,7 +53,8 @@ def usage(unit: Path | None) -> Usage | None:
     levels = [unit, *(child for child in _children(unit) if _is_container(child))]
     slices = {it.name: _number(it / "memory.max") for it in unit.parents if it.suffix == ".slice"}
     shared = _lowest(slices.values())
-    current, stat = _number(unit / "memory.current"), _counters(unit / "memory.stat")
+    current = _number(unit / "memory.current")
+    stat = _counters(unit / "memory.stat")
     cache = stat.get("active_file", 0) + stat.get("inactive_file", 0)
     microseconds = _counters(unit / "cpu.stat").get("usage_usec")
     return Usage(

@@ -90,7 +90,8 @@ def combine(
     by_unit = {_unit_of(container): container for container in others.values()}
     by_gear = {f"{_GEAR_PREFIX}{entry['Id']}.service": entry for entry in gear}
     for service in services:
-        container, geared = by_unit.get(service.unit), by_gear.get(service.unit)
+        container = by_unit.get(service.unit)
+        geared = by_gear.get(service.unit)
         if container:
             del others[container["Id"]]
         # gear reports the state of the socket while a socket-activated service waits.

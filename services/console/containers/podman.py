@@ -33,7 +33,8 @@ def containers() -> list[dict[str, Any]]:
 def limits(container: str) -> Limits:
     """Return the limits that a container gets when it starts."""
     config = _host_config(container)
-    quota, period = config["CpuQuota"], config["CpuPeriod"] or _PERIOD_US
+    quota = config["CpuQuota"]
+    period = config["CpuPeriod"] or _PERIOD_US
     return {
         "memory": config["Memory"] if config["Memory"] > 0 else None,
         "cpus": round(quota / period, 2) if quota > 0 else None,
@@ -56,7 +57,8 @@ def update(container: str, wanted: Limits) -> None:
 
 def _with_swap(size: int, config: dict[str, Any]) -> int:
     """Return the limit of memory plus swap. A chosen amount of swap is kept."""
-    memory, total = int(config["Memory"]), int(config["MemorySwap"])
+    memory = int(config["Memory"])
+    total = int(config["MemorySwap"])
     if memory <= 0 or total == 2 * memory:  # podman's default
         return 2 * size
     return size + total - memory if total > 0 else -1

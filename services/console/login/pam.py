@@ -27,7 +27,8 @@ def main() -> int:
     """Check the password on standard input, and return the exit status."""
     if not authenticate(os.environ, sys.stdin.buffer.read(_MAX_PASSWORD_BYTES), Tokens()):
         return 1
-    user, peer = os.environ["PAM_USER"], os.environ.get("PAM_RHOST") or "an unknown address"
+    user = os.environ["PAM_USER"]
+    peer = os.environ.get("PAM_RHOST") or "an unknown address"
     syslog.openlog("console", facility=syslog.LOG_AUTHPRIV)
     syslog.syslog(syslog.LOG_INFO, f"accepted a one-time token for {user} from {peer}")
     return 0

@@ -27,10 +27,12 @@ from services.lib.errors import StrakeError
 FORMAT = 1
 HOMES = paths.STATE / "keys"
 GROUP = "gear-ssh"
-CONTAINER, REPOSITORY = "container", "repository"
+CONTAINER = "container"
+REPOSITORY = "repository"
 _PREFIXES = {CONTAINER: "ctr-", REPOSITORY: "git-"}
 _MAX_ACCOUNT_LENGTH = 32
-_RECORD, _AUTHORIZED = "keys.json", ".ssh/authorized_keys"
+_RECORD = "keys.json"
+_AUTHORIZED = ".ssh/authorized_keys"
 
 
 class Target(NamedTuple):

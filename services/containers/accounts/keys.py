@@ -97,7 +97,8 @@ def _is_complete(kind: str, data: str) -> bool:
         blob = base64.b64decode(data, validate=True)
     except ValueError:
         return False
-    fields, position = [], 0
+    fields = []
+    position = 0
     while position < len(blob):
         start = position + 4
         position = start + int.from_bytes(blob[position:start])

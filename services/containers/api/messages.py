@@ -99,7 +99,8 @@ def known_fields(document: object, what: str, /, **types: type) -> dict[str, Any
     """
     if not isinstance(document, dict):
         raise Invalid(f"{what} must be a JSON object")
-    names, found = {name.lower(): name for name in types}, {}
+    names = {name.lower(): name for name in types}
+    found = {}
     for key, value in document.items():
         if (name := names.get(key.lower())) is None:
             raise Invalid(f"{what} has an unknown field {key!r}", f"use {', '.join(types)}")

@@ -10,7 +10,8 @@ from services.containers.api.events import Event
 from services.containers.api.messages import Response
 from services.lib.errors import StrakeError
 
-_JSON, _TEXT = "application/json", "text/plain"
+_JSON = "application/json"
+_TEXT = "text/plain"
 
 
 class Reply:
@@ -83,7 +84,8 @@ class Reply:
 
     def _start(self, media_type: str) -> None:
         if not self._started:
-            self._started, self._chunked = True, self._http.request_version == "HTTP/1.1"
+            self._started = True
+            self._chunked = self._http.request_version == "HTTP/1.1"
             self._http.close_connection |= not self._chunked
             framing = {"Transfer-Encoding": "chunked"} if self._chunked else {}
             self._head(202 if self.follows else 200, {"Content-Type": media_type, **framing})

@@ -120,7 +120,8 @@ class Server:
             if isinstance(connection, ssl.SSLSocket):
                 client, admit = self._authenticate(connection, address[0])
             else:
-                client, admit = f"uid {_peer_uid(connection)}", self._check_capacity
+                client = f"uid {_peer_uid(connection)}"
+                admit = self._check_capacity
             Session(connection, client, self._routes, self._jobs, admit)
         except OSError:
             pass  # The client has left, or its handshake failed.

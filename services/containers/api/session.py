@@ -50,7 +50,10 @@ class Session(BaseHTTPRequestHandler):
         admit: Callable[[], None],
     ) -> None:
         """`client` is a name for the log. `admit` raises if the client may no longer be served."""
-        self._client, self._routes, self._jobs, self._admit = client, table, jobs, admit
+        self._client = client
+        self._routes = table
+        self._jobs = jobs
+        self._admit = admit
         self._unread_input = False
         super().__init__(connection, ("", 0), None)  # type: ignore[arg-type]
 
@@ -75,7 +78,8 @@ class Session(BaseHTTPRequestHandler):
         super().finish()
 
     def _serve(self) -> None:
-        reply, body = reply_to(self), None
+        reply = reply_to(self)
+        body = None
         try:
             self._admit()  # Without a body, a refusal closes the connection.
             body = Body(self.headers, self.rfile)

@@ -8,7 +8,9 @@ from pathlib import Path
 from services.containers.api.errors import ApiError, Forbidden
 
 DIRECTORY = Path("/etc/gear/tls")
-CA, SERVER_CERTIFICATE, SERVER_KEY = "ca.crt", "server.crt", "server.key"
+CA = "ca.crt"
+SERVER_CERTIFICATE = "server.crt"
+SERVER_KEY = "server.key"
 
 _CLUSTER_NAMES = ("machine:", "user:", "etcd-peer")
 """A secure cluster's CA also signs for workers and for users with few rights. If it is trusted

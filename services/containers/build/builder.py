@@ -192,7 +192,8 @@ def _plan_s2i(
     text, arguments = s2i.containerfile(builder, context, scripts, variables)
     (context / "Containerfile").write_text(text)
     labels = {"image": spec.builder}
-    file, test = context / "Containerfile", scripts.get("test")
+    file = context / "Containerfile"
+    test = scripts.get("test")
     return _Plan(file, context, arguments, test, False, labels, builder.id)
 
 
@@ -206,7 +207,8 @@ def _save_artifacts(
     if not (previous := engine.image_id(spec.previous or full_tag(spec.tag))):
         return
     steps.say(f"Saving artifacts from the previous image {previous[:12]}")
-    archive, directory = context / "artifacts.tar", context / "artifacts"
+    archive = context / "artifacts.tar"
+    directory = context / "artifacts"
     directory.mkdir()
     directory.chmod(0o777)
     path = s2i.script_path(builder, "save-artifacts", script)
@@ -247,7 +249,8 @@ def _test(spec: Spec, plan: _Plan, steps: Steps, work: Path, image: str) -> None
         command = ["/bin/sh", "-c", spec.test]
     elif isinstance(plan.test, bytes):
         s2i.write_script(work / "test", plan.test)
-        command, mounts = [_TEST_PATH], {work / "test": _TEST_PATH}
+        command = [_TEST_PATH]
+        mounts = {work / "test": _TEST_PATH}
     elif plan.test:
         command = [plan.test]
     else:

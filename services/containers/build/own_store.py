@@ -65,7 +65,9 @@ class _Store:
     """An image store, and the ways in which an image gets into it and out of it."""
 
     def __init__(self, directory: Path, steps: Steps, work: Path) -> None:
-        self.root, self.steps, self.work = directory / "storage", steps, work
+        self.root = directory / "storage"
+        self.steps = steps
+        self.work = work
         self.used: set[str] = set()
         state = f"/run/gear-builds/{_digest(directory.name)}"
         self.podman = ["podman", f"--root={self.root}", f"--runroot={state}"]
@@ -105,7 +107,8 @@ class _Store:
 
     def transfer(self, image: str, source: Sequence[str], target: Sequence[str]) -> str:
         """Copy an image without its names, and return its ID in the target store."""
-        archive, env = self.work / "image.tar", {"TMPDIR": str(self.work)}
+        archive = self.work / "image.tar"
+        env = {"TMPDIR": str(self.work)}
         output: list[str] = []
         save = [*source, "save", "--quiet", f"--output={archive}", image]
         load = [*target, "pull", "--quiet", self.policy("insecureAcceptAnything")]
@@ -196,7 +199,8 @@ def _opened(spec: Spec, steps: Steps, work: Path) -> Iterator[_Store]:
     paths.make_directory(DIRECTORY)
     directory.mkdir(0o700, exist_ok=True)
     with locks.held(directory, on_wait=lambda: steps.say("Waiting for another build")):
-        store, stamp = _Store(directory, steps, work), directory / "rules"
+        store = _Store(directory, steps, work)
+        stamp = directory / "rules"
         rules = _digest([image_policy.read(paths.ROOT), spec.pusher and spec.pusher.allowed_images])
         # The stamp is missing after a build that was cut short.
         is_valid = stamp.exists() and stamp.read_text() == rules

@@ -163,7 +163,9 @@ def containerfile(
 
     Without an `assemble` script, `recipes` takes its place, and that of `run` if it is missing too.
     """
-    user, top, source = builder.assemble_user, builder.destination, context / "src"
+    user = builder.assemble_user
+    top = builder.destination
+    source = context / "src"
     if "assemble" not in scripts:
         defaults = {k: v for k, v in recipes.ENVIRONMENT.items() if k not in builder.environment}
         variables = {**defaults, **variables}

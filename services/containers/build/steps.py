@@ -132,7 +132,8 @@ class Steps:
         self, what: str, process: subprocess.Popen[bytes], pipe: IO[bytes], deadline: float
     ) -> Iterator[str]:
         """Yield the output until the program exits, even if its child keeps the pipe open."""
-        poll, partial = select.poll(), b""
+        poll = select.poll()
+        partial = b""
         poll.register(pipe, select.POLLIN)
         while time.monotonic() < deadline:
             exited = process.poll() is not None
@@ -142,7 +143,8 @@ class Steps:
             if chunk:
                 *lines, partial = (partial + chunk).split(b"\n")
                 if len(partial) > _MAX_LINE_BYTES:
-                    lines, partial = [*lines, partial], b""
+                    lines = [*lines, partial]
+                    partial = b""
                 yield from (line.decode(errors="replace").rstrip("\r") for line in lines)
             elif exited:
                 if partial:

@@ -20,19 +20,23 @@ class Parser(argparse.ArgumentParser):
 
     def __init__(self, prog: str, description: str | None) -> None:
         super().__init__(prog, description=description, allow_abbrev=False, formatter_class=_Help)
-        self._takes_command, self._names_before_command = False, 0
+        self._takes_command = False
+        self._names_before_command = 0
 
     def add_command(self, *, after: int = 0) -> None:
         """Declare `args.command`, which has the words after `--`, or `after` so many arguments."""
-        self._takes_command, self._names_before_command = True, after
+        self._takes_command = True
+        self._names_before_command = after
         self.set_defaults(command=[])
 
     def error(self, message: str) -> NoReturn:
         raise UsageError(message, "see the usage", command=f"{self.prog} --help")
 
     def parse(self, words: Sequence[str]) -> argparse.Namespace:
-        kept, switches = list[str](), dict[str, object]()
-        names, is_value = 0, False
+        kept = list[str]()
+        switches = dict[str, object]()
+        names = 0
+        is_value = False
         for index, word in enumerate(words):
             names += not (is_value or word.startswith("-"))
             if 0 < self._names_before_command < names:

@@ -58,7 +58,8 @@ class HttpTransport:
             raise
 
     def _named(self, error: StrakeError) -> ApiError:
-        status, message = errors.status_of(error), self._prefix + error.message
+        status = errors.status_of(error)
+        message = self._prefix + error.message
         return errors.with_status(status, message, error.advice, command=error.command)
 
     def _send_with_retries(self, request: Request) -> Response:

@@ -79,7 +79,8 @@ def parse_locator(text: str, kinds: Sequence[str] = ("ctr",)) -> Locator:
     """
     kind, separator, rest = text.partition("://")
     if not separator or kind in ("ssh", "https", "http"):
-        kind, rest = kinds[0], text
+        kind = kinds[0]
+        rest = text
     elif kind not in kinds:
         allowed = " or ".join(f"{kind}://" for kind in kinds)
         raise Invalid(f"{text!r} is not of a kind that this command accepts", f"use {allowed}")

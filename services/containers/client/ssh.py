@@ -21,7 +21,8 @@ from services.containers.client.locator import Host
 READY = b"gear-api-ready\n"
 """The first line of `dial-stdio`. What comes before it is the output of the shell's startup."""
 
-_NOT_INSTALLED, _SSH_FAILED = 127, 255
+_NOT_INSTALLED = 127
+_SSH_FAILED = 255
 _REMOTE_SCRIPT = (
     'PATH="$PATH:/usr/local/bin:$HOME/.local/bin"; '
     "command -v gear >/dev/null && exec gear {0}; exec strake run gear {0}"

@@ -17,9 +17,12 @@ from services.containers.client.locator import TLS_PORT, Host
 from services.lib.http.tls import client_context
 
 SOCKET = "/run/gear.sock"
-CA, CERTIFICATE, KEY = "ca.crt", "client.crt", "client.key"
+CA = "ca.crt"
+CERTIFICATE = "client.crt"
+KEY = "client.key"
 CONNECT_TIMEOUT_S = 10
-_KEEPALIVE_S, _KEEPALIVE_PROBES = 15, 3
+_KEEPALIVE_S = 15
+_KEEPALIVE_PROBES = 3
 
 
 def transport_to(host: Host, default: str, tls_directory: str) -> HttpTransport:

@@ -175,7 +175,8 @@ class Data:
         the current one. If the group is not placed, this raises Conflict. If its members are on
         both hosts already, the group is *split*: each host keeps its members and its own pgdata.
         """
-        found, claimed = [], set[tuple[str, str]]()
+        found = []
+        claimed = set[tuple[str, str]]()
         for members, _, reason in self._tied():
             volumes = {name for member in members for name in self.volumes_of(member)}
             current_hosts = {
@@ -207,7 +208,8 @@ class Data:
 
     def transfers(self, instance: Instance) -> list[Transfer]:
         """Return the volumes that must be copied to an instance's host. Raises Conflict."""
-        target, found = self.machines[instance.on], list[Transfer]()
+        target = self.machines[instance.on]
+        found = list[Transfer]()
         # The instance's previous host, as a list that is empty for a new instance.
         was_on = [other.on for other in self.record.deployed.instances if other.id == instance.id]
         for volume in self.volumes_of(instance):
@@ -392,7 +394,8 @@ class Data:
 
     def _check_transfer(self, instance: Instance, volume: str, source: SurveyedHost) -> None:
         """Raise Conflict if another container uses the volume, or the copy would destroy data."""
-        target, owned = self.machines[instance.on], self.record.containers
+        target = self.machines[instance.on]
+        owned = self.record.containers
         for machine in (source, target):
             for mount in machine.mounts:
                 if mount.source == volume and (machine.id, mount.container) not in owned:

@@ -211,11 +211,13 @@ def _secrets(
     items: Iterable[object], files: Files | None
 ) -> tuple[list[dict[str, Any]], dict[str, str]]:
     """Return the secrets as a request has them, and the file of each."""
-    found, sources = [], {}
+    found = []
+    sources = {}
     for item in items:
         types = {"Name": str, "File": str, "Mode": int, "Uid": int, "Gid": int}
         fields = known_fields(item, "a secret", **types, **({} if files else {"Data": str}))
-        path, file = settings.secret_path(fields.get("Name", "")), fields.pop("File", "")
+        path = settings.secret_path(fields.get("Name", ""))
+        file = fields.pop("File", "")
         if files:
             if not file:
                 raise Invalid(f"the secret {fields['Name']} has no File")

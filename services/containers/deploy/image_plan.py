@@ -43,7 +43,8 @@ class ImagePlan:
         return self.wanted.components[instance.component].template.image
 
     def _supply(self, instance: Instance) -> ImageSource:
-        name, components = self.image_name(instance), self.wanted.components.values()
+        name = self.image_name(instance)
+        components = self.wanted.components.values()
         pull = any(
             self._is_pulled(component)
             for component in components
@@ -87,7 +88,8 @@ class ImagePlan:
                 )
         found = {}
         for instance in self.wanted.instances:
-            name, target = self.image_name(instance), self.machines[instance.on]
+            name = self.image_name(instance)
+            target = self.machines[instance.on]
             if (name, target.architecture) in built:
                 machine, image_id = built[name, target.architecture]
                 source = None if machine is target else machine.host
@@ -154,7 +156,8 @@ class ImagePlan:
           (`localhost/`).
         - An image to which a successful run switches is no longer rejected.
         """
-        rejected, current = self.record.rejected_images, self.record.current
+        rejected = self.record.rejected_images
+        current = self.record.current
         old = set(current.image_ids.values()) if current else set()
         changes = [step for step in steps if step.action is not Action.KEEP]
         new = {step.container.image_id for step in changes if step.action is not Action.DELETE}

@@ -16,7 +16,8 @@ from services.containers.model.link import is_ipv4
 
 def inspect_hosts(scope: Scope, request: DeployRequest) -> Record:
     """Fill in the surveyed hosts, and return the record with their present addresses."""
-    record, machines = scope.record, scope.survey.machines
+    record = scope.record
+    machines = scope.survey.machines
     old_contacts = record.contacts
     old_addresses = {
         machine_id: old_contacts[machine_id].address if machine_id in old_contacts else ""

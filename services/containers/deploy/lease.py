@@ -20,7 +20,9 @@ def held(client: Client, name: str, serials: Mapping[Host, int]) -> Iterator[Non
 
     Leases are taken in the order of `serials`, so that one of two commands gets all of them.
     """
-    path, token, done = f"/deployment/{name}/lease", os.urandom(16).hex(), threading.Event()
+    path = f"/deployment/{name}/lease"
+    token = os.urandom(16).hex()
+    done = threading.Event()
     renewals: dict[Host, threading.Thread] = {}
 
     def take(host: Host) -> None:

@@ -47,7 +47,8 @@ def with_copies(component: Component, deployed: Component | None, *, is_remote: 
     copied = [file for file in component.mounted_files if is_remote or must_stay_a_copy(file)]
     if not copied:
         return component
-    template, paths = component.template, {file.path for file in copied}
+    template = component.template
+    paths = {file.path for file in copied}
     secrets = [*settings.to_json(template.settings).get("Secrets", ()), *map(_copy, copied)]
     process = replace(template.settings, secrets=settings.from_json({"Secrets": secrets}).secrets)
     # A copied file is no longer a volume, so drop its mount and its options, each `PATH:OPTION`.

@@ -29,7 +29,8 @@ class Network(NamedTuple):
         is_local = link.to_host == "localhost" or link.to_host.startswith("127.")
         named = (key for key in self.machines if link.to_host in self._names(key))
         old_machine = was_on if is_local else next(named, "")
-        machine, port = old_machine, link.to_port
+        machine = old_machine
+        port = link.to_port
         published = {
             (it.on, mapping.external): (it.id, mapping.internal)
             for it in self.record.deployed.instances
@@ -39,7 +40,8 @@ class Network(NamedTuple):
         for instance in self.wanted.instances:
             for mapping in instance.ports:
                 if (instance.id, mapping.internal) == service:
-                    machine, port = instance.on, mapping.external
+                    machine = instance.on
+                    port = mapping.external
         if (machine, port) == (old_machine, link.to_port) and (was_on == now_on or not is_local):
             return link
         return link._replace(to_host=self._address(now_on, machine), to_port=port)
@@ -52,7 +54,8 @@ class Network(NamedTuple):
     def _address(self, source: str, target: str) -> str:
         address = "localhost" if source == target else self.record.contacts[target].address
         if not address:
-            one, other = self.machines[target].host, self.machines[source].host
+            one = self.machines[target].host
+            other = self.machines[source].host
             raise Conflict(f"{one} has no IPv4 address that links on {other} could use")
         return address
 

@@ -115,7 +115,8 @@ def _read_record(name: str, unit: Unit, cluster: FleetCluster) -> Record:
 
 
 def _put_record(record: Record, cluster: FleetCluster) -> None:
-    name, text = fleet_unit.record_name(record.name), fleet_unit.record_text(record)
+    name = fleet_unit.record_name(record.name)
+    text = fleet_unit.record_text(record)
     if fleet_unit.has_variables(record):
         variables_id = unit_variables.new_id()
         cluster.put_variables(name, variables_id, {fleet_unit.RECORD: text})
@@ -213,7 +214,8 @@ def _renamed_volumes(wanted: Description, deployed: Description) -> Iterator[Fac
             if instance.id not in ids and not volume.read_only
         }
 
-    old, new = written(deployed, wanted), written(wanted, deployed)
+    old = written(deployed, wanted)
+    new = written(wanted, deployed)
     for path in sorted(old.keys() & new.keys()):
         yield Facts(
             container=new[path],

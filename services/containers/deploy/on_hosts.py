@@ -88,7 +88,10 @@ class _Deployment:
         say: Progress,
         inherited: Sequence[DataMount] = (),
     ) -> None:
-        self._client, self._request, self._scope, self._say = client, request, scope, say
+        self._client = client
+        self._request = request
+        self._scope = scope
+        self._say = say
         self._inherited = inherited
         self._machines = scope.survey.machines
         self._missing_paths: dict[SurveyedHost, list[str]] = {}
@@ -207,7 +210,8 @@ class _Deployment:
         """Return the links that replace those which instances of a project have now."""
         if not self._request.rollback:
             return self._request.links
-        current, previous = self._record.current, self._record.rollback_target()
+        current = self._record.current
+        previous = self._record.rollback_target()
         return dict.fromkeys(current.links if current else (), ()) | dict(previous.links)
 
     def _warnings(self, steps: Sequence[Step]) -> Iterator[str]:

@@ -194,7 +194,8 @@ class _PortChoices:
     """The external ports that `assign_ports` has chosen so far, with a method for each pass."""
 
     def __init__(self, wanted: Description, sites: Mapping[str, Site]) -> None:
-        self._wanted, self._sites = wanted, sites
+        self._wanted = wanted
+        self._sites = sites
         self._owners = {machine: dict(site.ports) for machine, site in sites.items()}
         self._assigned_now: set[tuple[str, int]] = set()
         self.chosen: dict[tuple[str, int], int] = {}
@@ -204,7 +205,8 @@ class _PortChoices:
         self, instance: Instance, port: Port, leaving: Collection[tuple[str, str]]
     ) -> None:
         """Give an instance the port that the file names. Raises Conflict if it is taken."""
-        site, external = self._sites[instance.on], port.external
+        site = self._sites[instance.on]
+        external = port.external
         owner = self._owners[instance.on].get(external, instance.id)
         is_free = (
             owner == instance.id
@@ -383,7 +385,8 @@ def _best_host(
         return {port.external for port in ports if not port.address} - {0}
 
     members = [instance for instance in wanted.instances if instance.id in ids]
-    instance, needed = members[0], set[int]().union(*map(fixed_ports, members))
+    instance = members[0]
+    needed = set[int]().union(*map(fixed_ports, members))
     placed = [other for other in wanted.instances if on[other.id]]
     blocked = {on[other.id]: other for other in placed if needed and needed & fixed_ports(other)}
     if not (candidates := [machine for machine in sites if machine not in blocked]):

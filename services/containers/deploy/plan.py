@@ -469,7 +469,8 @@ def _compared(
     if not current_host:
         return step
     installed = current_host.containers[step.name]
-    old, running = installed.container, installed.running
+    old = installed.container
+    running = installed.running
     step = _with_additions(step, current_host, network)
     if links is not None:
         step = replace(step, container=replace(step.container, links=links))
@@ -483,9 +484,11 @@ def _compared(
     reasons = [label for key, label in _SETTINGS.items() if getattr(old, key) != getattr(new, key)]
     if old.image != new.image or old.image_id != new.image_id:
         if old.image != new.image:
-            before, after = old.image, new.image
+            before = old.image
+            after = new.image
         else:  # The tag has moved. `after` is empty if the new image has yet to be pulled.
-            before, after = old.image_id[:12], new.image_id[:12]
+            before = old.image_id[:12]
+            after = new.image_id[:12]
         reasons.insert(0, f"image {before} -> {after or new.image}")
     reasons += settings.differences(old.settings, new.settings)
     # An older gear left a container's addresses to podman. One update makes them stable.

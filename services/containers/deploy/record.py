@@ -154,8 +154,10 @@ class Record:
 
     def limited_to(self, services: Collection[str]) -> Record:
         """Return a record whose previous version differs from the current only in `services`."""
-        current, previous = self.current or Revision(), self.rollback_target()
-        components, image_ids = dict(current.description.components), dict(current.image_ids)
+        current = self.current or Revision()
+        previous = self.rollback_target()
+        components = dict(current.description.components)
+        image_ids = dict(current.image_ids)
         links = dict(current.links)
         for name in services:
             instances = [instance.id for instance in current.description.instances_of(name)]
@@ -329,7 +331,8 @@ def check_same(wanted: Description, record: Record, origin: str, *, is_only: boo
     """
     if origin and origin == record.origin and is_only:
         return
-    own, old = component_names(wanted), record.deployed
+    own = component_names(wanted)
+    old = record.deployed
     problem = "" if is_only and component_names(old) <= own else "containers that this file lacks"
     if record.origin and os.path.dirname(origin) != os.path.dirname(record.origin):
         for name in old.components.keys() & wanted.components.keys():

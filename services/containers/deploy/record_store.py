@@ -32,7 +32,8 @@ class RecordStore:
         with neither containers nor data is deleted from all machines.
         """
         self.record = record = replace(record, serial=self.record.serial + 1)
-        document, path = records.to_json(record), f"/deployment/{record.name}"
+        document = records.to_json(record)
+        path = f"/deployment/{record.name}"
         # `current` has the deployed containers, and `claims` any further ones that a run is about
         # to create or has left behind. `current_hosts` and `copies` list the data.
         is_empty = not (record.current or record.claims or record.current_hosts or record.copies)
@@ -50,7 +51,8 @@ class RecordStore:
 
         What stays on the source is listed among the record's outdated `copies`.
         """
-        old, new = (source.id, volume), (target.id, volume)
+        old = (source.id, volume)
+        new = (target.id, volume)
         current_hosts = self.record.current_hosts - {old} | {new}
         copies = self.record.copies - {new} | {old}
         self.save(replace(self.record, current_hosts=current_hosts, copies=copies))

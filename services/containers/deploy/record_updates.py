@@ -48,7 +48,9 @@ class RecordUpdates:
         volumes that they will copy to another host. Both are pairs of a machine ID and a name. An
         arriving volume is listed in `copies` until it is complete.
         """
-        stored, request, settled = self.scope.stored, self.request, self.data.settled()
+        stored = self.scope.stored
+        request = self.request
+        settled = self.data.settled()
         description = request.description
         own_volumes = (stored.own_volumes | description.own_volumes) - description.external_volumes
         pending = replace(

@@ -117,7 +117,8 @@ class Relocations:
 
     def _facts(self, step: Step, mount: Volume) -> Iterator[Facts]:
         """Yield the facts about one mount: its disk, its earlier places, and Docker's copy."""
-        machine, place = step.machine, step.new_container.place_of(mount.source)
+        machine = step.machine
+        place = step.new_container.place_of(mount.source)
         if place in machine.unmounted:
             yield Facts(container=step.name, place=place, contents=Contents(is_unmounted=True))
         if not mount.read_only:
@@ -238,7 +239,8 @@ class Relocations:
         `is_left_behind` tells `data_rules` that the data has once moved away from the mount's
         place, which may therefore have an outdated copy. A rollback is always taken for that case.
         """
-        record, machine = self.data.record, self.data.machines.get(earlier.machine)
+        record = self.data.record
+        machine = self.data.machines.get(earlier.machine)
         host = machine.host if machine else record.contacts[earlier.machine].locator
         place = step.new_container.place_of(mount.source)
         # A volume that gear has yet to copy is examined where it is now.
@@ -278,7 +280,8 @@ class Relocations:
         If the container runs, the place that it mounts is the only candidate. If it is stopped or
         missing, the places in the record are candidates too.
         """
-        record, holder = self.data.record, step.source or step.machine
+        record = self.data.record
+        holder = step.source or step.machine
         is_installed = step.name in holder.containers
         here = self._place(step.machine.id, mount.source)
         places = self._mounted_places(step, mount)

@@ -162,7 +162,8 @@ def check(request: Request) -> Response:
     fields = known_fields(request.json(), "the request", Containers=list, Peers=list)
     known = set(map(podman_name, store.names()))
     peers = list(map(str, fields.get("Peers", ())))
-    containers, missing = [], set[str]()
+    containers = []
+    missing = set[str]()
     for body in fields.get("Containers", ()):
         name = body.get("Id") if isinstance(body, dict) else None
         wanted = documents.install_request(str(name), body)
@@ -240,7 +241,8 @@ def pull(request: Request) -> Response:
     Those in `Fresh` are pulled even if the host has them.
     """
     fields = known_fields(request.json(), "the request", Images=list, Fresh=list, Login=str)
-    fresh, login = fields.get("Fresh", ()), fields.get("Login", "")
+    fresh = fields.get("Fresh", ())
+    login = fields.get("Login", "")
     return Response(
         {
             name: local_images.obtain_image(
@@ -253,7 +255,8 @@ def pull(request: Request) -> Response:
 
 def save(request: Request) -> Response:
     """Store this host's record of a deployment."""
-    path, document = paths.real(_record_path(request)), request.json()
+    path = paths.real(_record_path(request))
+    document = request.json()
     try:
         records.from_json(document)
     except StrakeError as error:
@@ -310,7 +313,8 @@ def take_lease(request: Request) -> Response:
     Raises Conflict if it is refused.
     """
     fields = known_fields(request.json(), "the request", Token=str, Serial=int)
-    name, path = request.params["name"], _lease_of(request.params["name"])
+    name = request.params["name"]
+    path = _lease_of(request.params["name"])
     paths.make_directory(_LEASES)
     with _leases_locked():
         holder, renewed = _lease(path)
@@ -349,7 +353,8 @@ def _maintaining_holds(request: Request, path: Path, document: object) -> Iterat
     """
     old = _document(path)
     has_new_containers = deployments.claims(old) - deployments.claims(document)
-    old_images, images = deployments.deployed_images(old), deployments.deployed_images(document)
+    old_images = deployments.deployed_images(old)
+    images = deployments.deployed_images(document)
     if old_images == images and not has_new_containers:
         yield
     else:

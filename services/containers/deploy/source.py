@@ -52,7 +52,8 @@ def read(
     Args:
         host_access: whether the file may give containers the host's network, devices or rights.
     """
-    text, where = _text(source, timeout, insecure), shown_location(source)
+    text = _text(source, timeout, insecure)
+    where = shown_location(source)
     path = None if source.startswith(_REMOTE) else Path(os.path.abspath(_path(source)))
     files = LocalFiles(path and path.parent)
     origin = origin_of(source)

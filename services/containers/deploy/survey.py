@@ -179,7 +179,8 @@ class Survey:
                 for name, image in data["Images"].items()
             }
             machine.addresses = list(map(IPv4Interface, data["Addresses"]))
-            machine.resolved, machine.volumes = data["Names"], frozenset(data["Volumes"])
+            machine.resolved = data["Names"]
+            machine.volumes = frozenset(data["Volumes"])
             machine.mounts = [Mount(*fields) for fields in data["Mounts"]]
             machine.members = [NetworkMember(*fields) for fields in data["Aliases"]]
             machine.docker_volumes = data["DockerVolumes"]

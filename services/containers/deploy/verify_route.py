@@ -59,7 +59,8 @@ def verify(request: Request) -> Response:
     timeout = request.seconds("timeout")
 
     def warnings(name: str) -> list[str]:
-        container, role = store.get(name).container, roles[name]
+        container = store.get(name).container
+        role = roles[name]
         # A container that has done its work, or waits for its first connection, has no process that
         # could be checked.
         if container.has_finished or (container.socket_activated and not network.process_of(name)):
@@ -200,13 +201,15 @@ def _time_to_settle(container: Container) -> float:
 
 def _await_ports(container: Container, *, is_needed: bool) -> None:
     """Give a container the time to open the ports that others will use."""
-    pid, began = network.process_of(container.name), time.monotonic()
+    pid = network.process_of(container.name)
+    began = time.monotonic()
     image = None
     if is_needed and not network.listening_ports(pid):
         image = local_images.find_image(container.image_id)
     is_server = bool(image and image.exposed_ports)
     while True:
-        listening, elapsed = network.listening_ports(pid), time.monotonic() - began
+        listening = network.listening_ports(pid)
+        elapsed = time.monotonic() - began
         lacks_published = not container.tcp_ports <= listening and elapsed < LISTEN_WAIT_S
         lacks_any = is_server and not listening and elapsed < NEEDED_WAIT_S
         if not (lacks_published or lacks_any):

@@ -16,13 +16,22 @@ from collections.abc import Collection, Iterator
 from services.containers.host import network
 
 _NETLINK_NETFILTER = 12
-_ERROR, _DONE, _GET, _DELETE = 2, 3, 0x101, 0x102
-_REQUEST, _ACK, _DUMP = 0x1, 0x4, 0x300
-_HEADER, _ATTRIBUTE = struct.Struct("=IHHII"), struct.Struct("=HH")
+_ERROR = 2
+_DONE = 3
+_GET = 0x101
+_DELETE = 0x102
+_REQUEST = 0x1
+_ACK = 0x4
+_DUMP = 0x300
+_HEADER = struct.Struct("=IHHII")
+_ATTRIBUTE = struct.Struct("=HH")
 _FAMILY_BYTES = 4
-_ORIGINAL, _ADDRESSES, _PROTOCOL = 1, 1, 2
+_ORIGINAL = 1
+_ADDRESSES = 1
+_PROTOCOL = 2
 _DESTINATIONS = {2: socket.AF_INET, 4: socket.AF_INET6}
-_NUMBER, _DESTINATION_PORT = 1, 3
+_NUMBER = 1
+_DESTINATION_PORT = 3
 
 
 def forget_udp_flows(ports: Collection[int]) -> None:
@@ -38,7 +47,8 @@ def forget_udp_flows(ports: Collection[int]) -> None:
 def udp_destination(entry: bytes, ports: Collection[int]) -> str:
     """Return the address to which a flow was sent, if that was to one of these UDP ports."""
     original = _attributes(_attributes(entry[_FAMILY_BYTES:])[_ORIGINAL])
-    addresses, protocol = _attributes(original[_ADDRESSES]), _attributes(original[_PROTOCOL])
+    addresses = _attributes(original[_ADDRESSES])
+    protocol = _attributes(original[_PROTOCOL])
     if protocol[_NUMBER][0] != socket.IPPROTO_UDP:
         return ""
     if int.from_bytes(protocol[_DESTINATION_PORT], "big") not in ports:
@@ -51,7 +61,8 @@ def _ask(kernel: socket.socket, kind: int, flags: int, body: bytes) -> Iterator[
     """Send a request, and yield the entries of its response. A flow may have ended meanwhile."""
     kernel.send(_HEADER.pack(_HEADER.size + len(body), kind, _REQUEST | flags, 0, 0) + body)
     while True:
-        data, offset = kernel.recv(1 << 16), 0
+        data = kernel.recv(1 << 16)
+        offset = 0
         while offset < len(data):
             length, kind, *_ = _HEADER.unpack_from(data, offset)
             if kind in (_ERROR, _DONE):
@@ -64,7 +75,8 @@ def _ask(kernel: socket.socket, kind: int, flags: int, body: bytes) -> Iterator[
 
 
 def _attributes(data: bytes) -> dict[int, bytes]:
-    found, offset = {}, 0
+    found = {}
+    offset = 0
     while offset < len(data):
         length, kind = _ATTRIBUTE.unpack_from(data, offset)
         # The two highest bits are flags.

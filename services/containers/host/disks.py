@@ -53,7 +53,8 @@ def is_unmounted(place: str) -> bool:
     """
     if not (mount_point := _read(place).get("mount_point")):
         return False
-    path, disk = _target(place), Path(mount_point)
+    path = _target(place)
+    disk = Path(mount_point)
     return path.is_relative_to(disk) and mounts.mount_point_of(path) in disk.parents
 
 

@@ -139,7 +139,8 @@ def replaced(container: Container) -> list[str]:
     `git pull` and many editors write a new file and rename it. A mount keeps the old one.
     """
     process = paths.real(PurePosixPath(f"/proc/{network.process_of(container.name)}"))
-    found, points = [], set()
+    found = []
+    points = set()
     with suppress(OSError):  # It does not run.
         points = {str(mount.point) for mount in mounts.of_process(process)}
     for mount in directories(container):

@@ -101,7 +101,8 @@ def _with_open_files(process: Path, directories: Collection[str]) -> Iterator[Wr
                 is_inside = f"{target}/".startswith(f"{directory}/")
                 # A link in /proc/PID/fd has the owner's write bit if the file is open for writing.
                 if is_inside and link.lstat().st_mode & stat.S_IWUSR and link.is_file():
-                    name, program = _process_name(process), _program(process)
+                    name = _process_name(process)
+                    program = _program(process)
                     yield Writer(directory, name, is_container=False, program=program)
 
 

@@ -124,7 +124,8 @@ class Change:
         If the new version can write data, neither the timeout nor Ctrl-C stops it while it starts.
         Slow or KeyboardInterrupt is then raised without an undo.
         """
-        old, new = self.old, self.new
+        old = self.old
+        new = self.new
         self._was_up = systemd.running([old.service, *sockets.socket_names(old)]) if old else ()
         if old and new.started and not self._was_up:
             # Another program may have taken a port while the container was stopped.
@@ -181,7 +182,8 @@ class Change:
             diversion: keeps connections away from the container until the caller closes it.
             replaces: whether a running version must be restarted.
         """
-        old, new = self.old, self.new
+        old = self.old
+        new = self.new
         required_ports = self._required_ports() if replaces else set()
         settle_s = health.SETTLE_S if replaces or self.watch else 0
         if new.links:
@@ -211,7 +213,8 @@ class Change:
         A socket-activated container normally starts at its first connection. It is started here
         only if it replaces a running version, or if its health must be checked.
         """
-        old, new = self.old, self.new
+        old = self.old
+        new = self.new
         checks_first_start = self.check_health and (new.has_health_check or self.watch)
         awaits_connection = new.socket_activated and not checks_first_start
         makes_first_start = new.started and not self._was_up and not awaits_connection
@@ -257,7 +260,8 @@ class Change:
         The old version is stopped if both versions can write to the same mount, because it must not
         write during a migration.
         """
-        old, new = self.old, self.new
+        old = self.old
+        new = self.new
         old_mounts = old.mounts if old and self._was_up else ()
         shares = any(
             mount.shares_writes(other_mount) for mount in new.mounts for other_mount in old_mounts
@@ -277,7 +281,8 @@ class Change:
         If the old version runs and the new one has no writable mount, a canary serves the
         connections. Otherwise, `address` stays empty, and the connections wait.
         """
-        new, address = self.new, ""
+        new = self.new
+        address = ""
         if network.process_of(old.name) and all(mount.read_only for mount in new.mounts):
             self.progress(f"Checking the new {new.name} beside the running one")
             canary = handover.canary(new, self.variables, ports, self.timeout, self.progress)
@@ -331,7 +336,8 @@ class Change:
 
     def _restore(self) -> None:
         """Bring back the old files, and run what ran before."""
-        old, new = self.old, self.new
+        old = self.old
+        new = self.new
         try:
             if self._reloaded or self._launched:
                 # The socket and proxy units that both versions share keep running, so that clients

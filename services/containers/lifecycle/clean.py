@@ -68,7 +68,8 @@ def _findings(progress: Progress) -> Iterator[Finding]:
     for name in one_off.abandoned():
         problem = f"the container {name} is left from a `gear run` that was killed"
         yield Finding(problem, partial(one_off.remove_abandoned, name), needs_repair=True)
-    names, derived = store.names(), inventory.files_by_owner()
+    names = store.names()
+    derived = inventory.files_by_owner()
     for name, files in derived.items():
         if name not in names:
             problem = f"the container {name} has files but no record"
@@ -111,7 +112,8 @@ def _check(
     record: Record, present: list[PurePosixPath], pinned: set[str], progress: Progress
 ) -> Iterator[Finding]:
     container = record.container
-    name, image_id = container.name, container.image_id
+    name = container.name
+    image_id = container.image_id
     if image_id not in pinned:
         if not local_images.find_image(image_id):
             yield Finding(f"the image of {name}, {container.image}, is gone; install {name} again")

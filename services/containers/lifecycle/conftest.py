@@ -28,15 +28,27 @@ class Host:
     fails its health check."""
 
     def __init__(self, root, capsys):
-        self.root, self._capsys = root, capsys
+        self.root = root
+        self._capsys = capsys
         self.reset()
 
     def reset(self):
-        self.images, self.registry, self.pinned, self.volumes = {}, {}, set(), set()
-        self.loaded, self.active, self.running, self.busy_ports = {}, set(), {}, set()
-        self.events, self.configs, self.holds, self.journal = [], {}, {}, ""
-        self.containers, self.serials = {}, itertools.count()
-        self.networks, self.mount_points = {}, set()
+        self.images = {}
+        self.registry = {}
+        self.pinned = set()
+        self.volumes = set()
+        self.loaded = {}
+        self.active = set()
+        self.running = {}
+        self.busy_ports = set()
+        self.events = []
+        self.configs = {}
+        self.holds = {}
+        self.journal = ""
+        self.containers = {}
+        self.serials = itertools.count()
+        self.networks = {}
+        self.mount_points = set()
         self.before_start = lambda unit: None
         for name in ("web:1", "web:2", "crash", "deaf", "sick"):
             self.images[name] = sha256(name.encode()).hexdigest()
@@ -91,7 +103,8 @@ class Host:
         return files, *(part.copy() for part in state)
 
     def reboot(self):
-        self.active, self.running = set(), {}
+        self.active = set()
+        self.running = {}
         self._reload()
         for unit in self.loaded:
             if self.is_enabled(unit):
@@ -229,7 +242,8 @@ def host(tmp_path, monkeypatch, capsys):
         return 0 if host.image_of(name) in (None, "crash") else name
 
     def states(units):
-        up, down = ("loaded", "active", "running"), ("loaded", "inactive", "dead")
+        up = ("loaded", "active", "running")
+        down = ("loaded", "inactive", "dead")
         return {unit: systemd.UnitState(*(up if unit in host.active else down)) for unit in units}
 
     @contextmanager

@@ -179,7 +179,9 @@ def image_left_by_rollback(before: Record, new: Container) -> Iterator[str]:
 @contextmanager
 def stopping(container: Container, progress: Progress) -> Iterator[None]:
     """Warn if the block stops a container, and that ends with SIGKILL."""
-    since, began, limit = time.time(), time.monotonic(), container.settings.stop_timeout
+    since = time.time()
+    began = time.monotonic()
+    limit = container.settings.stop_timeout
     yield
     if 0 < limit <= time.monotonic() - began and systemd.was_killed(container.service, since):
         progress(

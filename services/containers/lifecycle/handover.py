@@ -155,7 +155,8 @@ def canary(
 
 def _drain(pid: int, ports: Sequence[Port]) -> None:
     """Wait until a container has finished its connections, for at most DRAIN_S."""
-    internal, deadline = {port.internal for port in ports}, time.monotonic() + DRAIN_S
+    internal = {port.internal for port in ports}
+    deadline = time.monotonic() + DRAIN_S
     while pid and time.monotonic() < deadline:
         time.sleep(0.05)
         if not internal & network.busy_ports(pid):

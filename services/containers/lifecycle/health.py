@@ -26,7 +26,8 @@ from services.lib.machine import podman
 
 SETTLE_S = 2.0
 """How long a container must keep running, if it neither has a health check nor listens."""
-_MIN_INTERVAL_S, _MAX_INTERVAL_S = 0.05, 1.0
+_MIN_INTERVAL_S = 0.05
+_MAX_INTERVAL_S = 1.0
 _PROBE_TIMEOUT_S = 5.0
 
 
@@ -72,7 +73,8 @@ def wait(
         age: how many seconds old its last output may be, to be quoted in the error.
         timeout: how many seconds to wait. With 0, `_timeout_of` decides.
     """
-    began, since = time.monotonic(), time.time() - age
+    began = time.monotonic()
+    since = time.time() - age
     pid = network.process_of(container.name)
     address = network.address_of(container.podman_name) if container.health.port else ""
     has_failed = False

@@ -32,7 +32,8 @@ def maintained(progress: Progress, *, keeps: Collection[str] = ()) -> Iterator[N
     An image that gear no longer needs is removed if it has no tag left, and nothing else uses it.
     Those in `keeps` stay.
     """
-    images_before, holds_before = needed_images(), _wanted()
+    images_before = needed_images()
+    holds_before = _wanted()
     try:
         yield
     finally:
@@ -97,7 +98,8 @@ def _wanted() -> dict[str, set[str]]:
     A started container's image needs no hold, but its volumes do: `docker stop` bypasses gear. A
     deployment's new containers get theirs together at its end.
     """
-    records, claimed = store.records(), deployments.all_claims()
+    records = store.records()
+    claimed = deployments.all_claims()
     running = [
         container
         for container, *_ in records

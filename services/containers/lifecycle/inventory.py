@@ -32,7 +32,8 @@ def files_by_owner() -> dict[str, list[PurePosixPath]]:
 
 def files_of(name: str) -> list[PurePosixPath]:
     """Return one container's derived files."""
-    links, found = _boot_links(), list[PurePosixPath]()
+    links = _boot_links()
+    found = list[PurePosixPath]()
     for directory in UNIT_DIRECTORIES:
         for path in listed(directory, f"{PREFIX}{name}[.:]*"):
             if _owner(path) == name:

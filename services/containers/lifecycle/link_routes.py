@@ -51,7 +51,8 @@ def get_links(request: Request) -> Response:
     name = request.params["id"]
     if store.find(name) or not (links := runtime.annotated(name)):
         container = store.get(name).container
-        podman_name, links = container.podman_name, container.links
+        podman_name = container.podman_name
+        links = container.links
     else:
         podman_name = name
     states = runtime.probe(podman_name, links)

@@ -123,7 +123,8 @@ def prepare(requests: Sequence[InstallRequest], progress: Progress) -> None:
     """
     with store.locked(progress):
         known = [record.container for record in store.records()]
-        names, with_current_tag = [], []
+        names = []
+        with_current_tag = []
         with Transaction() as transaction:
             for request in requests:
                 name = request.container.name
@@ -218,7 +219,8 @@ def update(name: str, progress: Progress, *, scheduled: bool = False, login: str
     )
     _store_login(container, login)
     with _changing(progress):
-        before, rejected_file = store.get(name), paths.rejected_image(name)
+        before = store.get(name)
+        rejected_file = paths.rejected_image(name)
         if before.container.image != container.image:
             raise Conflict(f"another command has just changed {name}", "run this one again")
         has_failed = image.id == read(rejected_file)
@@ -333,7 +335,8 @@ def stop(name: str, progress: Progress, *, wait: bool = True) -> Container:
     """Stop a container and its sockets, and keep them stopped after a reboot."""
     with _changing(progress), uninterrupted():
         before = store.get(name)
-        old, new = before.container, replace(before.container, started=False)
+        old = before.container
+        new = replace(before.container, started=False)
         running = _running_units(old)
         if network.process_of(canary_name(name)):
             inventory.remove_leftovers([canary_name(name)])
@@ -451,7 +454,8 @@ def _install(
     is_rollback: bool = False,
 ) -> Result:
     """Complete a definition and apply it. If `variables` is None, the stored ones stay."""
-    old, name = before.container if before else None, request.container.name
+    old = before.container if before else None
+    name = request.container.name
     if not old and not _is_prepared(name):
         inventory.remove_leftovers([name])
     others = _others(name)

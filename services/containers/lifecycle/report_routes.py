@@ -115,5 +115,6 @@ def get_environment(request: Request) -> Response:
 
 def clean(request: Request) -> Response:
     """Remove what interrupted changes have left, and compare containers with their records."""
-    dry_run, repair = request.flag("dry-run"), request.flag("repair")
+    dry_run = request.flag("dry-run")
+    repair = request.flag("repair")
     return Response({"Findings": cleaning.clean(request.progress, dry_run=dry_run, repair=repair)})

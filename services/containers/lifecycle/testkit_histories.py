@@ -140,7 +140,8 @@ class HostHistory:
         operation = self.random.choice((*_OPERATIONS, *_SURROUNDINGS, "deploy", "deploy", "reboot"))
         project = self.random.choice(("shop", "shop", "blog"))
         self.log.append(f"{operation} {project}")
-        before, containers = self._identities(), dict(self.host.containers)
+        before = self._identities()
+        containers = dict(self.host.containers)
         self.has_crashed = False
         succeeded = True
         if operation == "reboot":

@@ -110,8 +110,10 @@ class Facts:
 
 def judge(facts: Facts) -> tuple[Verdict, str]:
     """Return the verdict, and the sentence that explains it."""
-    name, place = facts.container, facts.place
-    new, old = facts.contents, facts.earlier_contents
+    name = facts.container
+    place = facts.place
+    new = facts.contents
+    old = facts.earlier_contents
     if new and new.is_unmounted:
         reason = f"{name} would start without its data: the disk of {place} is not mounted"
         return Verdict.UNMOUNTED, reason

@@ -202,7 +202,8 @@ def format_of(container: Container) -> int:
 def environment_request(document: object) -> EnvironmentRequest:
     """Check geard's description of an environment. Raises Invalid."""
     fields = known_fields(document, "the environment", Id=str, Variables=list, Source=str)
-    identifier, source = fields.get("Id", ""), fields.get("Source", "")
+    identifier = fields.get("Id", "")
+    source = fields.get("Source", "")
     if source and not source.startswith(("http://", "https://")):
         raise Invalid("the source of the variables is not an http or https URL")
     items = fields.get("Variables", ())
@@ -235,7 +236,8 @@ def ports_to_json(ports: tuple[Port, ...]) -> list[dict[str, Any]]:
 def port_from_json(document: object) -> Port:
     types = {"Internal": int, "External": int, "Address": str, "Protocol": str}
     fields = known_fields(document, "a port", **types)
-    address, protocol = fields.get("Address", ""), fields.get("Protocol", "tcp").lower()
+    address = fields.get("Address", "")
+    protocol = fields.get("Protocol", "tcp").lower()
     return Port(
         fields.get("Internal", 0), fields.get("External", 0), address=address, protocol=protocol
     )
@@ -296,7 +298,8 @@ def to_record(container: Container) -> dict[str, Any]:
 def from_record(document: Mapping[str, Any]) -> Container:
     """The inverse of `to_record`. Fields that a later release has added are ignored."""
     request = {key: value for key, value in document.items() if key in _REQUEST_FIELDS}
-    container, installed = install_request(document["Id"], request).container, document["Installed"]
+    container = install_request(document["Id"], request).container
+    installed = document["Installed"]
     backends = zip(container.ports, installed["BackendPorts"], strict=True)
     return replace(
         container,

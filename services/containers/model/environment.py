@@ -42,7 +42,8 @@ def checked(variables: Variables) -> dict[str, str]:
 
 def split_words(words: Iterable[str]) -> tuple[list[str], dict[str, str]]:
     """Separate a command's NAME=VALUE arguments from the others. Values are taken as they are."""
-    others, variables = [], {}
+    others = []
+    variables = {}
     for word in words:
         name, equals, value = word.partition("=")
         if equals:
@@ -60,7 +61,8 @@ def parse_file(text: str, where: str) -> tuple[dict[str, str], list[str]]:
     """
     variables: dict[str, str] = {}
     warnings = []
-    at, number = 0, 1
+    at = 0
+    number = 1
     while at < len(text):
         end = _line_end(text, at)
         name, equals, value = (part.strip() for part in text[at:end].partition("="))

@@ -198,7 +198,8 @@ def _stop_timeout(value: Any) -> int:
 
 
 def _networks(values: Any) -> tuple[Network, ...]:
-    check, found = _text(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,199}", "backend"), {}
+    check = _text(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,199}", "backend")
+    found = {}
     for value in values:
         document = {"Name": value} if isinstance(value, str) else value
         types = {"Ipv6": bool, "Subnets": list, "Mtu": int, "Addresses": list, "Reserved": list}

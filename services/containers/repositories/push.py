@@ -84,7 +84,8 @@ def receive(
         return
     tag = f"{record.image}:{commit[:_TAG_LENGTH]}"
     limits.check_commit(record, objects, commit)
-    pusher, latest = _pusher(record), f"{record.image}:latest"
+    pusher = _pusher(record)
+    latest = f"{record.image}:latest"
     spec = Spec(tag, record.builder, test=record.test, previous=latest, pusher=pusher)
     say(f"Building {tag} from {branch}")
     fetch = partial(_check_out, objects, commit)

@@ -34,7 +34,8 @@ def create(request: Request) -> Response:
             if other.image == record.image:
                 message = f"the repository {other.name} already builds the images {record.image}"
                 raise Conflict(message, "choose another name")
-        record, outcome = repository.create(record, location, request.progress), "is created"
+        record = repository.create(record, location, request.progress)
+        outcome = "is created"
     else:
         with repository.locked(record.path, request.progress):
             before = repository.get(record.name)
@@ -92,7 +93,8 @@ def _running(record: Repository) -> str:
 
 def archive(request: Request) -> Response:
     """Send the files of a commit as a zip archive."""
-    record, ref = repository.get(request.params["id"]), request.params.get("ref", "HEAD")
+    record = repository.get(request.params["id"])
+    ref = request.params.get("ref", "HEAD")
     source.check_ref(ref)
     if not (commit := source.resolve(record.path, [ref])):
         raise NotFound(f"the repository {record.name} has no branch, tag or commit {ref}")

@@ -121,7 +121,8 @@ def parse(argv: Sequence[str]) -> tuple[str, Flags]:
     """Return the command's name, which is empty if there is none, and its flags."""
     words = list(argv)
     if (name := _take_word(words)) == "help":
-        name, words = _take_word(words), ["--help", *words]
+        name = _take_word(words)
+        words = ["--help", *words]
     if name == "image":
         name = f"image {_take_word(words)}".removesuffix("image ")
     if name in _REFUSED:

@@ -122,7 +122,8 @@ def _check(
 def _renamed(entry: tarfile.TarInfo, name: PurePosixPath, where: str) -> tarfile.TarInfo:
     link = str(_inside_rootfs(entry.linkname, where)) if entry.islnk() else entry.linkname
     renamed = copy.copy(entry)
-    renamed.name, renamed.linkname = str(name), link
+    renamed.name = str(name)
+    renamed.linkname = link
     renamed.type = tarfile.REGTYPE if entry.isreg() else entry.type
     headers = entry.pax_headers.items()
     renamed.pax_headers = {key: value for key, value in headers if key.startswith("SCHILY.xattr.")}

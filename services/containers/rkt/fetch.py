@@ -171,7 +171,8 @@ class Fetcher:
             if known and engine.succeeds("image", "exists", known.podman_id):
                 return replace(known, source=recorded, signed=known.signed or verifies)
             aci.write_layer(archive, work / "layer.tar", source, found.get("pathWhitelist") or [])
-            size, now = (work / "layer.tar").stat().st_size, time.time()
+            size = (work / "layer.tar").stat().st_size
+            now = time.time()
             podman_id = _import(work / "layer.tar", image_id, source)
         return Image(image_id, recorded, podman_id, found, size, now, now, signed=verifies)
 

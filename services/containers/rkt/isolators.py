@@ -8,7 +8,8 @@ from typing import Any
 from services.containers.rkt.flags import Flags, Unsupported
 from services.lib.errors import StrakeError
 
-_RETAIN, _REMOVE = "os/linux/capabilities-retain-set", "os/linux/capabilities-remove-set"
+_RETAIN = "os/linux/capabilities-retain-set"
+_REMOVE = "os/linux/capabilities-remove-set"
 _CAPABILITIES = (
     "AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "FSETID", "FOWNER", "KILL", "NET_RAW",
     "NET_BIND_SERVICE", "SETUID", "SETGID", "SETPCAP", "SETFCAP", "SYS_CHROOT",

@@ -68,7 +68,8 @@ def parse(data: bytes, where: str, machine: str) -> Manifest:
         raise Unsupported(
             f"the dependency of {where} on {dependencies[0]}", "build an image that includes it"
         )
-    system, arch = found.get("os", "linux"), found.get("arch")
+    system = found.get("os", "linux")
+    arch = found.get("arch")
     if system != "linux" or arch not in (None, machine, *_ARCHITECTURES.get(machine, ())):
         raise StrakeError(f"{where} is an image for {system}/{arch}, not for linux/{machine}")
     return manifest

@@ -50,7 +50,8 @@ def published_ports(flags: Flags, apps: Sequence[App], has_sockets: bool) -> lis
             known = ", ".join(name for app in apps for name in app.ports) or "none"
             how_many = "several apps have" if ports else "no app has"
             raise StrakeError(f"{how_many} a port named {match[1]}", f"the ports are: {known}")
-        port, address = ports[0], f"{match[2]}:" if match[2] else ""
+        port = ports[0]
+        address = f"{match[2]}:" if match[2] else ""
         if not (port.socket_activated and has_sockets):
             ranges = (_range(int(match[3]), port.count), _range(port.number, port.count))
             found.append(f"--publish={address}{':'.join(ranges)}/{port.protocol}")

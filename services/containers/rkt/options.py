@@ -73,7 +73,8 @@ class PodOptions:
 
 def by_image(flags: Flags) -> tuple[Flags, list[AppOptions]]:
     """Separate the flags of the pod from those of each image."""
-    pod, apps = Flags(), list[AppOptions]()
+    pod = Flags()
+    apps = list[AppOptions]()
     for flag, value in flags.pairs:
         name = _ALIASES.get(flag, flag)
         if not name:
@@ -129,14 +130,17 @@ def _volume(text: str) -> Volume:
     name, *items = text.split(",")
     known = ("kind", "source", "readOnly", "recursive", "mode", "uid", "gid")
     found = _settings("volume", items, *known)
-    kind, source = found.get("kind"), found.get("source", "")
+    kind = found.get("kind")
+    source = found.get("source", "")
     is_host = kind == "host" and source.startswith("/") and not found.keys() & known[4:]
     if not manifest.NAME.fullmatch(name) or not (is_host or (kind == "empty" and not source)):
         raise StrakeError(
             f"invalid volume {text!r}",
             "write NAME,kind=host,source=/PATH or NAME,kind=empty, with a name in lowercase",
         )
-    mode, uid, gid = found.get("mode", "755"), found.get("uid", "0"), found.get("gid", "0")
+    mode = found.get("mode", "755")
+    uid = found.get("uid", "0")
+    gid = found.get("gid", "0")
     if not re.fullmatch(r"0?[0-7]{1,4} [0-9]{1,9} [0-9]{1,9}", f"{mode} {uid} {gid}"):
         raise StrakeError(f"the mode, uid and gid of the volume {name} must be numbers")
     read_only = boolean("readOnly", found["readOnly"]) if "readOnly" in found else None

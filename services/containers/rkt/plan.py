@@ -146,7 +146,8 @@ def _command(flags: Flags, app: manifest.App, image: Image) -> list[str]:
 
 
 def _process(flags: Flags, app: manifest.App) -> list[str]:
-    user, group = flags.last("user", app.user) or "0", flags.last("group", app.group)
+    user = flags.last("user", app.user) or "0"
+    group = flags.last("group", app.group)
     for name in (user, group):
         if name.startswith("/"):
             raise Unsupported(f"the owner of {name} as user or group", "give a name or a number")

@@ -35,7 +35,8 @@ def list_pods(flags: Flags, settings: Settings) -> None:
     if style := output_format(flags):
         print(formats.as_json([_as_json(pod) for pod in found] or None, style))
         return
-    full, now = flags.switch("full"), time.time()
+    full = flags.switch("full")
+    now = time.time()
     header = ["UUID", "APP", "IMAGE NAME", "IMAGE ID", "STATE", "CREATED", "STARTED", "NETWORKS"]
     rows = [] if flags.switch("no-legend") else [header]
     for pod in found:
@@ -43,10 +44,12 @@ def list_pods(flags: Flags, settings: Settings) -> None:
             "" if at is None else formats.timestamp(at) if full else formats.ago(at, now)
             for at in (pod.created, pod.started)
         ]
-        uuid, rest = pod.uuid if full else pod.uuid[:8], [pod.state(), *times, _networks(pod)]
+        uuid = pod.uuid if full else pod.uuid[:8]
+        rest = [pod.state(), *times, _networks(pod)]
         for app, image in (pod.apps or {"-": {"name": "-", "id": "-"}}).items():
             rows.append([uuid, app, image["name"], image["id"][:19], *rest])
-            uuid, rest = "", [""] * len(rest)
+            uuid = ""
+            rest = [""] * len(rest)
     for line in table_lines(rows if full else [row[:3] + row[4:] for row in rows], tabs=True):
         print(line)
 
@@ -60,7 +63,8 @@ def _networks(pod: Pod) -> str:
 
 
 def _as_json(pod: Pod) -> dict[str, Any]:
-    statuses, state = pod.exit_statuses(), pod.state()
+    statuses = pod.exit_statuses()
+    state = pod.state()
     apps = [
         {
             "name": app,
@@ -114,7 +118,8 @@ def status(flags: Flags, settings: Settings) -> None:
     uuid, *others = _uuids(flags)
     if others:
         raise StrakeError("give only one UUID")
-    style, pod = output_format(flags), pods.find(settings.data, uuid)
+    style = output_format(flags)
+    pod = pods.find(settings.data, uuid)
     conditions = {"wait-ready": lambda: _has_started(pod), "wait": lambda: not pod.is_locked()}
     for name, condition in conditions.items():
         if (limit := _wait_limit(flags, name)) and not _wait_until(condition, limit):

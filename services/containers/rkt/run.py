@@ -152,7 +152,8 @@ def _become_supervisor(pod: pods.Pod, lock: int, interactive: bool) -> NoReturn:
     path.write_text(
         supervisor.script(pod.directory, prefix, list(pod.apps), pod.containers, lock, interactive)
     )
-    pod.started, pod.pid = time.time(), os.getpid()
+    pod.started = time.time()
+    pod.pid = os.getpid()
     pod.save()
     sd_notify("READY=1")
     for descriptor in engine.passed_sockets():

@@ -25,7 +25,8 @@ def service_for(name: str, command: str, *, write: bool) -> str:
         raise Forbidden(
             "this account serves only Git", command=f"git clone git-{name}@HOST:~ {name}"
         )
-    service, path = match[1], match[2].strip("'")
+    service = match[1]
+    path = match[2].strip("'")
     if path.removeprefix("/").removeprefix("~").strip("/") not in ("", ".", name, f"{name}.git"):
         raise NotFound(f"this account has only the repository {name}", f"use git-{name}@HOST:~")
     if service == "receive-pack" and not write:
@@ -36,7 +37,8 @@ def service_for(name: str, command: str, *, write: bool) -> str:
 
 def serve(name: str, command: str, *, write: bool) -> int:
     """Run Git on this process's input and output, and return its exit status."""
-    service, record = service_for(name, command, write=write), repository.get(name)
+    service = service_for(name, command, write=write)
+    record = repository.get(name)
     path = record.path
     # The hook is named here too, so that no setting of the host can turn it off.
     argv = [

@@ -26,7 +26,8 @@ def add_keys(request: Request) -> Response:
     fields = known_fields(
         request.json(), "the request", Keys=list, Permissions=list, Containers=list
     )
-    new, permissions = _keys(fields), _permissions(fields)
+    new = _keys(fields)
+    permissions = _permissions(fields)
     if not new:
         raise Invalid("the request has no keys")
     with store.locked(request.progress):

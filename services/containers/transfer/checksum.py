@@ -28,10 +28,12 @@ def appended(archive: Stream) -> Stream:
 
 def verified(chunks: Iterable[bytes]) -> Iterator[bytes]:
     """Yield the archive without its checksum. Raises Invalid at the end if they do not match."""
-    digest, held = hashlib.sha256(), b""
+    digest = hashlib.sha256()
+    held = b""
     for chunk in chunks:
         data = held + chunk
-        body, held = data[:-_BLOCK_BYTES], data[-_BLOCK_BYTES:]
+        body = data[:-_BLOCK_BYTES]
+        held = data[-_BLOCK_BYTES:]
         digest.update(body)
         yield body
     if held != _block(digest.hexdigest()):

@@ -76,7 +76,8 @@ def _relay(
 
 
 def _reported(archive: Stream, progress: Progress) -> Iterator[bytes]:
-    total, reported = 0, time.monotonic()
+    total = 0
+    reported = time.monotonic()
     for chunk in archive:
         yield chunk
         total += len(chunk)

@@ -105,7 +105,8 @@ def send(request: Request) -> Response:
 
 def receive(request: Request) -> Response:
     """Load an uploaded image, if it has the announced ID and the signature policy allows it."""
-    image_id, name = request.query.get("id", ""), request.query.get("name", "")
+    image_id = request.query.get("id", "")
+    name = request.query.get("name", "")
     if not _ID.fullmatch(image_id):
         raise Invalid("the query parameter id must be the image's full ID")
     # A client that sends an image without a name repeats the ID as `name`.

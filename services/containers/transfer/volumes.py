@@ -45,7 +45,8 @@ _ONE_FILE = ".gear-mounted-file"
 
 The receiver knows by this name that it has to restore a file.
 """
-_AT_FDCWD, _RENAME_EXCHANGE = -100, 2
+_AT_FDCWD = -100
+_RENAME_EXCHANGE = 2
 
 
 def describe(request: Request) -> Response:
@@ -77,7 +78,8 @@ def _archive(path: Path) -> Response:
 
 def receive(request: Request) -> Response:
     """Import a volume from an archive. With `replace`, overwrite its files."""
-    name, replace = check_volume(request.params["name"]), request.flag("replace")
+    name = check_volume(request.params["name"])
+    replace = request.flag("replace")
     labels = [
         f"--label={key.removeprefix('label.')}={value}"
         for key, value in request.query.items()

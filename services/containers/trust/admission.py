@@ -135,11 +135,13 @@ def refusal(image: str, podman_stderr: str) -> ImageRefused | None:
     match = _REJECTED.search(podman_stderr)
     if match is None:
         return None
-    reason, hint = match[1].strip().rstrip("."), "list the rules"
+    reason = match[1].strip().rstrip(".")
+    hint = "list the rules"
     if reason.endswith("rejected by policy"):
         reason = "no key is trusted for it"
     elif "no signature exists" in reason:
-        reason, hint = "it is not signed", _HOW_TO_SIGN
+        reason = "it is not signed"
+        hint = _HOW_TO_SIGN
     elif _BAD_SIGNATURE.search(reason):
         reason = "it has no valid signature by a trusted key"
     return ImageRefused(

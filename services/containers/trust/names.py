@@ -38,7 +38,8 @@ def qualified(image: str) -> str:
     """Return an image's name with its registry, by default Docker Hub, and its tag or digest."""
     registry, slash, path = image.partition("/")
     if not slash or not _is_registry(registry):
-        registry, path = "docker.io", image
+        registry = "docker.io"
+        path = image
     if registry in HUB_ALIASES:
         registry = "docker.io"
     if registry == "docker.io" and "/" not in path:

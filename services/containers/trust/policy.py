@@ -122,7 +122,8 @@ def remove(policy: Policy, prefix: str, fingerprint: str = "") -> None:
 
 
 def _has_fingerprint(path: str, part: str) -> bool:
-    fingerprint, part = PurePosixPath(path).stem.lower(), part.lower()
+    fingerprint = PurePosixPath(path).stem.lower()
+    part = part.lower()
     return fingerprint.startswith(part) or fingerprint.endswith(part)
 
 

@@ -59,7 +59,8 @@ def gateway_of(subnet: Subnet) -> str:
 
 def run_options(container: Container) -> Iterator[str]:
     """Yield the options of `podman run` with which a container joins its networks."""
-    mode, owner = container.settings.network_mode, container.settings.network_owner
+    mode = container.settings.network_mode
+    owner = container.settings.network_owner
     # With the mode `container:NAME`, `owner` is NAME. If that is one of gear's containers, podman
     # may know it by its `container_name` instead.
     if owner.startswith(PREFIX):

@@ -101,7 +101,8 @@ class JwtTokens:
             )
         except jwt.InvalidTokenError:
             return None
-        username, signed_at = claims.get("username"), claims.get("revision")
+        username = claims.get("username")
+        signed_at = claims.get("revision")
         expires = claims.get("exp", float("inf"))
         if not isinstance(username, str) or not isinstance(signed_at, int | float):
             return None

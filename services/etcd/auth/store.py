@@ -52,7 +52,8 @@ class AuthStore:
             raise EtcdError(ErrorCode.ROOT_USER_NOT_EXIST)
         if not root.is_root:
             raise EtcdError(ErrorCode.ROOT_ROLE_NOT_EXIST)
-        self.enabled, self.v2_guests = True, v2_guests
+        self.enabled = True
+        self.v2_guests = v2_guests
         self.on_restricted(None)
 
     def disable(self) -> None:
@@ -289,7 +290,8 @@ class AuthStore:
     def load(cls, state: snapshot_pb2.AuthState) -> AuthStore:
         """Create a store from the output of `dump`."""
         store = cls()
-        store.enabled, store.v2_guests = state.enabled, state.v2_guests
+        store.enabled = state.enabled
+        store.v2_guests = state.v2_guests
         store.revision = state.revision
         for user in map(User.from_proto, state.users):
             store._users[user.name] = user

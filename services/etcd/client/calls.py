@@ -80,7 +80,8 @@ class Calls:
                 effect = method.effect
                 return await self._attempt(link, method, request, metadata, until)
             except grpc.aio.AioRpcError as error:
-                status, text = error.code(), error.details() or ""
+                status = error.code()
+                text = error.details() or ""
             verdict = retry.judge(effect, status, text, bool(endpoint) or self._links.alone)
             if verdict is Verdict.RENEW_TOKEN:
                 renewals += 1
@@ -178,7 +179,8 @@ class Calls:
                 try:
                     response = await self._attempt(link, AUTHENTICATE, request, (), until)
                 except grpc.aio.AioRpcError as error:
-                    status, text = error.code(), error.details() or ""
+                    status = error.code()
+                    text = error.details() or ""
                     if text == errors.AUTH_NOT_ENABLED:
                         return ()
                     if status is grpc.StatusCode.INVALID_ARGUMENT:

@@ -30,7 +30,8 @@ async def trust(
     if endpoint.tls is False or (tls is None and endpoint.tls is None):
         return None, ""
     tls = tls or Tls()
-    certificate, key = _read(tls.certificate), _read(tls.key)
+    certificate = _read(tls.certificate)
+    key = _read(tls.key)
     if tls.skip_verify and endpoint.host:
         loop = asyncio.get_running_loop()
         server_pem, name = await loop.run_in_executor(

@@ -45,7 +45,8 @@ class Discovery:
     def __init__(
         self, url: str, *, timeout: float = 10.0, proxies: Mapping[str, str] | None = None
     ) -> None:
-        self._url, self._host = url.rstrip("/"), urlsplit(url).netloc.rpartition("@")[2]
+        self._url = url.rstrip("/")
+        self._host = urlsplit(url).netloc.rpartition("@")[2]
         self._client = Client(timeout, proxies=proxies)
 
     def new_token(self, size: int = 0) -> str:
@@ -55,7 +56,8 @@ class Discovery:
         """
         parts = urlsplit(self._url)
         sizes = [size] if size else parse_qs(parts.query).get("size", [])
-        path, query = f"{parts.path.removesuffix('/new')}/new", urlencode({"size": sizes}, True)
+        path = f"{parts.path.removesuffix('/new')}/new"
+        query = urlencode({"size": sizes}, True)
         created = self._request(parts._replace(path=path, query=query).geturl())
         with self._decoding():
             return check_url(created.decode())

@@ -68,7 +68,8 @@ class GatewayClient:
         self, config: GatewayConfig, current: Callable[[], Sequence[str]] | None = None
     ) -> None:
         """Create the client. After each failure, `current` replaces the configured servers."""
-        self._config, self._current = config, current
+        self._config = config
+        self._current = current
         self._servers = self._configured = config.servers
         self._discovered: tuple[str, ...] = ()
         self._tls = ClientTls(config.cafile, config.certfile, config.keyfile)
@@ -123,7 +124,8 @@ class GatewayClient:
     async def _call_with_failover(self, path: str, request: Json, mutating: bool) -> Json:
         errors: dict[str, None] = {}
         for _ in range(min(len(self._servers), _MAX_ATTEMPTS)):
-            sent, url = False, await self._member()
+            sent = False
+            url = await self._member()
             try:
                 async with asyncio.timeout(self._config.request_timeout):
                     await self._authenticate()
@@ -145,12 +147,15 @@ class GatewayClient:
 
     async def stream(self, path: str, request: Json) -> AsyncGenerator[Json]:
         """Yield the messages of a streaming call, such as a watch. It ends if its member fails."""
-        url, rest, transport = await self._member(), b"", None
+        url = await self._member()
+        rest = b""
+        transport = None
         try:
             async with asyncio.timeout(self._config.request_timeout):
                 await self._authenticate()
                 reader, writer = await self._connect(url)
-                connection, transport = AsyncConnection(reader, writer), writer.transport
+                connection = AsyncConnection(reader, writer)
+                transport = writer.transport
                 self._streams.add(transport)
                 encoded = self._request(path, request).encode(url)
                 response = await connection.send(encoded, max_body_bytes=None)
@@ -212,7 +217,8 @@ class GatewayClient:
         """Return the URL of the member to use. After a failure, choose one first."""
         async with self._choosing:
             if self._failed:
-                chosen, self._failed = await self._choose(), False
+                chosen = await self._choose()
+                self._failed = False
                 if chosen != self._url:
                     self._url = chosen
                     self.close()

@@ -140,7 +140,8 @@ class Links:
         diagnose_at = self._clock() + DIAGNOSE_AFTER_S if until == FOREVER else FOREVER
         while not (link := self._links[self._current]).ready:
             if (found := await self._connect_any(until)) is not None:
-                self._current, self._has_connected = self._links.index(found), True
+                self._current = self._links.index(found)
+                self._has_connected = True
                 return found
             if self._clock() >= diagnose_at and not self._has_connected:
                 diagnose_at = FOREVER

@@ -44,7 +44,8 @@ def key_range(key: Text, range_end: Text, prefix: bool, from_key: bool) -> tuple
     Raises:
         ValueError: more than one of `range_end`, `prefix` and `from_key` is set.
     """
-    start, end = as_bytes(key), as_bytes(range_end)
+    start = as_bytes(key)
+    end = as_bytes(range_end)
     if (bool(end), prefix, from_key).count(True) > 1:
         raise ValueError("only one of range_end, prefix and from_key may be set")
     if from_key or (prefix and not start):

@@ -59,7 +59,8 @@ class QueueKey:
         )
         result = await self._kv.do(txn, repeatable=True)
         own_entry, head = result.results
-        self.header, self.revision = result.header, result.header.revision
+        self.header = result.header
+        self.revision = result.header.revision
         if isinstance(own_entry, GetResult) and own_entry.first is not None:
             self.revision = own_entry.first.create_revision
         assert isinstance(head, GetResult), "the second operation of both branches is a range"
@@ -90,7 +91,8 @@ class QueueKey:
         if not self.key:
             return
         await self._kv.do(Delete(self.key), repeatable=True)
-        self.key, self.revision = b"", 0
+        self.key = b""
+        self.revision = 0
 
     async def _wait_deleted(self, key: bytes, revision: int) -> None:
         ignore = frozenset({EventType.PUT})

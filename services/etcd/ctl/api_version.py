@@ -29,7 +29,8 @@ def is_v2(argv: Sequence[str], env: Mapping[str, str]) -> bool:
     """Return whether a command line, excluding the program name, is for the v2 API."""
     if env.get(API_VARIABLE):
         return env[API_VARIABLE] == "2"
-    words, has_v2_flag = list(argv), False
+    words = list(argv)
+    has_v2_flag = False
     while words and (flag := flag_of(ROOT, flag_name(words[0]))):
         has_v2_flag |= flag.name not in SHARED_FLAGS
         del words[: 2 if flag.takes_value and "=" not in words[0] else 1]

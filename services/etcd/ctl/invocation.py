@@ -177,7 +177,8 @@ def _with_environment(
 ) -> Invocation:
     inherited = {flag.name for flag in GLOBAL}
     inherited |= {flag.name for group in GROUPS for flag in group.flags}
-    values, given = dict(parsed.values), set(parsed.origins)
+    values = dict(parsed.values)
+    given = set(parsed.origins)
     known = {API_VARIABLE} | (WATCH_VARIABLES if command.name == "watch" else set())
     for flag in flags:
         variable = ENV_PREFIX + flag.field.upper()

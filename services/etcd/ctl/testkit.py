@@ -146,7 +146,8 @@ def _run_in_process(
     argv: Sequence[str], stdin: bytes, env: Mapping[str, str]
 ) -> tuple[int, bytes, bytes]:
     """Run our etcdctl in this process, to avoid the interpreter's startup time."""
-    out, err = io.BytesIO(), io.BytesIO()
+    out = io.BytesIO()
+    err = io.BytesIO()
     streams = (
         io.TextIOWrapper(io.BytesIO(stdin)),
         io.TextIOWrapper(out, write_through=True),

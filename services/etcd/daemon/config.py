@@ -96,7 +96,8 @@ def configure(parsed: ParsedFlags) -> Config:
     """Validate the parsed flags and build the configuration. Raises OptionError."""
     v = parsed.values
     rules.check(v)
-    name, advertised = v["name"], v["initial_advertise_peer_urls"]
+    name = v["name"]
+    advertised = v["initial_advertise_peer_urls"]
     return Config(
         name=name,
         data_dir=Path(v["data_dir"] or f"{name}.etcd").absolute(),

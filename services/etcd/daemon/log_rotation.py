@@ -104,7 +104,8 @@ class RotatedFile(logging.handlers.RotatingFileHandler):
                 _compress(path)
 
     def _rotated_files(self) -> list[tuple[datetime, Path]]:
-        start, end = f"{self._path.stem}-", self._path.suffix
+        start = f"{self._path.stem}-"
+        end = self._path.suffix
         found: list[tuple[datetime, Path]] = []
         for path in self._path.parent.iterdir():
             name = path.name.removesuffix(".gz")
@@ -118,7 +119,8 @@ class RotatedFile(logging.handlers.RotatingFileHandler):
 
 
 def _compress(path: Path) -> None:
-    temporary, compressed = path.with_name(f"{path.name}.tmp"), path.with_name(f"{path.name}.gz")
+    temporary = path.with_name(f"{path.name}.tmp")
+    compressed = path.with_name(f"{path.name}.gz")
     with (
         path.open("rb") as plain,
         atomic_writer(compressed, mode=path.stat().st_mode & 0o777, temporary=temporary) as file,

@@ -32,7 +32,8 @@ _KIBIBYTE = 1024
 
 def register(registry: Registry) -> None:
     """Add the process metrics to a registry."""
-    start_time, version = time.time(), {"version": platform.python_version()}
+    start_time = time.time()
+    version = {"version": platform.python_version()}
     gc_timer = _GcTimer()
     gc.callbacks.append(gc_timer)
     # fmt: off
@@ -91,7 +92,9 @@ class _GcTimer:
 
     def __init__(self) -> None:
         self._began = 0.0
-        self.count, self.total, self.last = 0, 0.0, 0.0
+        self.count = 0
+        self.total = 0.0
+        self.last = 0.0
         self._recent: deque[float] = deque(maxlen=256)
 
     def __call__(self, phase: Literal["start", "stop"], info: dict[str, int]) -> None:
@@ -99,7 +102,9 @@ class _GcTimer:
             self._began = time.perf_counter()
             return
         took = time.perf_counter() - self._began
-        self.count, self.total, self.last = self.count + 1, self.total + took, time.time()
+        self.count = self.count + 1
+        self.total = self.total + took
+        self.last = time.time()
         self._recent.append(took)
 
     def summary(self) -> Iterator[Sample]:

@@ -54,7 +54,8 @@ async def open_embedded(directory: Path) -> AsyncIterator[EmbeddedStore]:
     """Run the member. Raises ServerError, StorageError, OSError."""
     flags = [f"--name={_NAME}", f"--data-dir={directory}", "--auto-compaction-retention=1h"]
     config = replace(configure(parse(flags, {})), listen_peer_urls=())
-    data, machine = DataDir(directory), new_state_machine(config)
+    data = DataDir(directory)
+    machine = new_state_machine(config)
     if data.cluster_file.exists() or (data.exists and data.identity().name != _NAME):
         raise DataDirError(
             f"{directory} is the data directory of an etcd member or proxy",

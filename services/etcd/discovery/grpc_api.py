@@ -43,7 +43,8 @@ class GrpcApi:
     """The gRPC methods of the service."""
 
     def __init__(self, node: Node, registry: Registry) -> None:
-        self._base, self._registry = ServiceBase(node), registry
+        self._base = ServiceBase(node)
+        self._registry = registry
         self._watches = WatchService(self._base)
 
     def methods(self) -> list[Method]:

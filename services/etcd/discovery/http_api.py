@@ -42,7 +42,8 @@ class HttpApi:
     """The HTTP handler. `host` is the prefix of token URLs, or empty to follow the request."""
 
     def __init__(self, registry: Registry, host: str) -> None:
-        self._registry, self._host = registry, host
+        self._registry = registry
+        self._host = host
         self._metrics = metrics.Registry()
         process_metrics.register(self._metrics)
         self._requests = {

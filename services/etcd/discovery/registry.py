@@ -60,7 +60,9 @@ class Registry:
     """
 
     def __init__(self, store: Store, token_ttl: int, max_tokens: int) -> None:
-        self._store, self._token_ttl, self._max_tokens = store, token_ttl, max_tokens
+        self._store = store
+        self._token_ttl = token_ttl
+        self._max_tokens = max_tokens
         self._tokens, self._counted_at = max_tokens, -math.inf
         """An upper bound of the number of tokens, and when they were last counted."""
         self._counting = asyncio.Lock()
@@ -142,7 +144,8 @@ class Registry:
                 creating = self._creating
                 listing = await self._send("GET", "", {"quorum": "true"})
                 found = len(_node(listing).get("nodes", ())) if listing.status == 200 else 0
-                self._tokens, self._counted_at = found + creating, time.monotonic()
+                self._tokens = found + creating
+                self._counted_at = time.monotonic()
         if self._at_limit():
             raise HttpError(429, "Unable to generate token: there are too many tokens")
         self._tokens += 1

@@ -51,7 +51,8 @@ async def serve(settings: Settings) -> None:
                 await _listen(_server(settings, registry, ()), sockets, tls, stopped)
         return
     async with open_embedded(settings.data_dir) as store:
-        node, registry = store.node, Registry(store, settings.token_ttl, settings.max_tokens)
+        node = store.node
+        registry = Registry(store, settings.token_ttl, settings.max_tokens)
         server = _server(settings, registry, GrpcApi(node, registry).methods())
         await _listen(server, sockets, tls, stopped, node.ended)
         if node.ended.done():

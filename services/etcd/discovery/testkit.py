@@ -36,7 +36,8 @@ class Processes:
     def etcd(self, name: str, *flags: str, upstream: bool = False, scheme: str = "http") -> Node:
         """Start this server or upstream's. `flags` override the generated ones."""
         client_port, peer_port = reserve(2)
-        client, peer = f"{scheme}://127.0.0.1:{client_port}", f"http://127.0.0.1:{peer_port}"
+        client = f"{scheme}://127.0.0.1:{client_port}"
+        peer = f"http://127.0.0.1:{peer_port}"
         argv = (
             *((str(upstream_programs() / "etcd"), "--unsafe-no-fsync") if upstream else OURS),
             f"--name={name}",

@@ -22,7 +22,8 @@ class AlarmReport:
     """The alarms that have been reported. `quota` is in bytes."""
 
     def __init__(self, machine: StateMachine, quota: int) -> None:
-        self._machine, self._quota = machine, quota
+        self._machine = machine
+        self._quota = quota
         self._reported: dict[str, Problem] = {}
         self.directory: Path | None = None
         """Where to post the problems, if anywhere."""
@@ -45,7 +46,8 @@ class AlarmReport:
             problems.post("etcd", active.values(), self.directory)
 
     def _active(self) -> dict[str, Problem]:
-        alarms, active = self._machine.alarms, {}
+        alarms = self._machine.alarms
+        active = {}
         if alarms.growth_error is None:
             return {}
         if failure := self.disk_failure:

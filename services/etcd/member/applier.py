@@ -31,7 +31,9 @@ class MachineApplier:
         on_conf_change: Callable[[int, ErrorCode | None], None],
         slow_threshold: float,
     ) -> None:
-        self._machine, self._now, self._on_conf_change = machine, now, on_conf_change
+        self._machine = machine
+        self._now = now
+        self._on_conf_change = on_conf_change
         self._slow_threshold = slow_threshold
         self.observe: Callable[[float], None] = lambda seconds: None
         """Called with the duration of each batch."""
@@ -44,7 +46,8 @@ class MachineApplier:
                 f"cannot apply entry {entries[0].index} after entry {self._machine.index}"
             )
         started = time.perf_counter()
-        now, apply = self._now(), self._machine.apply
+        now = self._now()
+        apply = self._machine.apply
         results = [apply(index, term, data, now) for term, index, _, data in entries]
         took = time.perf_counter() - started
         self.observe(took)

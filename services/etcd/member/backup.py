@@ -163,7 +163,8 @@ def _lease(lease_id: int, ttl: int, remaining: int) -> bytes:
 
 
 def _versions(machine: StateMachine, revision: int) -> Iterator[Item]:
-    log, position = machine.store.keyspace.log, (0, 0)
+    log = machine.store.keyspace.log
+    position = (0, 0)
     while chunk := log.read(position, revision):
         for main, sub, record in zip(*chunk, strict=True):
             key = _REVISION.pack(main, b"_", sub)
@@ -219,7 +220,8 @@ def _read_auth(reader: BoltReader, machine: StateMachine) -> None:
 
 def _dump(reader: BoltReader, meta: dict[bytes, bytes], bump: int) -> Iterator[bytes]:
     """Yield the keys and leases in the dump format that the store loads (see `mvcc.dump`)."""
-    revision, compacted = 1, -1
+    revision = 1
+    compacted = -1
     if last := next(filter(None, reader.leaves(b"key", backwards=True)), None):
         revision = max(revision, _REVISION.unpack_from(last[-1][0])[0])
     raw = meta.get(b"finishedCompactRev", b"")

@@ -117,8 +117,10 @@ class QuorumChecks:
     def __init__(
         self, cluster: ClusterState, own: int, active_since: Callable[[int], float], strict: bool
     ) -> None:
-        self._cluster, self._own = cluster, own
-        self._active_since, self._strict = active_since, strict
+        self._cluster = cluster
+        self._own = own
+        self._active_since = active_since
+        self._strict = strict
 
     def _connected(self, member_id: int) -> bool:
         return member_id == self._own or self._active_since(member_id) > 0

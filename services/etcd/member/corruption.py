@@ -95,7 +95,10 @@ class CorruptionChecker:
     def __init__(
         self, replica: Replica, machine: StateMachine, hub: Hub, periodic: PeriodicTasks
     ) -> None:
-        self._replica, self._machine, self._hub, self._periodic = replica, machine, hub, periodic
+        self._replica = replica
+        self._machine = machine
+        self._hub = hub
+        self._periodic = periodic
         self.verified_revision = 0
         """The latest compaction revision on which all members agree."""
         self._tasks = tasks.Owner()

@@ -30,8 +30,11 @@ class Leases:
         periodic: PeriodicTasks,
         now: Callable[[], float],
     ) -> None:
-        self._replica, self._machine = replica, machine
-        self._leader, self._periodic, self._now = leader, periodic, now
+        self._replica = replica
+        self._machine = machine
+        self._leader = leader
+        self._periodic = periodic
+        self._now = now
         self._confirmed_term = 0
         self._confirmed_until = 0.0
 

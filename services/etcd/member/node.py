@@ -77,10 +77,13 @@ class Node:
         flush: Callable[[], None],
     ) -> None:
         self._loop = asyncio.get_running_loop()
-        self.config, self.settings, self._data = config, settings, data
+        self.config = config
+        self.settings = settings
+        self._data = data
         self.machine = machine
         self.identity = start_state.identity
-        self.cluster_id, self.member_id = self.identity.cluster, self.identity.member
+        self.cluster_id = self.identity.cluster
+        self.member_id = self.identity.member
         self.next_id = RequestIds(self.member_id).next
         self.now = self._loop.time
         self.ended: asyncio.Future[StopReason] = self._loop.create_future()

@@ -47,8 +47,10 @@ class LeaderClient:
         call_remote: Callable[[int, Payload], Awaitable[Payload]],
         timeout: float,
     ) -> None:
-        self._own, self._current_leader = own, current_leader
-        self._call_local, self._call_remote = call_local, call_remote
+        self._own = own
+        self._current_leader = current_leader
+        self._call_local = call_local
+        self._call_remote = call_remote
         self._timeout = timeout
 
     async def call(self, request: Payload, non_retryable: Collection[ErrorCode]) -> Payload:

@@ -58,10 +58,14 @@ class PeriodicTasks:
         clock: ClusterClock,
     ) -> None:
         self._clock = clock
-        self._replica, self._machine = replica, machine
-        self._next_id, self._now = next_id, now
-        self._quota, self._compaction = quota, compaction
-        self._attributes, self._history = attributes, history
+        self._replica = replica
+        self._machine = machine
+        self._next_id = next_id
+        self._now = now
+        self._quota = quota
+        self._compaction = compaction
+        self._attributes = attributes
+        self._history = history
         self._proposed: dict[str, float] = {}
         self._compactor = Compactor(compaction)
         self._v2_expiry = Expiry(machine.store.keyspace)
@@ -96,7 +100,8 @@ class PeriodicTasks:
     @property
     def published(self) -> bool:
         """Whether the cluster has this member's current name and client URLs."""
-        member, published = self._machine.cluster.get(self._replica.member), self._attributes
+        member = self._machine.cluster.get(self._replica.member)
+        published = self._attributes
         return member is not None and (
             (member.name, member.client_urls) == (published.name, tuple(published.client_urls))
         )
@@ -104,11 +109,13 @@ class PeriodicTasks:
     # --- tasks
 
     def _sweep(self) -> None:
-        store, started = self._machine.store, time.perf_counter()
+        store = self._machine.store
+        started = time.perf_counter()
         self._compaction_began = self._compaction_began or started
         while store.sweep(_SWEEP) and time.perf_counter() < started + _SWEEP_SECONDS:
             continue
-        now, observe = time.perf_counter(), self._machine.observe
+        now = time.perf_counter()
+        observe = self._machine.observe
         pause = 1000 * (now - started)
         observe("etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds", pause)
         observe("etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds", pause)
@@ -117,17 +124,20 @@ class PeriodicTasks:
         else:
             took = 1000 * (now - self._compaction_began)
             observe("etcd_debugging_mvcc_db_compaction_total_duration_milliseconds", took)
-            self.compacted_at, self._compaction_began = time.time(), 0.0
+            self.compacted_at = time.time()
+            self._compaction_began = 0.0
 
     def _expire_leases(self) -> None:
-        lessor, now = self._machine.store.lessor, self._now()
+        lessor = self._machine.store.lessor
+        now = self._now()
         for lease in lessor.expired(now):
             self._machine.observe("etcd_debugging_server_lease_expired_total", 1)
             request = Request(lease_revoke=rpc_pb2.LeaseRevokeRequest(ID=lease))
             auth = self._machine.auth
             if auth.enabled:
                 # Revoke as root, because the lease's keys may belong to any user.
-                request.header.username, request.header.auth_revision = ROOT, auth.revision
+                request.header.username = ROOT
+                request.header.auth_revision = auth.revision
             self._decide(request)
         if points := lessor.due_checkpoints(now):
             self._checkpoint({point.id: point.remaining for point in points})
@@ -236,7 +246,8 @@ class Compactor:
     def _by_revision(self, now: float, revision: int) -> int:
         if now < self._next:
             return 0
-        first, self._next = not self._next, now + _REVISION_INTERVAL
+        first = not self._next
+        self._next = now + _REVISION_INTERVAL
         return 0 if first else max(0, revision - self._settings.revisions)
 
     def _by_time(self, now: float, revision: int) -> int:

@@ -42,8 +42,12 @@ class Reconfiguration:
         leader: LeaderClient,
         next_id: Callable[[], int],
     ) -> None:
-        self._config, self._replica, self._machine = config, replica, machine
-        self._hub, self._leader, self._next_id = hub, leader, next_id
+        self._config = config
+        self._replica = replica
+        self._machine = machine
+        self._hub = hub
+        self._leader = leader
+        self._next_id = next_id
         self._waiting: dict[int, asyncio.Future[ErrorCode | None]] = {}
 
     @property
@@ -93,11 +97,14 @@ class Reconfiguration:
 
     async def handle_promote(self, request: dict[str, Any]) -> dict[str, Any]:
         """Handle the `promote` RPC on the leader."""
-        replica, machine, promoted = self._replica, self._machine, int(request["member"])
+        replica = self._replica
+        machine = self._machine
+        promoted = int(request["member"])
         if not replica.is_leader:
             raise EtcdError(ErrorCode.NOT_LEADER)
         progress = replica.node.status().progress
-        learner, member = progress.get(promoted), machine.cluster.get(promoted)
+        learner = progress.get(promoted)
+        member = machine.cluster.get(promoted)
         if learner is None or member is None:
             raise EtcdError(ErrorCode.MEMBER_NOT_FOUND)
         try:

@@ -49,9 +49,13 @@ class Snapshotter:
         max_snapshots: int,
         catch_up: int,
     ) -> None:
-        self._replica, self._machine, self._store = replica, machine, store
+        self._replica = replica
+        self._machine = machine
+        self._store = store
         self._wal_files = wal_files
-        self._count, self._max_snapshots, self._catch_up = count, max(1, max_snapshots), catch_up
+        self._count = count
+        self._max_snapshots = max(1, max_snapshots)
+        self._catch_up = catch_up
         file = replica.storage.file
         self._last_index = file.index if file is not None else 0
         self._last_bytes = 0
@@ -136,9 +140,11 @@ class Snapshotter:
 
     async def _save(self) -> None:
         started = time.perf_counter()
-        machine, replica = self._machine, self._replica
+        machine = self._machine
+        replica = self._replica
         mark = SnapshotMark(machine.index, machine.term, replica.node.conf_state)
-        written, restored = replica.wal_writer.bytes_written, self._restored
+        written = replica.wal_writer.bytes_written
+        restored = self._restored
         chunks = machine.dump(mark.conf_state)
         writer = await asyncio.to_thread(self._store.write, mark)
         try:
@@ -161,7 +167,8 @@ class Snapshotter:
             return
         replica.wal_writer.mark(mark, lambda: self._on_mark_durable(mark))
         replica.wal_writer.flush()
-        self._last_index, self._last_bytes = mark.index, written
+        self._last_index = mark.index
+        self._last_bytes = written
         self.saved_count += 1
         took = time.perf_counter() - started
         machine.observe("etcd_debugging_snap_save_total_duration_seconds", took)

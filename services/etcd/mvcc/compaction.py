@@ -35,7 +35,8 @@ class Sweeper:
 
     def restart(self, position: Position) -> None:
         """Resume at `position` after the keyspace has been replaced by a loaded dump."""
-        self.position, self._done = position, -1
+        self.position = position
+        self._done = -1
 
     def step(self, limit: int) -> bool:
         """Sweep at most `limit` versions, and return whether there may be more to sweep."""

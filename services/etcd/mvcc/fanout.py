@@ -61,7 +61,9 @@ class Fanout:
         pause: Callable[[], None],
         lookup_previous: PreviousLookup | None = None,
     ) -> None:
-        self._group, self._pause, self._added = group, pause, 0
+        self._group = group
+        self._pause = pause
+        self._added = 0
         self._lookup_previous = lookup_previous
         """Looks up the previous record for `prev_kv` watchers when `add` is not given it."""
         self._ranges: dict[int, _RangeEvents] = {}

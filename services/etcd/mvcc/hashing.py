@@ -65,7 +65,8 @@ class KvHasher:
     ) -> None:
         """Set `is_compaction` to compute the hash of a compaction at `revision`."""
         self.revision = revision
-        self._keyspace, self._compacted = keyspace, compacted
+        self._keyspace = keyspace
+        self._compacted = compacted
         alive = View(keyspace, b"", TO_THE_END, revision, keyspace.revision).count() > 0
         if not alive and is_compaction:
             # Tombstones at the compacted revision survive the compaction.
@@ -120,7 +121,8 @@ class CompactionHashes:
             revision, previous = self._queue.popleft()
             self._running = KvHasher(self._keyspace, revision, previous, is_compaction=True)
         if not self._running.step(limit):
-            found, self._running = self._running.result, None
+            found = self._running.result
+            self._running = None
             self._cache[found.revision] = found
             for old in sorted(self._cache)[:-MAX_CACHED_HASHES]:
                 del self._cache[old]

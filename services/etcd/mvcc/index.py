@@ -85,7 +85,8 @@ class KeyIndex:
             self._merge_unsorted()
         start, at = self._locate(key)
         for block_index in range(start, len(self._blocks)):
-            block, deleted = self._blocks[block_index], self._deleted[block_index]
+            block = self._blocks[block_index]
+            deleted = self._deleted[block_index]
             if self._lower_bounds[block_index] >= end:
                 return None
             if deleted < len(block):
@@ -104,7 +105,8 @@ class KeyIndex:
             return int(key in self.entries)
         if self._unsorted:
             self._merge_unsorted()
-        start, stop = self._locate(key), self._locate_end(end)
+        start = self._locate(key)
+        stop = self._locate_end(end)
         return self._between(start, stop) if start < stop else 0
 
     def count(self, key: bytes, end: bytes) -> int:
@@ -114,7 +116,8 @@ class KeyIndex:
             return int(entry is not None and newest(entry) is not None)
         if self._unsorted:
             self._merge_unsorted()
-        start, stop = self._locate(key), self._locate_end(end)
+        start = self._locate(key)
+        stop = self._locate_end(end)
         if start >= stop:
             return 0
         deleted = sum(self._deleted[start[0] : stop[0]])

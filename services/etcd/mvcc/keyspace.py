@@ -138,8 +138,10 @@ class Keyspace:
         self, index: KeyIndex, log: VersionLog, revision: int, compacted: int, size: int
     ) -> None:
         """Replace the entire contents of the keyspace."""
-        self.index, self.log = index, log
-        self.compacted, self.size = compacted, size
+        self.index = index
+        self.log = log
+        self.compacted = compacted
+        self.size = size
         self.churn = Churn(revision)
         self.advance(revision - self.revision)
 

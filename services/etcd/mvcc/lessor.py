@@ -205,7 +205,8 @@ class Lessor:
         rate = REVOKE_RATE * 3 // 4
         for early, late in zip(ordered, ordered[rate:], strict=False):
             late.expiry = max(late.expiry, early.expiry + 1.0)
-        self._expiries, self._checkpoints = [], []
+        self._expiries = []
+        self._checkpoints = []
         for lease in ordered:
             self._add_timer(self._expiries, lease.expiry, lease)
             lease.checkpoint_scheduled = False
@@ -214,7 +215,8 @@ class Lessor:
     def demote(self) -> None:
         """Stop being the primary and discard all expiry times."""
         self._primary = False
-        self._expiries, self._checkpoints = [], []
+        self._expiries = []
+        self._checkpoints = []
         for lease in self._leases.values():
             lease.expiry = math.inf
 

@@ -134,7 +134,8 @@ def _sorted(
 
 def _passes_filters(record: bytes, query: RangeQuery) -> bool:
     """Return whether a record passes the query's revision filters. A bound of 0 is unset."""
-    modified, created = mod_revision(record), create_revision(record)
+    modified = mod_revision(record)
+    created = create_revision(record)
     return (
         query.min_mod_revision <= modified
         and (not query.max_mod_revision or modified <= query.max_mod_revision)

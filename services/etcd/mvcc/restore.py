@@ -45,7 +45,8 @@ class RestoredState:
 
     def add(self, payload: bytes) -> None:
         """Add the payload of one frame. Raises CorruptDumpError or struct.error if malformed."""
-        kind, at = payload[:1], 1
+        kind = payload[:1]
+        at = 1
         if self.ended:
             raise CorruptDumpError("the dump has data after its end frame")
         if (kind == b"H") != (self.revision == 0):

@@ -43,7 +43,8 @@ class Model:
 
     def write(self, steps: list[tuple[bytes, bytes | None, int]]) -> None:
         """Apply a transaction of (key, value, lease) steps. A value of None deletes the key."""
-        main, sub = self.revision + 1, 0
+        main = self.revision + 1
+        sub = 0
         for key, value, lease in steps:
             old = self.at(main).get(key)
             if value is not None:

@@ -57,7 +57,9 @@ class WriteTxn:
 
     def delete_range(self, key: bytes, end: bytes = b"") -> list[bytes]:
         """Delete the keys in a range, and return their previous records in key order."""
-        keyspace, lessor, changes = self._keyspace, self._lessor, self.changes
+        keyspace = self._keyspace
+        lessor = self._lessor
+        changes = self.changes
         deleted: list[bytes] = []
         for part in keyspace.index.scan(key, end):
             for name in part:

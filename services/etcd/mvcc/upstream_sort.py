@@ -57,7 +57,8 @@ class Sorter:
         self._sort(0, len(keys), bad_allowed)
 
     def _swap(self, i: int, j: int) -> None:
-        keys, order = self._keys, self.order
+        keys = self._keys
+        order = self.order
         keys[i], keys[j] = keys[j], keys[i]
         order[i], order[j] = order[j], order[i]
 
@@ -76,14 +77,16 @@ class Sorter:
             ascending = swaps == 0
             if swaps == _MAX_SWAPS:
                 self._reverse(start, end)
-                pivot, ascending = start + end - 1 - pivot, True
+                pivot = start + end - 1 - pivot
+                ascending = True
             if balanced and partitioned and ascending and self._partial_insertion_sort(start, end):
                 return
             if start and keys[start - 1] >= keys[pivot]:
                 start = self._partition_equal(start, end, pivot)
                 continue
             middle, partitioned = self._partition(start, end, pivot)
-            left, right = middle - start, end - middle
+            left = middle - start
+            right = end - middle
             balanced = min(left, right) >= length // 8
             if left < right:
                 self._sort(start, middle, bad_allowed)
@@ -111,7 +114,8 @@ class Sorter:
 
     def _break_patterns(self, start: int, length: int) -> None:
         """Swap the three middle elements with pseudo-randomly chosen elements."""
-        state, mask = length, (1 << length.bit_length()) - 1
+        state = length
+        mask = (1 << length.bit_length()) - 1
         middle = start + length // 4 * 2
         for at in range(middle - 1, middle + 2):
             state ^= state << 13 & _UINT64_MASK
@@ -134,7 +138,8 @@ class Sorter:
         return pivot, swaps + more
 
     def _median(self, a: int, b: int, c: int) -> tuple[int, int]:
-        keys, swaps = self._keys, 0
+        keys = self._keys
+        swaps = 0
         if keys[b] < keys[a]:
             a, b, swaps = b, a, swaps + 1
         if keys[c] < keys[b]:
@@ -151,7 +156,8 @@ class Sorter:
 
     def _partial_insertion_sort(self, start: int, end: int) -> bool:
         """Fix a few out-of-order elements, and return whether the range is then sorted."""
-        keys, at = self._keys, start + 1
+        keys = self._keys
+        at = start + 1
         for _ in range(_MAX_PARTIAL_STEPS):
             while at < end and keys[at] >= keys[at - 1]:
                 at += 1
@@ -177,7 +183,8 @@ class Sorter:
         keys = self._keys
         self._swap(start, pivot)
         value = keys[start]
-        low, high = start + 1, end - 1
+        low = start + 1
+        high = end - 1
         swapped = False
         while True:
             while low <= high and keys[low] < value:
@@ -188,7 +195,8 @@ class Sorter:
                 break
             self._swap(low, high)
             swapped = True
-            low, high = low + 1, high - 1
+            low = low + 1
+            high = high - 1
         self._swap(high, start)
         return high, not swapped
 
@@ -200,7 +208,8 @@ class Sorter:
         keys = self._keys
         self._swap(start, pivot)
         value = keys[start]
-        low, high = start + 1, end - 1
+        low = start + 1
+        high = end - 1
         while True:
             while low <= high and value >= keys[low]:
                 low += 1
@@ -209,4 +218,5 @@ class Sorter:
             if low > high:
                 return low
             self._swap(low, high)
-            low, high = low + 1, high - 1
+            low = low + 1
+            high = high - 1

@@ -151,7 +151,8 @@ class VersionLog:
         first_block = max(bisect_right(self._first_positions, start) - 1, 0)
         for block_index in range(first_block, len(self._blocks)):
             block = self._blocks[block_index]
-            records, subs = block.records, block.subs
+            records = block.records
+            subs = block.subs
             stop = block.bounds(last)[1]
             indexes = range(block.seek(start), stop)
             if block.live < len(records):

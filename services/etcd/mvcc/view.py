@@ -27,7 +27,8 @@ class View:
 
     def count(self) -> int:
         """Return the number of keys that existed in the range."""
-        key, end = self._key, self._end
+        key = self._key
+        end = self._end
         if self._is_current:
             return self._index.count(key, end)
         churn = self._churn

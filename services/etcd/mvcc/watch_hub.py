@@ -218,9 +218,11 @@ class WatchHub:
 
         Returns their (main revision, record) rows, and the last revision that the rows cover.
         """
-        log, newest = self._store.keyspace.log, self._store.revision
+        log = self._store.keyspace.log
+        newest = self._store.revision
         rows: list[tuple[int, bytes]] = []
-        position, size = (start, 0), 0
+        position = (start, 0)
+        size = 0
         while chunk := log.read(position, newest, limit):
             chunk = chunk.limited(READ_BYTES)
             rows += zip(chunk.main_revisions, chunk.records, strict=True)

@@ -77,7 +77,8 @@ def _explained(source: Path, target: Path) -> Iterator[None]:
 
 def _check_source(source: Path, wal: Path | None) -> Path:
     """Return the WAL directory of a member's data."""
-    data, wal = DataDir(source), wal or source / "member/wal"
+    data = DataDir(source)
+    wal = wal or source / "member/wal"
     if not data.exists:
         data.reject_upstream_format()
         hint = "pass the --data-dir that the member uses"
@@ -142,7 +143,8 @@ def _write_snapshot(machine: StateMachine, path: Path) -> None:
 
 def _write_data_dir(machine: StateMachine, old: Member, target: Path, target_wal: Path) -> Identity:
     member = Member(member_id(old.peer_urls, uuid.uuid4().hex), old.peer_urls, name=old.name)
-    machine.cluster, machine.alarms = ClusterState([member]), Alarms()
+    machine.cluster = ClusterState([member])
+    machine.alarms = Alarms()
     identity = Identity(cluster_id([member.member_id]), member.member_id, member.name)
     data = DataDir(target, target_wal)
     try:

@@ -52,7 +52,8 @@ def verify(path: Path, wal_dir: Path | None) -> VerifyResult:
     """
     data = DataDir(path, wal_dir)
     found = _open(data)
-    store, machine = SnapshotStore(data.snap()), StateMachine()
+    store = SnapshotStore(data.snap())
+    machine = StateMachine()
     names = store.names()
     for name in names:
         for _ in read_chunks(store.files, name):

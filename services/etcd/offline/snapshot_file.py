@@ -75,7 +75,8 @@ def check_digest(path: Path) -> bytes:
             "the file has no trailing checksum",
             "pass --skip-hash-check for a database that was copied from a data directory",
         )
-    digest, left = hashlib.sha256(), size - _DIGEST_SIZE
+    digest = hashlib.sha256()
+    left = size - _DIGEST_SIZE
     with path.open("rb") as file:
         while left:
             block = file.read(min(_BLOCK_SIZE, left))

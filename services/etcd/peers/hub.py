@@ -72,8 +72,11 @@ class Hub:
     def __init__(
         self, cluster: int, own: int, snap: PosixFiles, contexts: TlsContexts, hooks: Hooks
     ) -> None:
-        self._cluster, self._own = cluster, own
-        self._snap, self._contexts, self._hooks = snap, contexts, hooks
+        self._cluster = cluster
+        self._own = own
+        self._snap = snap
+        self._contexts = contexts
+        self._hooks = hooks
         self._senders: dict[int, Sender] = {}
         self._servers: list[asyncio.Server] = []
         self._receivers: set[Receiver] = set()
@@ -82,7 +85,8 @@ class Hub:
         """Bytes received, by member ID."""
         self.accepted: dict[int, int] = {}
         """How many connections for raft messages each member has opened."""
-        self.appends_sent, self.appends_received = AppendStats(), AppendStats()
+        self.appends_sent = AppendStats()
+        self.appends_received = AppendStats()
         self.observe: Observer = null_observer
         """Receives metric observations."""
 
@@ -177,7 +181,9 @@ class Hub:
         assert message.snapshot is not None
         snapshot = message.snapshot
         name = SnapshotMark(snapshot.index, snapshot.term, snapshot.conf_state).name
-        started, ok, to = time.monotonic(), False, f"{sender.member:x}"
+        started = time.monotonic()
+        ok = False
+        to = f"{sender.member:x}"
         self.observe("etcd_network_snapshot_send_inflights_total", 1, to)
         try:
             async with asyncio.timeout(_SNAPSHOT_SECONDS):

@@ -48,8 +48,11 @@ class IncomingFile:
     """A snapshot file that is being received. Methods raise OSError or StorageError."""
 
     def __init__(self, files: PosixFiles, name: str, sender: str, observe: Observer) -> None:
-        self._files, self._name = files, name
-        self._sender, self._observe, self._began = sender, observe, time.monotonic()
+        self._files = files
+        self._name = name
+        self._sender = sender
+        self._observe = observe
+        self._began = time.monotonic()
         observe("etcd_network_snapshot_receive_inflights_total", 1, sender)
         self._handle = files.create_temp(name)
         self._at = 0
@@ -61,11 +64,13 @@ class IncomingFile:
 
     async def finish(self) -> None:
         """Sync, publish and verify the file after its last chunk."""
-        observe, sender = self._observe, self._sender
+        observe = self._observe
+        sender = self._sender
         outcome = "failures"
         try:
             synced = await asyncio.to_thread(self._finish)
-            took, outcome = time.monotonic() - self._began, "success"
+            took = time.monotonic() - self._began
+            outcome = "success"
             observe("etcd_snap_db_fsync_duration_seconds", synced)
             observe("etcd_snap_db_save_total_duration_seconds", took)
             observe("etcd_network_snapshot_receive_total_duration_seconds", took, sender)
@@ -246,7 +251,8 @@ class Receiver(asyncio.Protocol):
                 message = decode_message(body)
                 if message.snapshot is None:
                     raise PeerError("expected a snapshot")
-                self._incoming, self._message = self._inbox.begin_snapshot(message), message
+                self._incoming = self._inbox.begin_snapshot(message)
+                self._message = message
             elif self._incoming is None:
                 raise PeerError("expected a snapshot")
             elif kind is FrameKind.CHUNK:

@@ -72,14 +72,16 @@ class Sender:
         self_removed: Callable[[], None],
         receive: Callable[[list[Message], int], None],
     ) -> None:
-        self.member, self.urls = member, urls
+        self.member = member
+        self.urls = urls
         self.stats = PeerStats()
         self.incoming_transport: asyncio.WriteTransport | None = None
         """The latest connection for raft messages that the peer has dialed."""
         self._receive = receive
         self._hello = Hello(ConnectionPurpose.MESSAGES, cluster, own, member)
         self._context = context
-        self._unreachable, self._self_removed = unreachable, self_removed
+        self._unreachable = unreachable
+        self._self_removed = self_removed
         self.rpc_client = RpcClient(lambda: self.connect(ConnectionPurpose.RPC))
         self._transport: asyncio.WriteTransport | None = None
         self._task = asyncio.get_running_loop().create_task(self._keep_connected())
@@ -138,7 +140,8 @@ class Sender:
         await asyncio.wait([self._task])
 
     async def _keep_connected(self) -> None:
-        failures, last_error = 0, ""
+        failures = 0
+        last_error = ""
         while True:
             stream: Stream | None = None
             try:
@@ -159,7 +162,8 @@ class Sender:
                 await asyncio.sleep(_BACKOFF.delay(failures))
                 continue
             log.info("connected to member %x", self.member)
-            failures, last_error = 0, ""
+            failures = 0
+            last_error = ""
             try:
                 await self._serve(stream)
             finally:
@@ -167,7 +171,8 @@ class Sender:
             await asyncio.sleep(_BACKOFF.first)
 
     async def _serve(self, stream: Stream) -> None:
-        self._transport, self._reported_unreachable = stream.writer.transport, False
+        self._transport = stream.writer.transport
+        self._reported_unreachable = False
         self.stats.active_since = time.monotonic()
         try:
             async for kind, body in stream.frames():

@@ -29,7 +29,8 @@ class Stream:
     """A framed connection on asyncio streams, for uses that need no `asyncio.Protocol`."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._reader, self.writer = reader, writer
+        self._reader = reader
+        self.writer = writer
         self._frames = FrameReader()
 
     def allow_large(self) -> None:

@@ -133,7 +133,8 @@ class FrameReader:
                     if length == _HTTP:
                         raise PeerError("it responds in HTTP: it is upstream etcd or a client URL")
                     raise PeerError(f"invalid frame length: {length} bytes")
-                start, end = at + _FRAME.size, at + 8 + length
+                start = at + _FRAME.size
+                end = at + 8 + length
                 if end > len(buffer):
                     break
                 body = bytes(memoryview(buffer)[start:end])

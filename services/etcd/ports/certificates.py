@@ -34,7 +34,8 @@ def ensure_auto_tls(config: Config) -> Config:
         OptionError: a certificate cannot be written.
     """
     v = config.extra
-    client, peer = config.client_tls, config.peer_tls
+    client = config.client_tls
+    peer = config.peer_tls
     if v["auto_tls"]:
         urls = (*config.listen_client_urls, *config.listen_client_http_urls)
         client = _auto_tls_files(config, "client", client, urls)
@@ -51,7 +52,8 @@ def _auto_tls_files(config: Config, side: str, files: TlsFiles, urls: Iterable[s
     if not years:
         raise OptionError("--self-signed-cert-validity must be at least 1")
     directory = config.data_dir / "fixtures" / side
-    cert_file, key_file = directory / "cert.pem", directory / "key.pem"
+    cert_file = directory / "cert.pem"
+    key_file = directory / "key.pem"
     if not (cert_file.exists() and key_file.exists()):
         hosts = {address_of(url).host for url in urls}
         try:
@@ -78,7 +80,8 @@ def write_certificate(
 
     from services.lib.certificates import pki
 
-    key, now = pki.new_key(), time.time()
+    key = pki.new_key()
+    now = time.time()
     name = x509.Name([x509.NameAttribute(x509.NameOID.ORGANIZATION_NAME, "etcd")])
     lifetime = now - _SKEW.total_seconds(), now + validity.total_seconds()
     certificate = pki.issue(name, pki.load_key(key), *lifetime, ca=True, hosts=hosts)

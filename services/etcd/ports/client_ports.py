@@ -57,7 +57,8 @@ class ClientPorts:
     """
 
     def __init__(self, config: Config, tls: TlsConfig | None) -> None:
-        self._config, self._tls = config, tls
+        self._config = config
+        self._tls = tls
         self._servers: list[Server] = []
         self._main: Server | None = None
         self._http: Server | None = None
@@ -91,8 +92,10 @@ class ClientPorts:
 
     async def open_metrics(self, node: Node) -> None:
         """Create all servers, and start serving the metrics URLs."""
-        config, v = self._config, self._config.extra
-        services, limits = Services(node), limits_of(config)
+        config = self._config
+        v = self._config.extra
+        services = Services(node)
+        limits = limits_of(config)
         raft = node.replica.node
         api = HttpApi(
             node.machine,

@@ -24,7 +24,8 @@ def render(status: Status) -> str:
 
 def raft_status(status: Status) -> Mapping[str, Any]:
     """Return the `raft.status` variable. Member IDs are hexadecimal."""
-    hard, soft = status.hard_state, status.soft_state
+    hard = status.hard_state
+    soft = status.soft_state
     return {
         "id": f"{status.id:x}",
         "term": hard.term,

@@ -48,8 +48,10 @@ class HttpApi:
         is_learner: Callable[[], bool],
     ) -> None:
         self._is_learner = is_learner
-        self._machine, self._consensus = machine, consensus
-        self._metrics, self._variables = metrics, variables
+        self._machine = machine
+        self._consensus = consensus
+        self._metrics = metrics
+        self._variables = variables
         self.counts = HealthCounts()
         self._checks: Mapping[str, Callable[[], Awaitable[str]]] = {
             "serializable_read": self._serializable_read,

@@ -73,7 +73,8 @@ def with_access_control(
     `cert_auth_enabled()` returns whether certificate common names currently identify users.
     """
 
-    any_host, any_origin = rules.allows_host(ANY), rules.headers_for(ANY)
+    any_host = rules.allows_host(ANY)
+    any_origin = rules.headers_for(ANY)
 
     def handle(request: HttpRequest) -> Reply:
         peer = request.peer

@@ -53,8 +53,11 @@ def register(node: Node, server: Server, health: HealthCounts, extensive: bool) 
 
 
 def _node(node: Node, health: HealthCounts) -> Iterable[Family]:
-    replica, machine, snapshotter = node.replica, node.machine, node.snapshotter
-    store, hub = machine.store, machine.hub
+    replica = node.replica
+    machine = node.machine
+    snapshotter = node.snapshotter
+    store = machine.store
+    hub = machine.hub
 
     def info_sample(**labels: str) -> list[Sample]:
         return [("", labels, 1)]
@@ -109,7 +112,8 @@ def _node(node: Node, health: HealthCounts) -> Iterable[Family]:
 
 
 def _network(node: Node) -> Iterable[Family]:
-    hub, own = node.hub, f"{node.member_id:x}"
+    hub = node.hub
+    own = f"{node.member_id:x}"
     trips = ObservedFamily(("To",), buckets(0.0001, 16))
 
     def per_peer(value: Callable[[PeerStats], float], label: str, **labels: str) -> Samples:
@@ -155,7 +159,8 @@ def _methods(server: Server) -> Iterator[tuple[Labels, bool, MethodStats]]:
 
 
 def _calls(server: Server) -> Iterable[Family]:
-    dispatcher, methods = server.dispatcher, tuple(_methods(server))
+    dispatcher = server.dispatcher
+    methods = tuple(_methods(server))
     ranges = server.stats[b"/etcdserverpb.KV/Range"]
     scrapes = count()
 

@@ -22,7 +22,8 @@ _PROXY = "Always zero in a member: see /proxy/metrics of `etcd grpc-proxy`."
 
 def register(registry: Registry) -> None:
     """Add the observed families to a registry."""
-    add, observe = registry.observable, registry.observe
+    add = registry.observable
+    observe = registry.observe
     # fmt: off
     add("etcd_debugging_lease_granted_total", COUNTER, "Leases that were granted.")
     add("etcd_debugging_lease_renewed_total", COUNTER, "Lease renewals seen by the leader.")

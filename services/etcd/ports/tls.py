@@ -75,11 +75,10 @@ def peer_contexts(files: TlsFiles, extra: Mapping[str, Any]) -> TlsContexts:
     if not files.is_set:
         return TlsContexts()
     source = _PeerSource(files, extra)
-    server, client = (
-        _ReloadingContext(ssl.PROTOCOL_TLS_SERVER),
-        _ReloadingContext(ssl.PROTOCOL_TLS_CLIENT),
-    )
-    server.current, client.current = partial(source.context, True), partial(source.context, False)
+    server = _ReloadingContext(ssl.PROTOCOL_TLS_SERVER)
+    client = _ReloadingContext(ssl.PROTOCOL_TLS_CLIENT)
+    server.current = partial(source.context, True)
+    client.current = partial(source.context, False)
     return TlsContexts(server, client, source.lost_a_ca if extra["strict_cert_auth"] else None)
 
 
@@ -148,7 +147,8 @@ def _load_peer_contexts(
         context.maximum_version = _VERSIONS[extra["tls_max_version"]]
         if suites := ciphers(extra["cipher_suites"]):
             context.set_ciphers(suites)
-    names, hosts = frozenset(files.allowed_common_names), frozenset(files.allowed_hosts)
+    names = frozenset(files.allowed_common_names)
+    hosts = frozenset(files.allowed_hosts)
     client.admission = CertificatePolicy(names, hosts)
     server.admission = CertificatePolicy(names, hosts, serials)
     return server, client

@@ -101,9 +101,11 @@ class ProxyProgram:
         except FlagError as error:
             command = f"etcd {self.name} start --help"
             raise OptionError(error.message, "list the flags", command=command) from None
-        values, origins = {}, {}
+        values = {}
+        origins = {}
         for option in self.options:
-            raw, given = option.default, parsed.values[option.name]
+            raw = option.default
+            given = parsed.values[option.name]
             if option.name in parsed.origins:
                 raw = ",".join(given) if option.read is strings else given
                 origins[option.field] = parsed.origins[option.name]

@@ -56,10 +56,12 @@ def campaign(r: Raft, kind: Campaign) -> None:
     """Request a vote from every voter, including this node."""
     if kind is Campaign.PRE_ELECTION:
         r.become_pre_candidate()
-        request, term = MessageType.PRE_VOTE, r.term + 1
+        request = MessageType.PRE_VOTE
+        term = r.term + 1
     else:
         r.become_candidate()
-        request, term = MessageType.VOTE, r.term
+        request = MessageType.VOTE
+        term = r.term
     last_term, last_index = r.log.last_id()
     context = TRANSFER_CONTEXT if kind is Campaign.TRANSFER else b""
     for node in sorted(r.tracker.config.voters.ids):

@@ -29,7 +29,8 @@ def validate_change(r: Raft, entry: Entry) -> Entry:
     change = confchange.change_of_entry(entry)
     if change is None:
         return entry
-    joint, leaves = r.tracker.config.voters.joint, not change.as_v2().changes
+    joint = r.tracker.config.voters.joint
+    leaves = not change.as_v2().changes
     rejection = ""
     if r.pending_conf_index > r.log.applied:
         rejection = f"the change at index {r.pending_conf_index} may be unapplied"
@@ -119,7 +120,8 @@ def restore_snapshot(r: Raft, snapshot: Snapshot) -> bool:
     if its configuration does not include this node, or if the log already has its last entry. In
     the last case the commit index advances to that entry.
     """
-    log, state = r.log, snapshot.conf_state
+    log = r.log
+    state = snapshot.conf_state
     if snapshot.index <= log.committed:
         return False
     if r.role is not Role.FOLLOWER:

@@ -159,7 +159,9 @@ class Node:
 
     def has_ready(self) -> bool:
         """Return whether `ready` would return any work."""
-        r, soft, hard = self._raft, self._soft, self._hard
+        r = self._raft
+        soft = self._soft
+        hard = self._hard
         log = r.log
         return bool(
             r.messages
@@ -176,7 +178,8 @@ class Node:
         )
 
     def _hard_changed(self) -> bool:
-        r, hard = self._raft, self._hard
+        r = self._raft
+        hard = self._hard
         return r.log.committed != hard.commit or r.term != hard.term or r.vote != hard.vote
 
     def ready(self) -> Ready:
@@ -188,12 +191,15 @@ class Node:
             raise InvariantError("two accepted Ready structs without call to Advance")
         r = self._raft
         log = r.log
-        before, soft, hard = self._hard, None, None
+        before = self._hard
+        soft = None
+        hard = None
         if self._soft.lead != r.lead or self._soft.role is not r.role:
             soft = self._soft = r.soft_state()
         if self._hard_changed():
             hard = self._hard = r.hard_state()
-        entries, snapshot = log.unstable.next_entries(), log.unstable.next_snapshot()
+        entries = log.unstable.next_entries()
+        snapshot = log.unstable.next_snapshot()
         committed = log.next_committed(not self._async)
         term_or_vote_changed = hard is not None and (hard.term, hard.vote) != (
             before.term,
@@ -204,7 +210,9 @@ class Node:
         else:
             messages = self._sync_messages(entries, hard, snapshot, committed)
         reads = tuple(r.read_states)
-        r.messages, r.messages_after_append, r.read_states = [], [], []
+        r.messages = []
+        r.messages_after_append = []
+        r.read_states = []
         log.unstable.accept()
         if committed:
             log.accept_applying(committed, not self._async)
@@ -219,7 +227,8 @@ class Node:
         committed: tuple[Entry, ...],
     ) -> tuple[Message, ...]:
         r = self._raft
-        out, steps = r.messages, self._advance_steps
+        out = r.messages
+        steps = self._advance_steps
         for message in r.messages_after_append:
             (steps if message.to == r.id else out).append(message)
         steps.extend(self._append_response(snapshot))

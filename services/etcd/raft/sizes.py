@@ -63,7 +63,8 @@ def limit_range(entries: Sequence[Entry], start: int, stop: int, limit: int) -> 
     """
     if limit >= NO_LIMIT or stop - start < 2:
         return entries[start:stop]
-    at, step = start, _FIRST_BATCH
+    at = start
+    step = _FIRST_BATCH
     while at < stop:
         part = entries[at : min(at + step, stop)]
         size = entries_size(part)

@@ -68,7 +68,9 @@ class Raft:
         self.log = Log(config.storage, config.committed_limit)
         self.tracker = ProgressTracker(config.max_inflight_messages, config.max_inflight_bytes)
         self.role = Role.FOLLOWER
-        self.term, self.vote, self.lead = 0, NONE, NONE
+        self.term = 0
+        self.vote = NONE
+        self.lead = NONE
         self.lead_transferee = NONE
         self.is_learner = False
         self.messages: list[Message] = []
@@ -87,11 +89,13 @@ class Raft:
         """
         if not state:
             return
-        low, high = self.log.committed, self.log.last_index()
+        low = self.log.committed
+        high = self.log.last_index()
         if not low <= state.commit <= high:
             raise InvariantError(f"saved commit {state.commit} is out of range [{low}, {high}]")
         self.log.commit_to(state.commit)
-        self.term, self.vote = state.term, state.vote
+        self.term = state.term
+        self.vote = state.vote
 
     # State
 
@@ -113,7 +117,8 @@ class Raft:
     def reset(self, term: int) -> None:
         """Enter `term` and clear the leader, the received votes and all replication progress."""
         if self.term != term:
-            self.term, self.vote = term, NONE
+            self.term = term
+            self.vote = NONE
         self.lead = self.lead_transferee = NONE
         self.election_elapsed = self.heartbeat_elapsed = 0
         base = self.config.election_tick
@@ -129,7 +134,8 @@ class Raft:
     def become_follower(self, term: int, lead: int) -> None:
         """Become a follower in `term`. `lead` is NONE if the leader is unknown."""
         self.reset(term)
-        self.lead, self.role = lead, Role.FOLLOWER
+        self.lead = lead
+        self.role = Role.FOLLOWER
         self.logger.info("%x became follower at term %d", self.id, self.term)
 
     def become_candidate(self) -> None:
@@ -137,7 +143,8 @@ class Raft:
         if self.role is Role.LEADER:
             raise InvariantError("invalid transition [leader -> candidate]")
         self.reset(self.term + 1)
-        self.vote, self.role = self.id, Role.CANDIDATE
+        self.vote = self.id
+        self.role = Role.CANDIDATE
         self.logger.info("%x became candidate at term %d", self.id, self.term)
 
     def become_pre_candidate(self) -> None:
@@ -145,7 +152,8 @@ class Raft:
         if self.role is Role.LEADER:
             raise InvariantError("invalid transition [leader -> pre-candidate]")
         self.tracker.reset_votes()
-        self.lead, self.role = NONE, Role.PRE_CANDIDATE
+        self.lead = NONE
+        self.role = Role.PRE_CANDIDATE
         self.logger.info("%x became pre-candidate at term %d", self.id, self.term)
 
     def become_leader(self) -> None:
@@ -153,7 +161,8 @@ class Raft:
         if self.role is Role.FOLLOWER:
             raise InvariantError("invalid transition [follower -> leader]")
         self.reset(self.term)
-        self.lead, self.role = self.id, Role.LEADER
+        self.lead = self.id
+        self.role = Role.LEADER
         own_progress = self.tracker.progress[self.id]
         own_progress.become_replicate()
         own_progress.recent_active = True

@@ -110,7 +110,8 @@ class MemoryStorage:
         if 0 < snapshot.index <= self._snapshot.index:
             raise SnapshotOutOfDateError
         self._snapshot = snapshot
-        self._compacted_index, self._compacted_term = snapshot.index, snapshot.term
+        self._compacted_index = snapshot.index
+        self._compacted_term = snapshot.term
         self._entries = []
 
     def create_snapshot(self, index: int, conf_state: ConfState, data: bytes) -> Snapshot:
@@ -150,7 +151,8 @@ class MemoryStorage:
                 f"missing log entry [last: {self.last_index()}, append at: {entries[0].index}]"
             )
         if at < 0:
-            entries, at = entries[-at:], 0
+            entries = entries[-at:]
+            at = 0
             if not entries:
                 return
         if at < len(self._entries):

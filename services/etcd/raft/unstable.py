@@ -82,13 +82,15 @@ class Unstable:
         """Discard all entries and continue after `snapshot`."""
         self.entries = []
         self.offset = self.in_progress = snapshot.index + 1
-        self.snapshot, self.snapshot_in_progress = snapshot, False
+        self.snapshot = snapshot
+        self.snapshot_in_progress = False
 
     def append(self, entries: Sequence[Entry]) -> None:
         """Append entries, overwriting any existing entries from the first new index on."""
         first = entries[0].index
         if first <= self.offset:
-            self.entries, self.offset = list(entries), first
+            self.entries = list(entries)
+            self.offset = first
             self.in_progress = min(self.in_progress, first)
             return
         keep = first - self.offset

@@ -38,7 +38,8 @@ class AuthService:
         The password is verified here, before the proposal, so that it is never written to the log.
         If the auth store changes in the meantime, the verification is repeated.
         """
-        base, auth = self._base, self._base.machine.auth
+        base = self._base
+        auth = self._base.machine.auth
         base.admit(call)
         await base.barrier()
         while True:

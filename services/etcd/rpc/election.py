@@ -43,7 +43,8 @@ class ElectionService:
             (put_op(key, request.value, lease),),
             (range_op(rpc_pb2.RangeRequest(key=key)),),
         )
-        revision, header = result.header.revision, result.header
+        revision = result.header.revision
+        header = result.header
         if not result.succeeded:
             own = result.responses[0].response_range.kvs[0]
             revision = own.create_revision

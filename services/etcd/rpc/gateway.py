@@ -141,7 +141,8 @@ class GatewayCall:
         self.response: asyncio.Future[bytes] = loop.create_future()
         self.backlog = 0
         self.active = True
-        self._first, self._more = first, more
+        self._first = first
+        self._more = more
         self._parse = rpc.request.FromString
         self._queue: asyncio.Queue[bytes | GrpcError | None] = asyncio.Queue()
         self._drained = asyncio.Event()
@@ -237,7 +238,8 @@ class _MessageReader:
     """
 
     def __init__(self, rpc: Rpc, body: Body) -> None:
-        self._rpc, self._body = rpc, body
+        self._rpc = rpc
+        self._body = body
         self._chunks = body.__aiter__()
         self._text = ""
         self._decode = codecs.getincrementaldecoder("utf-8")().decode
@@ -246,7 +248,8 @@ class _MessageReader:
     async def next(self) -> bytes | None:
         """Return the next message, encoded, or None at the end. Raises ValueError if invalid."""
         if self._rpc.kind is not Kind.BIDI and not self._ended:
-            self._text, self._ended = (await self._body.read()).decode("utf-8"), True
+            self._text = (await self._body.read()).decode("utf-8")
+            self._ended = True
         while True:
             self._text = self._text.lstrip(_SPACE)
             if self._ended and not self._text:

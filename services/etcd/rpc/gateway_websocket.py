@@ -47,7 +47,8 @@ class WebSocketMiddleware:
     """HTTP middleware that adds WebSockets to `handler`. `limit` is the maximum message size."""
 
     def __init__(self, handler: HttpHandler, limit: int) -> None:
-        self._handler, self._limit = handler, limit
+        self._handler = handler
+        self._limit = limit
 
     async def handle(self, request: HttpRequest) -> HttpResponse:
         """Upgrade to a WebSocket, or pass the request to the wrapped handler."""
@@ -94,7 +95,8 @@ class _Connection:
     """One WebSocket connection: a receiving task, a responding task, and their outgoing frames."""
 
     def __init__(self, handler: HttpHandler, request: HttpRequest, limit: int) -> None:
-        self._handler, self._limit = handler, limit
+        self._handler = handler
+        self._limit = limit
         self._consumed = asyncio.Event()
         create = asyncio.get_running_loop().create_future
         self._body = Body(limit, create, lambda size: self._consumed.set(), messages=True)

@@ -57,7 +57,8 @@ class KvService:
             guard(self._base, call, self._put)
 
     def _put(self, call: PutCall) -> None:
-        base, put = self._base, call.request
+        base = self._base
+        put = call.request
         base.admit(call)
         if not has_space(base, call, KV_OVERHEAD + len(put.raw)):
             return
@@ -71,7 +72,8 @@ class KvService:
             guard(self._base, call, self._delete)
 
     def _delete(self, call: DeleteCall) -> None:
-        base, request = self._base, call.request
+        base = self._base
+        request = call.request
         base.admit(call)
         check_key(request.key)
         propose(base, call, RequestField.DELETE_RANGE, request.SerializeToString())
@@ -108,7 +110,8 @@ class KvService:
             guard(self._base, call, self._txn)
 
     def _txn(self, call: TxnCall) -> None:
-        base, request = self._base, call.request
+        base = self._base
+        request = call.request
         base.admit(call)
         if not has_space(base, call, max_growth(request, KV_OVERHEAD)):
             return

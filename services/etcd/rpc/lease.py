@@ -34,7 +34,8 @@ class LeaseService:
             guard(self._base, call, self._grant)
 
     def _grant(self, call: GrantCall) -> None:
-        base, request = self._base, call.request
+        base = self._base
+        request = call.request
         base.admit(call)
         if base.machine.auth.enabled and not base.identify_nowait(call).username:
             raise EtcdError(ErrorCode.USER_EMPTY)
@@ -127,7 +128,8 @@ class LeaseService:
 
         Return the auth revision at the time of the check.
         """
-        auth, lessor = self._base.machine.auth, self._base.machine.store.lessor
+        auth = self._base.machine.auth
+        lessor = self._base.machine.store.lessor
         revision = auth.revision
         if request.keys and auth.enabled:
             info = await self._base.identify(call)

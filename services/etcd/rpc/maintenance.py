@@ -43,7 +43,8 @@ class MaintenanceService:
 
     async def status(self, request: rpc_pb2.StatusRequest, call: Caller) -> bytes:
         """Return this member's status. Learners serve this method too."""
-        base, consensus = self._base, self._base.consensus
+        base = self._base
+        consensus = self._base.consensus
         base.admit(call, allow_learner=True)
         store = base.machine.store
         errors = [] if consensus.leader else [ErrorCode.NO_LEADER.text]

@@ -107,12 +107,14 @@ def _rpc(
     """
     method = Default().FindMethodByName(path[1:].replace("/", "."))
     kind = Kind.BATCH if batched else _KINDS[method.client_streaming, method.server_streaming]
-    request, response = GetMessageClass(method.input_type), GetMessageClass(method.output_type)
+    request = GetMessageClass(method.input_type)
+    response = GetMessageClass(method.output_type)
     return Rpc(path, kind, request, response, handler, routes, parse or parser(request, text))
 
 
 def _kv(kv: KvService) -> Iterator[Rpc]:
-    name, v3 = "/etcdserverpb.KV/", "/v3/kv/"
+    name = "/etcdserverpb.KV/"
+    v3 = "/v3/kv/"
     yield _rpc(f"{name}Range", kv.range, f"{v3}range", batched=True, parse=read_range)
     yield _rpc(f"{name}Put", kv.put, f"{v3}put", batched=True, parse=read_put)
     yield _rpc(f"{name}DeleteRange", kv.delete_range, f"{v3}deleterange", batched=True)
@@ -121,7 +123,9 @@ def _kv(kv: KvService) -> Iterator[Rpc]:
 
 
 def _lease(lease: LeaseService) -> Iterator[Rpc]:
-    name, v3, kv = "/etcdserverpb.Lease/Lease", "/v3/lease/", "/v3/kv/lease/"
+    name = "/etcdserverpb.Lease/Lease"
+    v3 = "/v3/lease/"
+    kv = "/v3/kv/lease/"
     yield _rpc(f"{name}Grant", lease.grant, f"{v3}grant", batched=True)
     yield _rpc(f"{name}Revoke", lease.revoke, f"{v3}revoke", f"{kv}revoke")
     yield _rpc(f"{name}KeepAlive", lease.keep_alive, f"{v3}keepalive")
@@ -130,7 +134,8 @@ def _lease(lease: LeaseService) -> Iterator[Rpc]:
 
 
 def _cluster(cluster: ClusterService) -> Iterator[Rpc]:
-    name, v3 = "/etcdserverpb.Cluster/Member", "/v3/cluster/member/"
+    name = "/etcdserverpb.Cluster/Member"
+    v3 = "/v3/cluster/member/"
     yield _rpc(f"{name}Add", cluster.member_add, f"{v3}add")
     yield _rpc(f"{name}Remove", cluster.member_remove, f"{v3}remove")
     yield _rpc(f"{name}Update", cluster.member_update, f"{v3}update")
@@ -139,7 +144,8 @@ def _cluster(cluster: ClusterService) -> Iterator[Rpc]:
 
 
 def _maintenance(service: MaintenanceService) -> Iterator[Rpc]:
-    name, v3 = "/etcdserverpb.Maintenance/", "/v3/maintenance/"
+    name = "/etcdserverpb.Maintenance/"
+    v3 = "/v3/maintenance/"
     yield _rpc(f"{name}Alarm", service.alarm, f"{v3}alarm")
     yield _rpc(f"{name}Status", service.status, f"{v3}status")
     yield _rpc(f"{name}Defragment", service.defragment, f"{v3}defragment")
@@ -180,7 +186,8 @@ def _lock(lock: LockService) -> Iterator[Rpc]:
 
 
 def _election(election: ElectionService) -> Iterator[Rpc]:
-    name, v3 = "/v3electionpb.Election/", "/v3/election/"
+    name = "/v3electionpb.Election/"
+    v3 = "/v3/election/"
     yield _rpc(f"{name}Campaign", election.campaign, f"{v3}campaign")
     yield _rpc(f"{name}Proclaim", election.proclaim, f"{v3}proclaim")
     yield _rpc(f"{name}Leader", election.leader, f"{v3}leader")

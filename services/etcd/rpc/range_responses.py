@@ -66,7 +66,8 @@ class RangeResponder:
 
         A step ends at a key and has no limit. With a limit, it would count all that is left.
         """
-        store, asked = self._base.machine.store, call.request.query
+        store = self._base.machine.store
+        asked = call.request.query
         parts = [self._base.header(first.revision), record_fields(b"\x12", first.records)]
         revision = asked.revision if asked.revision > 0 else first.revision
         start = key_of(first.records[-1]) + b"\0"

@@ -135,7 +135,8 @@ class Recipes:
 
         `revision` is the key's create revision.
         """
-        info, done = await self.base.identify(call), False
+        info = await self.base.identify(call)
+        done = False
         try:
             yield
             done = True

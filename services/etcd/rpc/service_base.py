@@ -255,7 +255,8 @@ class ServiceBase:
         The alarm stops all writes of the cluster, so only root may fill the store. Large writes of
         other users end earlier than small ones, such as the registration of a machine.
         """
-        quota, used = self._settings.quota_bytes, self._store.size
+        quota = self._settings.quota_bytes
+        used = self._store.size
         is_large = size > _SMALL_WRITE_BYTES and used >= _LARGE_WRITES_UNTIL * quota
         if not (
             self.strict and quota and size and (is_large or used + size > _USERS_UNTIL * quota)

@@ -47,7 +47,8 @@ class SingleNode:
         self.consensus = self.leases = self.membership = self
         store = Store(Lessor(min_ttl=MIN_TTL))
         self.machine = StateMachine(store, tokens or SimpleTokens())
-        self.cluster_id, self.member_id = 0xCDF818194E3A8C32, 0x8E9E05C52164694D
+        self.cluster_id = 0xCDF818194E3A8C32
+        self.member_id = 0x8E9E05C52164694D
         self.term = 2
         self.leader = self.member_id
         self.committed = self.applied = 0

@@ -95,7 +95,8 @@ class ServerPair:
         assert (ours.code, ours.text) == (theirs.code, theirs.text), request
         assert (ours.message is None) is (theirs.message is None)
         if ours.message is not None and theirs.message is not None:
-            expected, got = comparable(theirs.message), comparable(ours.message)
+            expected = comparable(theirs.message)
+            got = comparable(ours.message)
             if normalise is not None:
                 normalise(expected)
                 normalise(got)

@@ -291,7 +291,8 @@ def fragments(prefix: bytes, batch: Batch, prev_kv: bool, max_size: int) -> Iter
         field = event.encode(prev_kv)
         if parts and len(prefix) + len(_FRAGMENT) + size + len(field) >= max_size:
             yield b"".join((prefix, _FRAGMENT, *parts))
-            parts, size = [], 0
+            parts = []
+            size = 0
         parts.append(field)
         size += len(field)
     yield b"".join((prefix, *parts))

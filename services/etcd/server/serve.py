@@ -83,7 +83,8 @@ async def serve(config: Config) -> int:
 
 def _starts_as_proxy(config: Config, data: DataDir) -> bool:
     """Decide the role. As in upstream etcd, the data directory takes precedence over the flags."""
-    asked, was_proxy = config.extra["proxy"] != "off", data.cluster_file.exists()
+    asked = config.extra["proxy"] != "off"
+    was_proxy = data.cluster_file.exists()
     if data.exists:
         if asked or was_proxy:
             log.warning("%s holds a member's data; starting as a member, not a proxy", data.path)

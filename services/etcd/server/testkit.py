@@ -33,7 +33,8 @@ class Group:
     """A three-member cluster, with its nodes by name."""
 
     def __init__(self, directory: Path, options: Mapping[str, str] | None = None) -> None:
-        self._directory, self.options = directory, dict(options or {})
+        self._directory = directory
+        self.options = dict(options or {})
         self._urls = {name: f"http://127.0.0.1:{ports.reserve_one()}" for name in NAMES}
         self.nodes: dict[str, Node] = {}
 

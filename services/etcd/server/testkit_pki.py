@@ -17,7 +17,8 @@ class Authority:
     """A CA, which is an intermediate if it has a `parent`."""
 
     def __init__(self, directory: Path, name: str, parent: Authority | None = None) -> None:
-        self.directory, self.name = directory, name
+        self.directory = directory
+        self.name = name
         self._key = ec.generate_private_key(ec.SECP256R1())
         self.pem = (parent or self)._sign(name, self._key, is_ca=True)
 

@@ -80,7 +80,8 @@ def check_key_exists(store: Store, put: Put) -> None:
 
 def apply_put(txn: WriteTxn, store: Store, put: Put) -> bytes:
     """Apply a put that has passed `check_lease` and `check_key_exists`."""
-    value, lease = put.value, put.lease
+    value = put.value
+    lease = put.lease
     if put.ignore_value or put.ignore_lease:
         # `old` is None if this transaction has deleted the key since the check.
         old = store.get(put.key)

@@ -80,5 +80,6 @@ def _changes_metadata(machine: StateMachine, operation: Operation) -> bool:
     if not isinstance(operation, Delete):
         return isinstance(operation, Put) and operation.key.startswith(V2_PREFIX)
     begin, end = interval(operation.key, operation.end)
-    begin, end = max(begin, V2_PREFIX), V2_PREFIX_END if end is None else min(end, V2_PREFIX_END)
+    begin = max(begin, V2_PREFIX)
+    end = V2_PREFIX_END if end is None else min(end, V2_PREFIX_END)
     return begin < end and machine.store.keyspace.index.first(begin, end) is not None

@@ -111,13 +111,15 @@ def _canonical(
     """Re-encode the known fields of a message in canonical form. Raises DecodeError."""
     if depth > _MAX_DEPTH:
         _fail("the message is nested too deeply")
-    fields, pos = _fields(descriptor), 0
+    fields = _fields(descriptor)
+    pos = 0
     parts: list[bytes] = []
     oneof_parts: dict[str, int] = {}
     while pos < len(raw):
         start = pos
         tag, pos = _varint(raw, pos)
-        number, wire_type = _int32(tag >> 3), tag & 7
+        number = _int32(tag >> 3)
+        wire_type = tag & 7
         if wire_type == _END:
             _fail(f"proto: {descriptor.name}: wiretype end group for non-group")
         if number <= 0:
@@ -141,7 +143,8 @@ def _canonical(
             continue
         else:
             size, pos = _length(raw, pos)
-            content, pos = raw[pos : pos + size], pos + size
+            content = raw[pos : pos + size]
+            pos = pos + size
         if field.message is not None:
             content = _canonical(field.message, content, text, depth + 1)
         elif field.is_text:

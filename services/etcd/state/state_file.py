@@ -37,7 +37,8 @@ def read_header(chunks: Iterable[bytes]) -> tuple[snapshot_pb2.MachineState, Ite
     or in an unknown format.
     """
     source = iter(chunks)
-    start, buffer = len(_MAGIC) + _SIZE.size, b""
+    start = len(_MAGIC) + _SIZE.size
+    buffer = b""
     buffer = _fill(source, buffer, start)
     if not buffer.startswith(_MAGIC):
         raise CorruptDumpError("not a snapshot: bad magic number")
@@ -57,7 +58,8 @@ def read_header(chunks: Iterable[bytes]) -> tuple[snapshot_pb2.MachineState, Ite
 
 def _fill(source: Iterator[bytes], buffer: bytes, size: int) -> bytes:
     """Extend `buffer` with chunks from `source` until it has at least `size` bytes."""
-    parts, total = [buffer], len(buffer)
+    parts = [buffer]
+    total = len(buffer)
     while total < size:
         chunk = next(source, None)
         if chunk is None:

@@ -136,7 +136,9 @@ class StateMachine:
 
         Raises StateMachineError if this version cannot interpret the entry.
         """
-        self.index, self.term, self._now = index, term, now
+        self.index = index
+        self.term = term
+        self._now = now
         if not data:
             return Result(0, self.store.revision)
         try:
@@ -162,7 +164,8 @@ class StateMachine:
 
         An example is a membership change, which the caller applies to `cluster` itself.
         """
-        self.index, self.term = index, term
+        self.index = index
+        self.term = term
 
     def _apply(self, entry: Entry) -> bytes:
         if entry.field_number == RequestField.TXN:
@@ -350,7 +353,8 @@ class StateMachine:
         """Like `load`, but yield every few milliseconds. Only the last step changes the state."""
         state, rest = state_file.read_header(chunks)
         yield from self.store.load_steps(rest)
-        self.index, self.term = state.index, state.term
+        self.index = state.index
+        self.term = state.term
         self.cluster = ClusterState(map(Member.from_proto, state.members), state.removed)
         self.cluster.set_version(state.cluster_version)
         self.cluster.set_downgrade(state.downgrade_target)

@@ -31,7 +31,8 @@ class StrictAuth:
     """
 
     def __init__(self, machine: StateMachine, deferred: bool) -> None:
-        self._machine, self._deferred = machine, deferred
+        self._machine = machine
+        self._deferred = deferred
         self._rechecks: dict[str, set[Callable[[], None]]] = {}
         machine.restriction_listeners.append(self._restricted)
 
@@ -39,7 +40,8 @@ class StrictAuth:
 
     def is_root(self, peer: Peer) -> bool:
         """Return whether the client may do everything."""
-        auth, name = self._machine.auth, peer.common_name
+        auth = self._machine.auth
+        name = peer.common_name
         if not auth.enabled and (self._deferred or name == ROOT):
             return True
         user = auth.user(name)

@@ -124,7 +124,8 @@ def read_entry(data: bytes) -> Entry:
         if data.startswith(_HEADER_TAG) and data[3] == 8 and data[2] < 128:
             stop = 3 + data[2]
             if stop > 6 and _id_decoder.is_cached(data[6:stop]):
-                request_id, info = _id_decoder.decode(data[4:stop]), ANONYMOUS
+                request_id = _id_decoder.decode(data[4:stop])
+                info = ANONYMOUS
             else:
                 _, pos = read_varint(data, 4)
                 request_id = _id_decoder.decode(data[4:pos])
@@ -202,7 +203,8 @@ def read_put(raw: bytes) -> Put:
     key = value = b""
     lease = 0
     flags = [0, 0, 0]
-    pos, end = 0, len(raw)
+    pos = 0
+    end = len(raw)
     try:
         while pos < end:
             tag = raw[pos]
@@ -328,7 +330,8 @@ class Headers:
     def field(self, revision: int, term: int) -> bytes:
         """Return the encoded header. It is cached while the revision and term stay the same."""
         if term != self._term:
-            self._term, self._last = term, -1
+            self._term = term
+            self._last = -1
             self._term_field = varint_field(4, term)
         elif revision == self._last:
             return self._last_bytes

@@ -23,8 +23,12 @@ _CHECKSUM = Struct("<Q")
 _BRANCH = Struct("<IIQ")
 _LEAF = Struct("<IIII")
 _BUCKET = Struct("<QQ")
-_MAGIC, _VERSION = 0xED0CDAED, 2
-_BRANCH_FLAG, _LEAF_FLAG, _META_FLAG, _FREELIST_FLAG = 1, 2, 4, 16
+_MAGIC = 0xED0CDAED
+_VERSION = 2
+_BRANCH_FLAG = 1
+_LEAF_FLAG = 2
+_META_FLAG = 4
+_FREELIST_FLAG = 16
 _IS_BUCKET = 1
 _FIRST_DATA_PAGE = 3
 _FREELIST_PAGE = 2
@@ -70,7 +74,8 @@ class BoltWriter:
             item_size = _LEAF.size + len(key) + len(value)
             if rows and size + item_size > PAGE:
                 pages.append(self._leaf(rows))
-                rows, size = [], _HEADER.size
+                rows = []
+                size = _HEADER.size
             rows.append((0, key, value))
             size += item_size
             yield
@@ -105,7 +110,8 @@ class BoltWriter:
             item_size = _BRANCH.size + len(child.key)
             if len(group) >= 2 and size + item_size > PAGE:
                 out.append(self._branch(group))
-                group, size = [], _HEADER.size
+                group = []
+                size = _HEADER.size
             group.append(child)
             size += item_size
         out.append(self._branch(group))
@@ -148,7 +154,8 @@ class BoltReader:
     """A reader for a database in bytes or a memory map. Methods raise CorruptError."""
 
     def __init__(self, data: bytes | mmap, name: str = "database") -> None:
-        self._data, self._name = data, name
+        self._data = data
+        self._name = name
         self._root, self.size = self._meta()
 
     def buckets(self) -> list[bytes]:

@@ -24,7 +24,8 @@ _KIND: Final = Struct("<QB")
 
 def encode_entries(entries: Sequence[Entry]) -> bytes:
     """Encode one or more consecutive entries as a block."""
-    first, count = entries[0], len(entries)
+    first = entries[0]
+    count = len(entries)
     mixed = entries[-1].term != first.term or not all_normal(entries)
     data = [entry.data for entry in entries]
     parts = [_HEADER.pack(first.index, first.term, count, mixed)]

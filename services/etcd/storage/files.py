@@ -64,7 +64,8 @@ class PosixHandle:
     __slots__ = ("_fd", "_fsync")
 
     def __init__(self, fd: int, fsync: bool = True) -> None:
-        self._fd, self._fsync = fd, fsync
+        self._fd = fd
+        self._fsync = fsync
 
     def write(self, offset: int, data: bytes) -> None:
         done = os.pwrite(self._fd, data, offset)
@@ -100,7 +101,8 @@ class PosixFiles:
     """
 
     def __init__(self, directory: Path, fsync: bool = True) -> None:
-        self.directory, self._fsync = directory, fsync
+        self.directory = directory
+        self._fsync = fsync
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
 
     def names(self) -> list[str]:

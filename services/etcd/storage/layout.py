@@ -48,7 +48,8 @@ class DataDir:
     """
 
     def __init__(self, path: Path, wal_dir: Path | None = None, fsync: bool = True) -> None:
-        self.path, self._fsync = path, fsync
+        self.path = path
+        self._fsync = fsync
         self.member = path / "member"
         self.cluster_file = path / "proxy" / "cluster"
         self._wal_dir = wal_dir or self.member / "wal"
@@ -127,7 +128,8 @@ class DataDir:
         path = self.member / "identity"
         try:
             raw = json.loads(path.read_text())
-            cluster, member = int(raw["cluster"], 16), int(raw["member"], 16)
+            cluster = int(raw["cluster"], 16)
+            member = int(raw["member"], 16)
             return Identity(cluster, member, raw.get("name", ""), raw.get("history", ""))
         except (ValueError, KeyError, OSError) as error:
             raise DataDirError(f"{path}: not readable: {error}") from error

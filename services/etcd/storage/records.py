@@ -157,7 +157,9 @@ def scan(file: str, data: bytes, header: SegmentHeader) -> SegmentScanResult:
     """
     if len(data) < header.size:
         raise CorruptError(file, len(data), f"truncated file, expected {header.size} bytes")
-    salt, at, chain = header.salt, HEADER_SIZE, 0
+    salt = header.salt
+    at = HEADER_SIZE
+    chain = 0
     view = memoryview(data)
     records: list[Record] = []
     while (found := _read(view, salt, at)) is not None:
@@ -234,7 +236,8 @@ def _later_batch(data: bytes, salt: int, at: int) -> int | None:
 
     Such a record proves that the data at `at` was synced.
     """
-    view, needle = memoryview(data), _CRC.pack(salt)
+    view = memoryview(data)
+    needle = _CRC.pack(salt)
     found = data.find(needle, at + 1)
     while found >= 0:
         header = _read_header(view, salt, found)

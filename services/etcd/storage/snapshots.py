@@ -34,7 +34,8 @@ class SnapshotWriter:
     """An incremental writer for one snapshot file. Failed writes raise StorageFailed."""
 
     def __init__(self, files: Files, mark: SnapshotMark) -> None:
-        self._files, self.name = files, mark.name
+        self._files = files
+        self.name = mark.name
         self.size = self._synced = 0
         self._crc = self._count = 0
         self._buffer: list[bytes] = []
@@ -87,7 +88,8 @@ class SnapshotWriter:
         data = b"".join(self._buffer)
         self._handle.write(self.size, data)
         self.size += len(data)
-        self._buffer, self._buffered = [], 0
+        self._buffer = []
+        self._buffered = 0
 
 
 class SnapshotStore:
@@ -167,7 +169,8 @@ class _Reader:
             chunk = self._take(length)
             if crc32c(chunk) != crc:
                 raise CorruptError(self._path, at, "chunk checksum mismatch")
-            total, count = crc32c(_LENGTH.pack(crc), total), count + 1
+            total = crc32c(_LENGTH.pack(crc), total)
+            count = count + 1
             if pending is not None:
                 yield pending
             pending = chunk

@@ -35,7 +35,9 @@ class Syncer(Generic[T]):
         done: Callable[[T, float], None],
         failed: Callable[[StorageFailed], None],
     ) -> None:
-        self._loop, self._done, self._failed = loop, done, failed
+        self._loop = loop
+        self._done = done
+        self._failed = failed
         self._queue: SimpleQueue[tuple[Write, T] | None] = SimpleQueue()
         self._worker = threading.Thread(target=self._run, name="wal", daemon=True)
         self.in_flight = 0

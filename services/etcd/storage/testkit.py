@@ -14,7 +14,8 @@ class MemoryHandle:
     """An open file in `MemoryFiles`."""
 
     def __init__(self, files: MemoryFiles, name: str) -> None:
-        self._files, self.name = files, name
+        self._files = files
+        self.name = name
 
     def write(self, offset: int, data: bytes) -> None:
         self._files.before("write", self.name)
@@ -99,7 +100,8 @@ class MemoryFiles:
                 continue
             for at in range(offset // SECTOR * SECTOR, offset + len(data), SECTOR):
                 if random.random() < 0.5:
-                    low, high = max(at, offset), min(at + SECTOR, offset + len(data))
+                    low = max(at, offset)
+                    high = min(at + SECTOR, offset + len(data))
                     content[low:high] = data[low - offset : high - offset]
         self.unsynced = []
         self.volatile = {name: bytearray(content) for name, content in self.durable.items()}

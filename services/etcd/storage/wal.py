@@ -228,7 +228,8 @@ class _Segment:
             data += bytes(self.filled - end)
         try:
             if self.handle is None:
-                create, header = self.files.create, self.header
+                create = self.files.create
+                header = self.header
                 self.handle = create(header.name, header.size, header.encode())
             self.handle.write(offset, data)
             self.handle.sync()
@@ -240,7 +241,8 @@ class Write:
     """An encoded batch: the segment, offset and data of each piece. `size` is in bytes."""
 
     def __init__(self, pieces: tuple[tuple[_Segment, int, bytes], ...], size: int) -> None:
-        self.pieces, self.size = pieces, size
+        self.pieces = pieces
+        self.size = size
 
     def execute(self) -> None:
         """Write and sync the batch. After StorageFailed, the WAL must not be written again."""
@@ -255,8 +257,10 @@ class Wal:
         self, files: Files, cluster: int, node: int, segment_size: int = SEGMENT_SIZE
     ) -> None:
         """Start a new WAL. No file is created before the first batch is written."""
-        self._files, self._size = files, segment_size
-        self._cluster, self._node = cluster, node
+        self._files = files
+        self._size = segment_size
+        self._cluster = cluster
+        self._node = node
         self._chain = 0
         self._at = HEADER_SIZE
         self._segments = [self._segment(1, 1, segment_size, 0)]
@@ -275,7 +279,8 @@ class Wal:
         last = found.headers[-1]
         wal = cls(files, last.cluster, last.node, segment_size)
         wal._segments = [_Segment(header, files) for header in found.headers]
-        wal._chain, wal._at = found.tail.chain, found.tail.end
+        wal._chain = found.tail.chain
+        wal._at = found.tail.end
         wal._next_index = found.last_index + 1
         wal._state = found.state
         wal._mark = found.marks[-1] if found.marks else None
@@ -341,7 +346,8 @@ class Wal:
         for at, segment in enumerate(self._segments):
             if segment.header.index <= index:
                 keep = at
-        released, self._segments = self._segments[:keep], self._segments[keep:]
+        released = self._segments[:keep]
+        self._segments = self._segments[keep:]
         for segment in released:
             _close(segment)
         return [segment.header.name for segment in released]
@@ -362,7 +368,8 @@ class Wal:
         return []
 
     def _seal(self) -> tuple[_Segment, int, bytes]:
-        segment, at = self._segments[-1], self._at
+        segment = self._segments[-1]
+        at = self._at
         seal = [(RecordType.SEAL, b"")]
         data, self._chain = encode_batch(segment.salt, at, self._chain, seal)
         self._at += len(data)
@@ -371,13 +378,16 @@ class Wal:
     def _cut(self, needed: int) -> None:
         """Start the next segment. If the current segment is empty, replace it by a larger one."""
         last = self._segments[-1]
-        sequence, chain = last.header.sequence + 1, self._chain
+        sequence = last.header.sequence + 1
+        chain = self._chain
         if self._at == HEADER_SIZE:
-            sequence, chain = last.header.sequence, last.header.chain
+            sequence = last.header.sequence
+            chain = last.header.chain
             _close(self._segments.pop())
         size = max(self._size, HEADER_SIZE + needed)
         self._segments.append(self._segment(sequence, self._next_index, size, chain))
-        self._at, self._chain = HEADER_SIZE, 0
+        self._at = HEADER_SIZE
+        self._chain = 0
 
     def _segment(self, sequence: int, index: int, size: int, chain: int) -> _Segment:
         header = SegmentHeader(sequence, index, self._cluster, self._node, size, chain)

@@ -120,9 +120,13 @@ class Agent:
         ttl: float = 30.0,
         last: LastAddress | None = None,
     ) -> None:
-        self._last_address, self._started = last, now()
-        self._registry, self._store = registry, registry.store
-        self._machine, self._units, self._record = machine, units, record
+        self._last_address = last
+        self._started = now()
+        self._registry = registry
+        self._store = registry.store
+        self._machine = machine
+        self._units = units
+        self._record = record
         self._ttl = math.ceil(_LEASE_FRACTION * ttl)
         self.join_error = ""
         """The reason why the machine cannot join a reachable registry, or an empty string."""
@@ -242,14 +246,16 @@ class Agent:
 
     async def _stay_connected(self) -> None:
         """Keep the lease alive and watch the assignments, reconnecting after registry errors."""
-        disconnected, retry = False, Retry(RETRY_DELAY_S)
+        disconnected = False
+        retry = Retry(RETRY_DELAY_S)
         while True:
             try:
                 revision, announced = await self._connect()
                 self.join_attempted.set()
                 if disconnected:
                     log.info("reconnected to the registry")
-                disconnected, self._is_in_sync = False, True
+                disconnected = False
+                self._is_in_sync = True
                 retry.reset()
                 self._wakeup.set()
                 await until_first_error(
@@ -262,7 +268,8 @@ class Agent:
                 if not disconnected:
                     prefix = "" if self.join_error or is_denial(error) else _HEARTBEAT_FAILED
                     log.warning("%sunits keep running without the registry: %s", prefix, error)
-                disconnected, self._is_in_sync = True, False
+                disconnected = True
+                self._is_in_sync = False
                 self.join_attempted.set()
                 self._wakeup.set()
                 await retry.pause(error)
@@ -288,7 +295,8 @@ class Agent:
 
     async def _keep_alive(self) -> None:
         """Renew the lease after a third of its TTL, or when the machine's properties change."""
-        lease, loop = self._lease, asyncio.get_running_loop()
+        lease = self._lease
+        loop = asyncio.get_running_loop()
         while lease == self._lease:
             due = loop.time() + self._ttl / 3
             while (left := due - loop.time()) > 0 and self._describe() == self._registered:
@@ -306,7 +314,8 @@ class Agent:
 
     async def _renew(self, register: bool = False) -> None:
         """Renew the lease. If it has expired, obtain a new lease and register the machine again."""
-        sent, machine = now(), self._describe()
+        sent = now()
+        machine = self._describe()
         alive = self._lease and await self._store.renew(self._lease)
         if not alive:
             duplicate = self._clone_address(await self._registry.find_duplicate(machine))
@@ -481,7 +490,8 @@ class Agent:
             self._wakeup.set()
 
     async def _write_states(self, reports: Sequence[UnitState]) -> None:
-        lease, kept = self._lease, self._loss_guard.kept
+        lease = self._lease
+        kept = self._loss_guard.kept
         await until_first_error(
             *map(self._registry.finish, filter(self._has_finished, reports)),
             *(self._record_run(state) for state in reports if state.last_run),

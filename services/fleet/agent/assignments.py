@@ -28,8 +28,10 @@ class Assignments:
         ready: Callable[[], None],
     ) -> None:
         self.by_name: dict[str, AssignedUnit] = {}
-        self._store, self._prefix = store, f"placed/{machine_id}/"
-        self._on_change, self._ready = on_change, ready
+        self._store = store
+        self._prefix = f"placed/{machine_id}/"
+        self._on_change = on_change
+        self._ready = ready
         self._unfetched, self._fetch_needed = set[str](), asyncio.Event()
         """The assigned units whose contents still have to be fetched."""
 

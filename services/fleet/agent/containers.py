@@ -26,7 +26,8 @@ from services.lib.runtime.tasks import run_process, until_first_error
 
 LABEL = "PODMAN_SYSTEMD_UNIT"
 _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-_LIST_TIMEOUT_S, _STOP_TIMEOUT_S = 60.0, 600.0
+_LIST_TIMEOUT_S = 60.0
+_STOP_TIMEOUT_S = 600.0
 _PODMAN_ALIVE = ("running", "paused", "stopping")
 _STOP_POST = (
     f"ExecStopPost=-+/usr/bin/env -i PATH={_PATH} /bin/sh -c '[ ! -e {{marker}} ] ||"
@@ -77,7 +78,8 @@ class Containers:
     """The containers on this machine. Methods raise ContainerError."""
 
     def __init__(self, run: Path = Path("/run"), path: str = _PATH) -> None:
-        self._run, self._path = run, path
+        self._run = run
+        self._path = path
         self._list = Coalescer(self._list_for_all)
         self._known: Sequence[Container] = ()
 
@@ -159,7 +161,8 @@ class Containers:
 
     async def call(self, engine: Engine, timeout: float, *args: str, check: bool = True) -> str:
         """Run a command of a container engine, and return its output."""
-        argv, variables = [engine.program, *args], {"PATH": self._path}
+        argv = [engine.program, *args]
+        variables = {"PATH": self._path}
         if engine.uid:
             user = pwd.getpwuid(engine.uid)
             ids = f"--reuid={user.pw_uid}", f"--regid={user.pw_gid}", "--init-groups"

@@ -44,14 +44,19 @@ class RegistryLossGuard:
     def __init__(
         self, store: Store, machine_id: str, memory: PersistentStorage, changed: Callable[[], None]
     ) -> None:
-        self._store, self._machine_id, self._memory = store, machine_id, memory
-        self._changed, self._key = changed, f"seen/{machine_id}"
+        self._store = store
+        self._machine_id = machine_id
+        self._memory = memory
+        self._changed = changed
+        self._key = f"seen/{machine_id}"
         remembered = memory.registry
-        self._token, self._count = remembered.get("token", ""), remembered.get("count", 0)
+        self._token = remembered.get("token", "")
+        self._count = remembered.get("count", 0)
         self.kept: set[str] = set(remembered.get("kept", ()))
         self._announced = set(self.kept)
         self._settled_at = 0.0
-        self._stale, self._shrunk = asyncio.Event(), asyncio.Event()
+        self._stale = asyncio.Event()
+        self._shrunk = asyncio.Event()
 
     async def verify(
         self, local: Mapping[str, LocalUnit], assigned: Mapping[str, AssignedUnit]
@@ -161,7 +166,8 @@ class RegistryLossGuard:
         change = Change(guards, ((self._key, f"{token} {count}".encode()),))
         if not (await self._store.commit([change]))[0]:
             raise StoreError("this machine's marker in the registry has changed")
-        self._token, self._count = token, count
+        self._token = token
+        self._count = count
         self._remember()
 
     def _remember(self) -> None:

@@ -19,7 +19,9 @@ class LastAddress:
     """A copy of the disk has the same file, so only one from the present boot is proof."""
 
     def __init__(self, path: Path, boot_id: Path = _BOOT_ID) -> None:
-        self._path, self._boot, self._saved_boot = path, "unknown", ""
+        self._path = path
+        self._boot = "unknown"
+        self._saved_boot = ""
         self.address = ""
         with suppress(OSError, ValueError):
             self._boot = boot_id.read_text().strip()
@@ -31,6 +33,7 @@ class LastAddress:
 
     def save(self, address: str) -> None:
         if address and not (address == self.address and self.is_of_this_boot):
-            self.address, self._saved_boot = address, self._boot
+            self.address = address
+            self._saved_boot = self._boot
             with suppress(OSError):
                 files.write(self._path, f"{address} {self._boot}\n".encode(), mode=0o644)

@@ -81,7 +81,9 @@ class RunHistory:
 
     def rejected(self, cause: str) -> None:
         """Record that no start job was queued."""
-        self.outcome, self.cause, self._job = Outcome.NOT_STARTED, cause, ""
+        self.outcome = Outcome.NOT_STARTED
+        self.cause = cause
+        self._job = ""
 
     def observe(self, event: Signal, now: float) -> None:
         """Apply one of systemd's signals about the unit."""
@@ -89,11 +91,14 @@ class RunHistory:
             self._on_job_ended(event)
             return
         properties = event.properties
-        active, sub = properties.get("ActiveState", ""), properties.get("SubState", "")
+        active = properties.get("ActiveState", "")
+        sub = properties.get("SubState", "")
         if active in ("activating", "active") and self._active in ("inactive", "failed"):
-            self.outcome, self.cause = Outcome.NONE, ""
+            self.outcome = Outcome.NONE
+            self.cause = ""
         if sub == "auto-restart" != self._sub:
-            self.restarts, self.restarted_at = self.restarts + 1, now
+            self.restarts = self.restarts + 1
+            self.restarted_at = now
         if properties.get("ConditionTimestamp") and not properties.get("ConditionResult"):
             self._skipped_by = self._skipped_by or "one of its Condition…= settings"
         elif sub == "condition":
@@ -101,7 +106,8 @@ class RunHistory:
         elif sub in _PROGRAM_STARTED or active == "active":
             self._skipped_by = ""
         self.was_up |= active == "active"
-        self._active, self._sub = active, sub
+        self._active = active
+        self._sub = sub
 
     def _on_job_ended(self, ended: JobEnded) -> None:
         if self._job is None:
@@ -110,7 +116,8 @@ class RunHistory:
             # A stop leaves a unit failed if its program then exits with an error, as containers do.
             failed_to_stop = self._active == "failed" and ended.result == "done"
             if self.was_up and (self._active == "inactive" or failed_to_stop):
-                self.outcome, self.cause = Outcome.STOPPED, _STOPPED
+                self.outcome = Outcome.STOPPED
+                self.cause = _STOPPED
         elif ended.result in _JOB_RESULTS:
             self.outcome, self.cause = _JOB_RESULTS[ended.result]
         elif self._skipped_by and ended.result != "failed":
@@ -120,7 +127,8 @@ class RunHistory:
     def settle(self, status: UnitStatus, now: float) -> None:
         """Forget the restarts of a unit that has been up for long enough."""
         if status.active == "active" and now >= self.restarted_at + STABLE_S:
-            self.restarts, self.failure = 0, ""
+            self.restarts = 0
+            self.failure = ""
 
     def verdict(self, status: UnitStatus, started: bool, ends: bool) -> tuple[Outcome, str]:
         """Return the outcome and its cause.

@@ -28,7 +28,9 @@ class Ownership:
     def __init__(
         self, files: UnitFiles, systemd: Systemd, search_path: Sequence[str] = SEARCH_PATH
     ) -> None:
-        self._files, self._systemd, self._search_path = files, systemd, search_path
+        self._files = files
+        self._systemd = systemd
+        self._search_path = search_path
 
     async def conflict(self, unit: Unit) -> str:
         """Check whether fleet may install a unit file."""

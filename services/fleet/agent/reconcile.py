@@ -181,7 +181,8 @@ def reconcile(
         plan.steps[name] = [Stop(), Unload()]
     held = _held_by_timers(assigned, local, reported) | _unfinished_jobs(assigned, local, reported)
     for name in sorted(assigned.keys() - busy - cut_off_units - kept - held):
-        entry, installed = assigned[name], local.get(name)
+        entry = assigned[name]
+        installed = local.get(name)
         if installed is None and entry.assignment.desired is JobState.INACTIVE:
             plan.releases[name] = entry.revision
             continue
@@ -189,7 +190,8 @@ def reconcile(
             lingers = installed is not None and _should_linger(entry, installed)
             plan.steps[name] = [Linger(), *steps] if lingers else steps
     for name, local_unit in local.items():
-        state, last_reported = local_unit.state, reported.get(name)
+        state = local_unit.state
+        last_reported = reported.get(name)
         if name in lingering and state.active == "active":
             state = as_stopping(state)
         has_changed = state is not last_reported and state != last_reported  # `is` is a fast path.
@@ -231,7 +233,8 @@ def _held_by_timers(
         if not timer.job or name not in assigned:
             continue
         # `graceful` is set only on the assignment of a unit that is leaving in a planned move.
-        is_leaving, job = assigned[name].assignment.graceful, assigned.get(timer.job)
+        is_leaving = assigned[name].assignment.graceful
+        job = assigned.get(timer.job)
         is_finishing = timer.is_triggered or reported.get(name) != timer.state
         if is_leaving and _is_stopped(timer) and is_finishing:
             held.add(name)
@@ -255,7 +258,8 @@ def _unfinished_jobs(
     for name, job in local.items():
         if not (job.is_job and name in assigned):
             continue
-        assignment, state = assigned[name].assignment, job.state
+        assignment = assigned[name].assignment
+        state = job.state
         is_replaced = assignment.desired is JobState.LAUNCHED and assignment.hash != state.hash
         is_running = state.active in RUNNING and state.sub not in ("exited", "auto-restart")
         if (assignment.graceful or is_replaced) and (is_running or reported.get(name) != state):
@@ -301,7 +305,8 @@ def _should_linger(assigned: AssignedUnit, local: LocalUnit) -> bool:
 
 def _steps_for(assigned: AssignedUnit, local: LocalUnit | None) -> list[Step]:
     """Return the steps that make one unit follow its assignment, or none if it does."""
-    unit, assignment = assigned.unit, assigned.assignment
+    unit = assigned.unit
+    assignment = assigned.assignment
     if local is not None and assignment.desired is JobState.INACTIVE:
         return _steps_to_release(assignment, local)
     if unit.hash != assignment.hash:

@@ -22,7 +22,8 @@ REFUSED_BY_UNIT = "org.freedesktop.systemd1.OnlyByDependency"
 """The D-Bus error for a unit with `RefuseManualStop=` or `RefuseManualStart=`."""
 _AFTER_EXEC_STOP = ("stop-sig", "stop-post", "final-")
 """The prefixes of the sub states that follow a service's `ExecStop=` commands."""
-_POLL_S, _KILL_AGAIN_S = 1.0, 5.0
+_POLL_S = 1.0
+_KILL_AGAIN_S = 5.0
 
 WaitFor = Callable[[Callable[[UnitStatus], bool]], Awaitable[None]]
 """Waits until the status of the unit satisfies a condition."""
@@ -34,7 +35,9 @@ class Stopper:
     def __init__(
         self, files: UnitFiles, systemd: Systemd, containers: Containers, margin: float
     ) -> None:
-        self._files, self._systemd, self._containers = files, systemd, containers
+        self._files = files
+        self._systemd = systemd
+        self._containers = containers
         self._margin = margin
 
     async def stop(self, unit: Unit, wait_for: WaitFor, deadline: float | None = None) -> None:

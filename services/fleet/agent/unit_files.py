@@ -44,9 +44,12 @@ class UnitFiles:
     """The unit files, start times and lease expiry stored in the agent's state directory."""
 
     def __init__(self, state_dir: Path = STATE_DIR, links: Path = SYSTEMD_UNIT_DIR) -> None:
-        self._state_dir, self._links = state_dir, links
-        self._units, self._started = state_dir / "units", state_dir / "started"
-        self._runs, self._volumes = state_dir / "runs", state_dir / "volumes"
+        self._state_dir = state_dir
+        self._links = links
+        self._units = state_dir / "units"
+        self._started = state_dir / "started"
+        self._runs = state_dir / "runs"
+        self._volumes = state_dir / "volumes"
         for directory in (self._units, self._started, self._runs, self._volumes):
             directory.mkdir(parents=True, exist_ok=True)
         self._variables = state_dir / "variables"
@@ -75,7 +78,8 @@ class UnitFiles:
         The unit never disappears in between, because its timer or socket would then fail.
         """
         self.record_stop(name)
-        path, before = self.path(name), self._all_links(name)
+        path = self.path(name)
+        before = self._all_links(name)
         self._write_if_changed(path, text)
         links = self._all_links(name)
         self._unlink(name, [link for link in before if link not in links])

@@ -70,8 +70,11 @@ class UnitManager:
     ) -> None:
         self.changed: Callable[[], None] = lambda: None
         """A callback that is invoked whenever a unit state may have changed."""
-        self._files, self._systemd, self._fetch = files, systemd, fetch
-        self._ownership, self._containers = Ownership(files, systemd), Containers()
+        self._files = files
+        self._systemd = systemd
+        self._fetch = fetch
+        self._ownership = Ownership(files, systemd)
+        self._containers = Containers()
         self._stopper = Stopper(files, systemd, self._containers, _KILL_MARGIN * ttl)
         self._states = UnitStates(machine_id, files, systemd, self._ownership)
         self._states.changed = self._on_changed
@@ -109,7 +112,8 @@ class UnitManager:
                 found = Unit(name, text, requirements=units.stored_requirements(name, options))
             except units.UnitError as error:
                 log.warning("cannot read %s: %s", name, error)
-                found, options = Unit(name, text), ()
+                found = Unit(name, text)
+                options = ()
             self._states.restore(_entry(found, options))
             if self._files.stopping(name) and not await self._ownership.displaced(name):
                 with suppress(SystemdError):
@@ -129,8 +133,10 @@ class UnitManager:
         `stop_request` is the time stamp of the last request to stop the unit that has been carried
         out. It is only stored here, so that the agent does not carry out that request again.
         """
-        name, options = unit.name, units.parse(unit.contents)
-        entry, before = _entry(unit, options), self._entries.get(name)
+        name = unit.name
+        options = units.parse(unit.contents)
+        entry = _entry(unit, options)
+        before = self._entries.get(name)
         entry.stop_request, entry.saved = stop_request, self._files.run(name)
         entry.refusal = await self._ownership.conflict(unit)
         if not entry.refusal:
@@ -204,7 +210,9 @@ class UnitManager:
             if entry.status.active == "failed":
                 await self._reset_failed(name)
         self._files.record_stop(name)
-        entry.stopping, entry.stop_error, entry.run = False, "", RunHistory()
+        entry.stopping = False
+        entry.stop_error = ""
+        entry.run = RunHistory()
         await self._states.refresh([name])
 
     async def unload(self, name: str) -> None:
@@ -227,7 +235,8 @@ class UnitManager:
         await until_first_error(*map(tear_down, names))
 
     async def _install(self, unit: Unit, options: tuple[Option, ...]) -> None:
-        name, before = unit.name, self._entries.get(unit.name)
+        name = unit.name
+        before = self._entries.get(unit.name)
         changed = before is None or bool(before.refusal) or before.unit.contents != unit.contents
         await self._install_variables(name, unit.requirements.variables)
         self._files.write(name, unit.contents)

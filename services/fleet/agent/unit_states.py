@@ -80,12 +80,15 @@ class UnitStates:
         self.amend: Callable[[Unit, UnitState], UnitState] = lambda unit, state: state
         """A function that adds the health, the address and the ports to a state."""
         self.subscribed = asyncio.Event()
-        self._machine_id, self._files = machine_id, files
-        self._systemd, self._ownership = systemd, ownership
+        self._machine_id = machine_id
+        self._files = files
+        self._systemd = systemd
+        self._ownership = ownership
         self._dirty: set[str] = set()
         self._timers: dict[str, TimerRuns] = {}
         self._status_reads = 0
-        self._wakeup, self._refreshed = asyncio.Event(), asyncio.Event()
+        self._wakeup = asyncio.Event()
+        self._refreshed = asyncio.Event()
 
     def restore(self, entry: Entry) -> None:
         """Add an installed unit, with what a previous agent recorded about it."""
@@ -176,7 +179,8 @@ class UnitStates:
 
     async def _diagnose(self, entry: Entry, status: UnitStatus) -> str:
         """Record the cause of any problem in `entry`. Return why the unit is displaced, or ""."""
-        name, run = entry.unit.name, entry.run
+        name = entry.unit.name
+        run = entry.run
         if displaced := await self._ownership.displaced(name):
             return displaced
         if status.active == "failed" or status.load != "loaded" or "auto-restart" in status.sub:
@@ -195,7 +199,8 @@ class UnitStates:
         # The stamp is the time at which the timer last started its job. systemd sets it after it
         # has queued that start. Reading the stamp before the job's status therefore never pairs a
         # new stamp with the idle status from before that run.
-        stamp, name = timer.stamp(), timer.settings.job
+        stamp = timer.stamp()
+        name = timer.settings.job
         found = (await self._systemd.status([name])).get(name, _NOT_LOADED)
         is_running = found.active in RUNNING and found.sub != "exited"
         job = self.entries.get(name)
@@ -213,15 +218,21 @@ class UnitStates:
 
     def _publish(self, entry: Entry, status: UnitStatus, displaced: str) -> None:
         """Build a unit's state and store it in `local`. `displaced` is a cause or ""."""
-        unit, run, timer = entry.unit, entry.run, entry.timer
+        unit = entry.unit
+        run = entry.run
+        timer = entry.timer
         run.was_up |= status.active == "active"
         run.settle(status, now())
         outcome, cause = run.verdict(status, bool(entry.since), entry.ends)
-        active, sub = status.active, status.sub
+        active = status.active
+        sub = status.sub
         if displaced or (entry.override and active in RUNNING):
-            outcome, cause = Outcome.REFUSED, displaced or entry.override
+            outcome = Outcome.REFUSED
+            cause = displaced or entry.override
         if entry.stopping:
-            active, outcome, cause = "deactivating", Outcome.NONE, entry.stop_error
+            active = "deactivating"
+            outcome = Outcome.NONE
+            cause = entry.stop_error
         elif entry.since and active not in RUNNING and outcome in NEVER_RAN:
             # systemd calls a unit that could not even be started `inactive`. Older clients do not
             # read `outcome`, so they would miss the failure.

@@ -55,7 +55,8 @@ class UsageMeter:
                 memory=int(quantize(_memory(cgroup), reported[name].memory, MEMORY_STEP)),
                 ports=self._ports.get(name, frozenset()),
             )
-        self._sampled, self._cpu_seconds = now, cpu_seconds
+        self._sampled = now
+        self._cpu_seconds = cpu_seconds
         return found
 
     def _find_ports(self, cgroups: Mapping[str, str]) -> None:

@@ -97,7 +97,8 @@ def read(path: Path) -> Access:
         if not fields:
             continue
         roles = {role.name.lower(): role for role in Role if role}
-        role, kind = roles.get(fields[0].lower()), fields[1].lower() if len(fields) > 1 else ""
+        role = roles.get(fields[0].lower())
+        kind = fields[1].lower() if len(fields) > 1 else ""
         if role is None or len(fields) != _FIELD_COUNTS.get(kind):
             raise AccessError(
                 f"{path}: line {line_number} is not a valid rule",

@@ -69,10 +69,12 @@ class ClusterGate:
     """Grants the roles of a secure cluster's users. Of the access file, only the tokens count."""
 
     def __init__(self, users: Users, access: Callable[[], Access] = Access) -> None:
-        self._users, self._access = users, access
+        self._users = users
+        self._access = access
 
     async def admit(self, request: HttpRequest, role: Role, machines: bool = False) -> Caller:
-        peer, granted = request.peer, Role.NONE
+        peer = request.peer
+        granted = Role.NONE
         if peer.common_name and _time_left(peer) > 0:
             granted = await self._users.role_of(peer)
         name = peer.common_name if granted else ""
@@ -114,7 +116,8 @@ class SharedGate:
     def __init__(
         self, users: Users, access: Callable[[], Access], issuers: Callable[[], Collection[str]]
     ) -> None:
-        self._open, self._cluster = OpenGate(access), ClusterGate(users, access)
+        self._open = OpenGate(access)
+        self._cluster = ClusterGate(users, access)
         self._issuers = issuers
 
     async def admit(self, request: HttpRequest, role: Role, machines: bool = False) -> Caller:
@@ -134,7 +137,8 @@ class SharedGate:
     def _is_of_cluster(self, peer: Peer) -> bool:
         if not peer.certificate:
             return False
-        name, issuer = peer.common_name, _issuer(peer)
+        name = peer.common_name
+        issuer = _issuer(peer)
         reserved = name == PEER_NAME or name.startswith((MACHINE_PREFIX, USER_PREFIX))
         return reserved or issuer in self._issuers() or bool(_CLUSTER_CA.fullmatch(issuer))
 
@@ -176,7 +180,8 @@ def _why_unknown(peer: Peer) -> str:
     if not name:
         return "this cluster requires a client certificate"
     if _time_left(peer) <= 0:
-        start, end = peer.certificate["notBefore"], peer.certificate["notAfter"]
+        start = peer.certificate["notBefore"]
+        end = peer.certificate["notAfter"]
         return f"the certificate of {name} is valid only from {start} to {end}"
     if name.startswith(MACHINE_PREFIX):
         return f"{name} is not part of this cluster: it has been evicted, or has never joined"

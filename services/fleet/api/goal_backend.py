@@ -54,7 +54,8 @@ class GoalBackend:
     """
 
     def __init__(self, registry: Registry, snapshot: Callable[[], Awaitable[ClusterState]]) -> None:
-        self._registry, self._snapshot = registry, snapshot
+        self._registry = registry
+        self._snapshot = snapshot
 
     async def obstacle(self) -> str:
         """Return why no goal makes progress now, or an empty string."""
@@ -166,7 +167,8 @@ class GoalBackend:
 
     async def _answer(self, read: Callable[[], Awaitable[T | None]]) -> T:
         """Poll `read` until it returns the leader's response, for at most `ANSWER_S`."""
-        loop, pause = asyncio.get_running_loop(), _POLL_S
+        loop = asyncio.get_running_loop()
+        pause = _POLL_S
         end = loop.time() + ANSWER_S
         while (found := await read()) is None:
             if loop.time() >= end:

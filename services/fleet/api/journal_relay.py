@@ -51,7 +51,8 @@ async def open_ports(store: Store, machine: str, address: str, ports: Sequence[i
 async def _ask(store: Store, machine: str, fields: dict[str, Any]) -> str:
     lease = await store.grant(round(2 * TIMEOUT_S))
     request_id = secrets.token_hex(8)
-    request_key, response_key = f"asked/{machine}/{request_id}", f"answered/{request_id}"
+    request_key = f"asked/{machine}/{request_id}"
+    response_key = f"answered/{request_id}"
     try:
         _, revision = await store.read(response_key)
         value = changes.dump(fields)
@@ -94,7 +95,9 @@ def _decode_result(text: str) -> QueryResult:
 
 async def serve_queries(store: Store, machine: str, read: QueryRunner) -> None:
     """Respond to the queries addressed to `machine` until cancelled."""
-    prefix, retry, logged = f"asked/{machine}/", Retry(_RETRY_DELAY_S), False
+    prefix = f"asked/{machine}/"
+    retry = Retry(_RETRY_DELAY_S)
+    logged = False
     while True:
         try:
             waiting, revision = await store.read(prefix)

@@ -270,7 +270,8 @@ class MemoryBackend:
 
         `restart` forces a restart.
         """
-        unit, desired = scheduled.unit, scheduled.unit.desired
+        unit = scheduled.unit
+        desired = scheduled.unit.desired
         machine_ids: tuple[str, ...] = ()
         if desired is JobState.INACTIVE:
             scheduled = ScheduledUnit(unit)

@@ -27,7 +27,8 @@ class MonitoringRoutes:
 
     def __init__(self, cluster: Backend, metrics: Metrics, others: Sequence[Route]) -> None:
         self._cluster = cluster
-        self._metrics, self._others = metrics, others
+        self._metrics = metrics
+        self._others = others
         self.routes = (
             Route("GET", "discovery", Role.VIEWER, self._discovery),
             Route("GET", "/metrics", Role.VIEWER, self._show_metrics),

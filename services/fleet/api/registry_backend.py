@@ -84,7 +84,8 @@ class RegistryBackend:
     """A `Backend` that uses the registry. Store errors are re-raised as Unavailable."""
 
     def __init__(self, registry: Registry, health: HealthCheck | None = None) -> None:
-        self._registry, self._health = registry, health
+        self._registry = registry
+        self._health = health
         self._view: ClusterState | None = None
         self._goals = GoalBackend(registry, self._read_snapshot)
 
@@ -121,7 +122,8 @@ class RegistryBackend:
             # x86-64 machines do not declare the metadata key `architecture`, and get it only when
             # a unit asks for it. The scheduler's leader may be too old to add it, so add it here.
             if architecture.is_asked_for(unit.requirements):
-                key, machines = architecture.KEY, await self._registry.machines()
+                key = architecture.KEY
+                machines = await self._registry.machines()
                 unlabelled = [machine.id for machine in machines if key not in machine.metadata]
                 await self._registry.default_metadata(unlabelled, key, architecture.DEFAULT)
             await self._registry.put(unit)
@@ -172,7 +174,8 @@ class RegistryBackend:
 
     async def _next_request(self, name: str) -> float:
         """Return a time stamp that is later than a unit's starts and its earlier requests."""
-        unit, states = await self._registry.unit(name), await self._registry.states(name)
+        unit = await self._registry.unit(name)
+        states = await self._registry.states(name)
         return max([unit.restarted if unit else 0.0, *(s.since for s in states)]) + _EPSILON_S
 
     async def destroy(self, name: str) -> None:
@@ -204,7 +207,8 @@ class RegistryBackend:
         known = await self.unit(name)
         with _translate_errors():
             machine = known.machine if known else ""
-            key, registration = f"placed/{machine}/{name}", f"machines/{machine}"
+            key = f"placed/{machine}/{name}"
+            registration = f"machines/{machine}"
             found = await self._registry.get(key, registration, "engine")
             notes = await self._goals.explain(name)
             if "engine" not in found:
@@ -344,7 +348,8 @@ class RegistryBackend:
                 if discard:
                     value = changes.dump(changes.load(item.value) | {"discard": True})
                     # If the machine dies before it has obeyed, this lease removes the announcement.
-                    lease, guard = await store.grant(_DISCARD_TTL_S), Guard(item.key, exists=True)
+                    lease = await store.grant(_DISCARD_TTL_S)
+                    guard = Guard(item.key, exists=True)
                     await store.commit([Change((guard,), ((item.key, value),), (), lease)])
                 else:
                     await self._adopt(decode_unit(name, item.value), machine)
@@ -361,7 +366,8 @@ class RegistryBackend:
             if not retained_units.is_by_worker(item)
         }
         for item in announcements:
-            (name, text), machine = retained_units.unit_file(item), item.key.rpartition("/")[2]
+            name, text = retained_units.unit_file(item)
+            machine = item.key.rpartition("/")[2]
             if (name, text) in on_members:
                 continue
             known = await self._registry.unit(name)

@@ -58,8 +58,10 @@ class Router:
         join_error: Callable[[], str] = str,
     ) -> None:
         """Create the handler. `join_error` returns a reason to respond with 503, or "" to serve."""
-        self._gate, self._fallback = gate, fallback
-        self._metrics, self._join_error = metrics, join_error
+        self._gate = gate
+        self._fallback = fallback
+        self._metrics = metrics
+        self._join_error = join_error
         self._routes: dict[tuple[str, ...], dict[str, Route]] = {}
         for route in routes:
             self._routes.setdefault(tuple(route.path.split("/")), {})[route.method] = route
@@ -102,7 +104,8 @@ class Router:
         body = await read_body(request, _MAX_BODY_BYTES if caller.role else _MAX_STRANGER_BYTES)
         if route.role and not route.diagnostic and (join_error := self._join_error()):
             raise Unavailable(join_error)
-        query, content_type = parse_qs(request.query), request.header("content-type")
+        query = parse_qs(request.query)
+        content_type = request.header("content-type")
         response = await route.call(Request(caller, names, query, content_type, body))
         return self._gate.supervise(request, route, response)
 

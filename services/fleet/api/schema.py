@@ -156,7 +156,8 @@ def read_metadata(body: bytes) -> dict[str, str]:
 def read_recovery(body: bytes) -> tuple[list[str], bool]:
     """Decode the unit names of a recovery, and whether to discard them. Raises BodyError."""
     found = _object(read_json(body), "the body")
-    names, action = found.get("units"), _text(found, "action")
+    names = found.get("units")
+    action = _text(found, "action")
     if not isinstance(names, list) or not all(isinstance(name, str) for name in names):
         raise BodyError("unable to decode body: units is not a list of names")
     if action not in ("keep", "discard"):
@@ -172,7 +173,8 @@ def read_unit(body: bytes) -> tuple[str, tuple[Option, ...], JobState | None]:
 def read_update(body: bytes) -> tuple[list[tuple[str, tuple[Option, ...], JobState]], float]:
     """Decode the units of an update, and its timeout in seconds. Raises BodyError."""
     found = _object(read_json(body), "the body")
-    rows, timeout = found.get("units"), found.get("timeout", 0)
+    rows = found.get("units")
+    timeout = found.get("timeout", 0)
     if not (isinstance(rows, list) and rows):
         raise BodyError("unable to decode body: units is not a list of units")
     if not (isinstance(timeout, int | float) and 0 <= timeout <= _MAX_TIMEOUT_S):
@@ -195,7 +197,8 @@ def read_parallel(body: bytes) -> int:
 
 def _unit(value: object) -> tuple[str, tuple[Option, ...], JobState | None]:
     found = _object(value, "a unit")
-    name, desired = _text(found, "name"), _text(found, "desiredstate")
+    name = _text(found, "name")
+    desired = _text(found, "desiredstate")
     rows = found.get("options") or []
     if not isinstance(rows, list):
         raise BodyError("unable to decode body: options is not a list")

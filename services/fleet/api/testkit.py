@@ -109,7 +109,8 @@ async def fake_agent(registry: Registry, machine: FleetMachine) -> None:
 
 
 async def _acknowledge(registry: Registry, machine_id: str, lease: int, item: Item) -> None:
-    name, assignment = item.key.rpartition("/")[2], changes.decode_assignment(item.value or b"")
+    name = item.key.rpartition("/")[2]
+    assignment = changes.decode_assignment(item.value or b"")
     if assignment.desired is JobState.INACTIVE:
         await registry.store.commit(changes.release(name, machine_id, item.revision))
         return

@@ -107,7 +107,8 @@ class UnitRoutes:
 
     async def _get_variables(self, request: Request) -> HttpResponse:
         """Return the variables with an ID. A worker gets only those of the units that it has."""
-        (name, variables_id), caller = request.names, request.caller
+        name, variables_id = request.names
+        caller = request.caller
         is_worker = caller.machine and caller.role < Role.ADMIN
         if is_worker and not await self._cluster.is_assigned(name, caller.machine):
             raise worker_error("a worker may read only the variables of its own units")
@@ -118,7 +119,8 @@ class UnitRoutes:
 
     async def _set_variables(self, request: Request) -> HttpResponse:
         """Store variables under an ID, for a unit file that is about to name it."""
-        (name, variables_id), values = request.names, request.json().get("variables")
+        name, variables_id = request.names
+        values = request.json().get("variables")
         check_name(name)
         if not variables.ID.fullmatch(variables_id):
             raise RequestError(400, "the ID must have 32 hexadecimal digits")
@@ -182,7 +184,8 @@ class UnitRoutes:
         """
         if first.desired is not JobState.LAUNCHED:
             return
-        found, seen = list[ScheduledUnit](), {first.name}
+        found = list[ScheduledUnit]()
+        seen = {first.name}
         units = [first]
         for current in units:  # Breadth-first search: the list grows during iteration.
             for name in wants(current):
@@ -232,7 +235,8 @@ class UnitRoutes:
     async def _explain_unit(self, request: Request) -> HttpResponse:
         """Explain why a unit is not scheduled or does not run."""
         name = request.name
-        cluster, scheduled = self._cluster, await self._cluster.unit(name)
+        cluster = self._cluster
+        scheduled = await self._cluster.unit(name)
         reported = list(causes.reasons(name, await cluster.states(name), await cluster.machines()))
         if scheduled is None:
             if not reported:
@@ -272,7 +276,8 @@ class UnitRoutes:
         to. A global unit runs on many machines, so it needs the parameter. The response's header
         `fleet-note` has the journal's cursor, or the exit status of `systemctl status`.
         """
-        name, machine = query.unit, request.query.get("machineID", [""])[0]
+        name = query.unit
+        machine = request.query.get("machineID", [""])[0]
         scheduled = await self._require_unit(name)
         target = machine or scheduled.machine
         # If the caller is a worker machine, it may ask only about itself.

@@ -43,7 +43,8 @@ class Client:
         debug: bool = False,
         max_connections: int = 1,
     ) -> None:
-        self._dial, self._max_connections = dial, max_connections
+        self._dial = dial
+        self._max_connections = max_connections
         self._connections = [Connection(dial)]
         self._host = host
         self._token = token
@@ -226,7 +227,8 @@ class Client:
     def _round_trip(
         self, method: str, path: str, body: wire.Body = None, wait: float = 0.0
     ) -> Response:
-        connection, started = self._connections[0], time.monotonic()
+        connection = self._connections[0]
+        started = time.monotonic()
         connection.send(self.request(method, path, body))
         if wait:
             connection.extend_timeout(wait)

@@ -128,7 +128,8 @@ class Cache:
         self._states.clear()
 
     def _apply_event(self, event: Json) -> None:
-        kind, name = event.get("kind"), event.get("name", "")
+        kind = event.get("kind")
+        name = event.get("name", "")
         if kind == "unit" and name in self._units:
             self._units[name] = event.get("unit")
         elif kind == "state" and name in self._states:

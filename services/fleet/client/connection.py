@@ -30,12 +30,14 @@ class Connection:
     def __init__(self, dial: Dial) -> None:
         self._dial = dial
         self._socket: socket.socket | None = None
-        self._request, self._reused = b"", False
+        self._request = b""
+        self._reused = False
         self._send_error: Exception | None = None
 
     def send(self, request: bytes) -> None:
         """Send a request. Errors are deferred until `receive`."""
-        self._request, self._reused = request, self._socket is not None
+        self._request = request
+        self._reused = self._socket is not None
         self._send()
 
     def _send(self) -> None:

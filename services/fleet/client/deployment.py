@@ -94,7 +94,8 @@ class Cluster:
 
     def start(self, name: str, text: str, timeout: float) -> None:
         """Create or replace a unit, and wait until it is up and healthy."""
-        contents, wait = normalized(name, text), _wait(timeout)
+        contents = normalized(name, text)
+        wait = _wait(timeout)
         with _connected() as client:
             # If the cluster has this unit file already, nothing has to be submitted. But while an
             # update of the unit is unfinished, it may still replace that file or roll it back.

@@ -19,7 +19,9 @@ class Stream:
     """
 
     def __init__(self, sock: socket.socket, request: bytes) -> None:
-        self._socket, self._parser, self._pending = sock, ResponseParser(None), b""
+        self._socket = sock
+        self._parser = ResponseParser(None)
+        self._pending = b""
         try:
             sock.sendall(request)
             while (response := self._parser.response) is None:

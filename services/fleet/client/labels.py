@@ -1,6 +1,7 @@
 """The short forms in which fleet shows machines and unit hashes."""
 
-_SHORT_MACHINE, _SHORT_HASH = 8, 7
+_SHORT_MACHINE = 8
+_SHORT_HASH = 7
 
 
 def machine_label(machine_id: str, address: str = "", full: bool = False) -> str:

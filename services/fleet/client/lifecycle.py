@@ -22,7 +22,8 @@ from services.fleet.client.waiting import Wait
 
 def destroy(client: Client, names: Sequence[str], wait: Wait) -> list[ApiError]:
     """Stop and remove units. Return the errors of those that remain."""
-    destroyed, errors = list[str](), list[ApiError]()
+    destroyed = list[str]()
+    errors = list[ApiError]()
     for name, error in zip(names, client.destroy(names), strict=True):
         if error is None:
             destroyed.append(name)
@@ -112,20 +113,20 @@ def activate(
     client: Client, units: Sequence[Json], outcomes: Mapping[str, Outcome], command: str, wait: Wait
 ) -> None:
     """Carry out `load` or `start`. `outcomes` are those of the units' submission."""
-    state, units = STATES[command], in_order(units)
+    state = STATES[command]
+    units = in_order(units)
     if not units and not outcomes:
         raise FleetError("Units not found in registry")
     units = [unit for unit in units if outcomes.get(unit["name"]) is not Outcome.REPLACED]
     # Units that were just submitted have no earlier state.
     before = client.cache.states([unit["name"] for unit in units if unit["name"] not in outcomes])
-    goals, triggered, changing, dead = (
-        dict[str, ExpectedState](),
-        list[Json](),
-        list[Json](),
-        list[str](),
-    )
+    goals = dict[str, ExpectedState]()
+    triggered = list[Json]()
+    changing = list[Json]()
+    dead = list[str]()
     for unit in units:
-        name, states = unit["name"], before.get(unit["name"], ())
+        name = unit["name"]
+        states = before.get(unit["name"], ())
         if outcomes.get(name) is Outcome.ACTIVATED:
             triggered.append(unit)
         elif desired(unit) != state:

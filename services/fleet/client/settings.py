@@ -70,7 +70,8 @@ def read(text: str, variables: Mapping[str, str]) -> Settings:
 
     Raises SettingsError.
     """
-    found, warnings = dict[str, tuple[str, str]](), list[str]()
+    found = dict[str, tuple[str, str]]()
+    warnings = list[str]()
     for line_number, name, value in fleet_conf.lines(text):
         if value is None:
             line = text.splitlines()[line_number - 1]
@@ -87,13 +88,16 @@ def read(text: str, variables: Mapping[str, str]) -> Settings:
                     " see `systemctl cat fleet`"
                 )
             found[name] = variable, value
-    fields, etcd = dict[str, Any](), dict[str, Any]()
+    fields = dict[str, Any]()
+    etcd = dict[str, Any]()
     for name, (where, value) in found.items():
         etcd_field = name.removeprefix("etcd_")
         if name in Settings.__dataclass_fields__ and name not in ("etcd", "members", "warnings"):
-            target, key = fields, name
+            target = fields
+            key = name
         elif name != etcd_field and etcd_field in GatewayConfig.__dataclass_fields__:
-            target, key = etcd, etcd_field
+            target = etcd
+            key = etcd_field
         else:
             warnings.append(f"{where}: {name} is not a setting of this fleetd, and has no effect")
             continue
@@ -107,7 +111,8 @@ def read(text: str, variables: Mapping[str, str]) -> Settings:
 
 def in_cluster(configured: Settings, identity: Identity, machine_id: str) -> Settings:
     """Return the settings in a secure cluster, where the identity says how to reach etcd."""
-    paths, servers = identity.paths, identity.etcd_urls
+    paths = identity.paths
+    servers = identity.etcd_urls
     if not identity.is_member and servers:  # Spread the workers over the members.
         first = int(machine_id, 16) % len(servers)
         servers = servers[first:] + servers[:first]

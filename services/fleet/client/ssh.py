@@ -102,7 +102,8 @@ def askpass(prompt: str) -> int:
     if "yes/no" not in prompt:
         return 1
     print(prompt, end="", file=sys.stderr, flush=True)
-    reply, source = b"", _original_stdin()
+    reply = b""
+    source = _original_stdin()
     # Read one byte at a time, because the rest of stdin belongs to the remote command.
     while (
         source is not None

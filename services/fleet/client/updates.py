@@ -125,7 +125,8 @@ def _raise_failures(client: Client, units: Sequence[Json]) -> None:
 
 
 def _error(client: Client, unit: Json) -> FleetError:
-    name, failure = unit["name"], unit["failure"]
+    name = unit["name"]
+    failure = unit["failure"]
     command = f"fleetctl {'journal' if failure.get('hasRun') else 'explain'} {name}"
     message = f"{_describe(client, name, failure)}: {_result(client, unit)}"
     return FleetError(message, command=command)

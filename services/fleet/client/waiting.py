@@ -65,7 +65,8 @@ class Deadline:
         self._cache = client.cache
         self._started = time.monotonic()
         self._end = self._started + wait.attempts * ATTEMPT_S if wait.attempts > 0 else None
-        self._pauses, self._checked = _POLLS.delays(), 0.0
+        self._pauses = _POLLS.delays()
+        self._checked = 0.0
 
     @property
     def attempts(self) -> float:
@@ -111,8 +112,10 @@ def for_current(client: Client, wait: Wait, names: Sequence[str], target: str) -
     Raises:
         FleetError: the deadline passed, or a unit was destroyed.
     """
-    deadline, waiting = Deadline(client, wait), dict.fromkeys(names)
-    explained, last_progress = False, 0.0
+    deadline = Deadline(client, wait)
+    waiting = dict.fromkeys(names)
+    explained = False
+    last_progress = 0.0
     while waiting:
         for name, unit in client.cache.units(waiting).items():
             if unit is None:
@@ -269,14 +272,17 @@ class _Watch:
     def __init__(self, client: Client, name: str, goal: ExpectedState) -> None:
         self.up_since: float | None = None
         """The monotonic time since which the unit has been up everywhere, or None if it is not."""
-        self._client, self._name, self._goal = client, name, goal
+        self._client = client
+        self._name = name
+        self._goal = goal
         self._starts: object = None
         """When and how often the unit has started on each machine. A change resets `up_since`."""
         self._targets: Collection[str] | None = None
         """The machines on which a global unit is expected, if the server has named them."""
         self._starting_since: dict[str, float] = {}
         """For each machine, the monotonic time at which the unit first awaited its health check."""
-        self._explained, self._unplaced_attempts = False, 0
+        self._explained = False
+        self._unplaced_attempts = 0
         if goal.is_global:
             self._targets = reasons(client, name).get("machineIDs")
 
@@ -313,7 +319,8 @@ class _Watch:
             return False
         starts = [(state.machine, state.since, state.restarts) for state in states]
         if self.up_since is None or sorted(starts) != self._starts:
-            self.up_since, self._starts = time.monotonic(), sorted(starts)
+            self.up_since = time.monotonic()
+            self._starts = sorted(starts)
         if Verdict.UP in verdicts:
             return time.monotonic() >= self.up_since + MIN_HEALTHY_S
         # The unit is only loaded, or has ended successfully. EXITED means that its file does not
@@ -358,7 +365,9 @@ def for_moves(client: Client, wait: Wait, sources: Mapping[str, str]) -> None:
     Raises:
         FleetError: a unit is back on its machine, or the deadline passed.
     """
-    deadline, leader, returned = Deadline(client, wait), LeaderWatch(), list[str]()
+    deadline = Deadline(client, wait)
+    leader = LeaderWatch()
+    returned = list[str]()
     for name, source in sources.items():
         try:
             while (move := client.call("GET", f"units/{quote(name)}/move"))["moving"]:
@@ -387,7 +396,8 @@ def for_stopped(client: Client, wait: Wait, names: Sequence[str], gone: bool) ->
     Raises:
         FleetError: a unit cannot be stopped, or the deadline passed.
     """
-    deadline, waiting = Deadline(client, wait), dict.fromkeys(names)
+    deadline = Deadline(client, wait)
+    waiting = dict.fromkeys(names)
     while waiting:
         for name, states in client.cache.states(waiting).items():
             # An unloaded unit has no state at all. A stopped one has a state whose `since`, the

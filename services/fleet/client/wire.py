@@ -48,7 +48,8 @@ def checked(response: Response) -> Response:
     """Return a successful response. Raises ApiError for any other."""
     if 200 <= response.status < 300:
         return response
-    error, data = decode(response.body).get("error"), response.body
+    error = decode(response.body).get("error")
+    data = response.body
     fields = error if isinstance(error, dict) else {}
     message = str(fields.get("message") or f"the server returned status {response.status}")
     if data and response.headers.get("content-type", "text/plain").startswith("text/plain"):

@@ -38,7 +38,8 @@ def run(client: Client, flags: Arguments) -> int:
         what = f"{flags.image!r} is not a valid image name" if flags.image else "No image given"
         raise FleetError(what, command="fleetctl run --image IMAGE [-- COMMAND]")
     name = from_argument(flags.name or _name(flags.image))
-    values, variables_id = _variables(flags.env), variables.new_id()
+    values = _variables(flags.env)
+    variables_id = variables.new_id()
     _hide_from_process_list(flags.env)
     try:
         text = unit(name, dump(_options(flags, name, variables_id, values))).contents

@@ -36,8 +36,10 @@ class _Display:
     """The drain of one machine, as the user sees it. Each message is printed once."""
 
     def __init__(self, client: Client, flags: Arguments, machine_id: str, label: str) -> None:
-        self._client, self._flags = client, flags
-        self._machine_id, self._label = machine_id, label
+        self._client = client
+        self._flags = flags
+        self._machine_id = machine_id
+        self._label = label
         self._shown: set[str] = set()
         self._leaving = {u["name"]: u for u in client.units() if u.get("machineID") == machine_id}
         """The units that were on the machine at the start. `_follow` removes those that arrive."""
@@ -90,7 +92,8 @@ class _Display:
 
     def _follow(self, goal: MachineDrain) -> None:
         """Wait until every unit that can move has left, and is up again if it was up before."""
-        deadline, progress_at = waiting.Deadline(self._client, wait_of(self._flags)), 0.0
+        deadline = waiting.Deadline(self._client, wait_of(self._flags))
+        progress_at = 0.0
         while True:
             here = {unit["name"] for unit in goal.units}
             for name in [name for name in self._leaving if name not in here]:

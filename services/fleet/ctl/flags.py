@@ -68,5 +68,6 @@ def wait_of(flags: Arguments) -> Wait:
     """Return what `--block-attempts` and `--no-block` ask for, if the command has them."""
     from services.fleet.client.waiting import Wait  # Most commands do not need it.
 
-    attempts, parallel = getattr(flags, "block_attempts", 0), getattr(flags, "parallel", 1)
+    attempts = getattr(flags, "block_attempts", 0)
+    parallel = getattr(flags, "parallel", 1)
     return Wait(attempts, not getattr(flags, "no_block", False), parallel)

@@ -97,7 +97,8 @@ def restart(client: Client, flags: Arguments) -> int:
     if _warn_if_empty(flags.args):
         return 0
     unit_sources.submit(client, flags, "submit")
-    named, status = set(map(from_argument, flags.args)), 0
+    named = set(map(from_argument, flags.args))
+    status = 0
     # As in `stop`, an inactive unit is ignored if only a glob selects it.
     found = find(client, flags.args)
     units = [unit for unit in found if desired(unit) != "inactive" or unit["name"] in named]
@@ -130,7 +131,8 @@ def _find_or_warn(
     """
     if _warn_if_empty(args):
         return None
-    units, machines = find(client, args, templates), client.machines_by_id.values()
+    units = find(client, args, templates)
+    machines = client.machines_by_id.values()
     kept = [name for machine in machines for name in machine.get("kept", ())]
     selected = [name for name in kept if any(_selects(argument, name) for argument in args)]
     waiting.check_not_kept(machines, selected)

@@ -102,7 +102,8 @@ def _decide(client: Client, flags: Arguments, kept: Sequence[tuple[str, str]]) -
 
     `kept` has the name and the machine ID of each unit. Raises FleetError at the deadline.
     """
-    names, action = sorted({name for name, _ in kept}), "keep" if flags.keep else "discard"
+    names = sorted({name for name, _ in kept})
+    action = "keep" if flags.keep else "discard"
     deadline = waiting.Deadline(client, Wait(flags.block_attempts or _RECOVER_ATTEMPTS))
     request = {"units": names, "action": action, "trustWorkers": flags.trust_workers}
     client.call("POST", "recover", request)

@@ -117,7 +117,8 @@ def _warn_of_moves(client: Client, machine_id: str, new: Mapping[str, str]) -> l
     leaving: list[str] = []
     with_volumes = {state.name for state in client.states() if state.has_volumes}
     for unit in client.units():
-        name, needed = unit["name"], requirements_of(unit)
+        name = unit["name"]
+        needed = requirements_of(unit)
         fits = all(new.get(key) in values for key, values in needed.metadata.items())
         if fits or unit.get("machineID") != machine_id:
             continue

@@ -148,7 +148,8 @@ def _on_machine(
     if not host:
         return via_api()
     # Pass -n, because a calling script may be looping over its stdin.
-    target, command = (*ssh.address(host, flags.ssh_port), ("-n",)), shlex.join(argv)
+    target = (*ssh.address(host, flags.ssh_port), ("-n",))
+    command = shlex.join(argv)
     exit_status = ssh.run([*ssh.command(flags.options, *target, silent=True), command])
     if exit_status not in ssh.CONNECT_FAILURES:
         return exit_status
@@ -168,7 +169,8 @@ def _status_via_api(client: Client, name: str, machine_id: str) -> int:
 
 def _journal_via_api(client: Client, flags: Arguments, name: str, machine_id: str) -> int:
     """Print a journal through the API. With `--follow`, poll for the entries after a cursor."""
-    path, output = f"units/{name}/journal", flags.output
+    path = f"units/{name}/journal"
+    output = flags.output
     # Even `--lines 0` asks for one line, to get the cursor from which to follow.
     text, cursor = client.query_machine(path, machine_id, lines=max(1, flags.lines), output=output)
     sys.stdout.write(text if flags.lines else "")

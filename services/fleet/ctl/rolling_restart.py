@@ -25,7 +25,8 @@ from services.fleet.unit import Name, from_argument
 
 def rolling_restart(client: Client, flags: Arguments) -> int:
     """Restart units one at a time, and wait for each to be healthy before the next."""
-    units, names = _select(client, flags.args), [unit["name"] for unit in client.units()]
+    units = _select(client, flags.args)
+    names = [unit["name"] for unit in client.units()]
     down = {unit["name"] for unit in units if not _is_any_up(client, [unit["name"]])}
     failures: dict[str, FleetError] = {}
     restarted = 0

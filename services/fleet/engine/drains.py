@@ -32,7 +32,8 @@ REASON = "its machine is being drained"
 
 def advance(scheduler: Scheduler, host: MachineRecord, drain: Drain) -> DrainReport:
     """Begin the moves that can begin now, and return what is left on the machine."""
-    cluster, found = scheduler.cluster, dict[str, RemainingUnit]()
+    cluster = scheduler.cluster
+    found = dict[str, RemainingUnit]()
     with cluster.reservations() as reservations:
         draining = _Draining(scheduler, host, drain, reservations)
         for job in [cluster.jobs[name] for name in sorted(host.jobs)]:
@@ -60,8 +61,11 @@ class _Draining:
     def __init__(
         self, scheduler: Scheduler, host: MachineRecord, drain: Drain, reservations: Reservations
     ) -> None:
-        self._scheduler, self._cluster = scheduler, scheduler.cluster
-        self._host, self._drain, self._reservations = host, drain, reservations
+        self._scheduler = scheduler
+        self._cluster = scheduler.cluster
+        self._host = host
+        self._drain = drain
+        self._reservations = reservations
 
     def advance(self, job: Job) -> list[RemainingUnit]:
         """Begin to move a unit's group if that is possible, and return the progress.
@@ -165,7 +169,8 @@ class _Draining:
 
     def _stopping(self, job: Job) -> RemainingUnit:
         """Report on a unit that this machine has been told to stop."""
-        name, state = job.unit.name, job.states.get(self._host.machine.id)
+        name = job.unit.name
+        state = job.states.get(self._host.machine.id)
         if state is not None and state.cause.startswith(CANNOT_STOP):
             return RemainingUnit(name, Progress.STAYING, state.cause)
         # A job may finish its run first. A timer's service has no start time in `since`, and a
@@ -181,7 +186,8 @@ class _Draining:
 
     def _old_copy(self, job: Job) -> RemainingUnit:
         """Report on a copy that keeps running here until the new machine's copy is healthy."""
-        name, holder = job.unit.name, job.holder
+        name = job.unit.name
+        holder = job.holder
         failure = moves.failure_of(job, holder) if holder else None
         if failure is None or name in self._cluster.updating:
             return RemainingUnit(name, Progress.MOVING, _arrival(job))

@@ -51,7 +51,8 @@ def begin(scheduler: Scheduler, move: Move, reason: str) -> None:
 
 def follow(scheduler: Scheduler, job: Job, host: MachineRecord) -> None:
     """End the move of a unit's group to `host` if it is healthy there, or redirect the move."""
-    cluster, machine_id = scheduler.cluster, host.machine.id
+    cluster = scheduler.cluster
+    machine_id = host.machine.id
     if job.unit.requirements.run_once:  # A job that fails is not repeated.
         cluster.set_source(job, None)
     group = moves.group_of(cluster, job)
@@ -83,7 +84,8 @@ def redirect(
     scheduler: Scheduler, group: list[Job], host: MachineRecord, target: MachineRecord, reason: str
 ) -> None:
     """Take a group that is on its way from `host` to `target`, which may be its source."""
-    cluster, source = scheduler.cluster, _source_of(scheduler, group)
+    cluster = scheduler.cluster
+    source = _source_of(scheduler, group)
     others = [member for member in group if not moves.old_hosts(cluster, member)]
     move = moves.between(cluster, others, host, target)
     for member in group:
@@ -105,7 +107,8 @@ def _redirect_on_failure(
     either may recover. And if another unit is healthy on `host`, but its old copy is not, leaving
     would take that unit down. Such a group stays on `host` in the end.
     """
-    cluster, machine_id = scheduler.cluster, host.machine.id
+    cluster = scheduler.cluster
+    machine_id = host.machine.id
     source = _source_of(scheduler, [job])
     if source is None or source is host:
         return False
@@ -140,7 +143,8 @@ def _source_of(scheduler: Scheduler, group: list[Job]) -> MachineRecord | None:
 
 def _finish(scheduler: Scheduler, group: list[Job], host: MachineRecord) -> None:
     """Stop the old copies of a group, and the units that were waiting to follow it."""
-    cluster, reason = scheduler.cluster, f"it runs on {host.machine.id[:SHORT_ID_LENGTH]}"
+    cluster = scheduler.cluster
+    reason = f"it runs on {host.machine.id[:SHORT_ID_LENGTH]}"
     for member in group:
         cluster.clear_deadline(member.unit.name)
         cluster.set_source(member, None)

@@ -55,7 +55,9 @@ class Engine:
     ) -> None:
         self.cluster: ClusterState | None = None
         """The scheduler's state, or None if this engine is not the leader."""
-        self._registry, self._machine_id, self._ttl = registry, machine_id, ttl
+        self._registry = registry
+        self._machine_id = machine_id
+        self._ttl = ttl
         self._metrics = metrics or Metrics()
         self._leadership = leadership or TaskScope()
 

@@ -112,7 +112,8 @@ class MachineIndex:
         Pass `capacity_freed=False` if the host only gained a unit. That improves its rank only in
         the bin-packing rankings.
         """
-        metadata, index = host.machine.metadata, host.index
+        metadata = host.machine.metadata
+        index = host.index
         self._least_loaded[index] = heap_entry(host.load, index)
         self._most_loaded[index] = heap_entry(-host.load, index)
         for key in self._ranked if capacity_freed else self._bin_packing_keys:
@@ -128,7 +129,8 @@ class MachineIndex:
 
     def count(self, template: str, spread: str, host: MachineRecord, sign: int) -> None:
         """Count an instance that was added to (`sign` 1) or removed from (`sign` -1) a host."""
-        group, value = self._spread(template, spread), host.machine.metadata.get(spread, "")
+        group = self._spread(template, spread)
+        value = host.machine.metadata.get(spread, "")
         count(group.counts, value, sign)
         if sign < 0:
             group.offer(value)
@@ -161,7 +163,8 @@ class MachineIndex:
         self, key: Key, value: str, excluded: frozenset[int] | set[int], apart: str
     ) -> tuple[MachineRecord, int] | None:
         """Like `best_host`, among the hosts that have one `value` of the `Spread=` key."""
-        (scheduling_class, ports, _), hosts = key, self.hosts
+        scheduling_class, ports, _ = key
+        hosts = self.hosts
         taken = [self.ports[port] for port in ports if port in self.ports] if ports else ()
         passed_over: list[MachineRecord] = []
 
@@ -211,7 +214,8 @@ class MachineIndex:
         self._ranked[key] = rankings
         ranking = rankings.get(value)
         if ranking is None:
-            (scheduling_class, _, spread), hosts = key, self.hosts
+            scheduling_class, _, spread = key
+            hosts = self.hosts
             if spread:
                 hosts = [host for host in hosts if host.machine.metadata.get(spread, "") == value]
             members = [host.index for host in hosts if not host.infeasible_reason(scheduling_class)]

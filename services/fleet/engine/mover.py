@@ -19,7 +19,8 @@ def pursue(cluster: ClusterState) -> tuple[Decision | GoalDecision, ...]:
     """Return the decisions that bring the goals closer. Call it after each batch of events."""
     if not (cluster.ready and (cluster.goals or cluster.drained or cluster.unsaved_origins)):
         return ()
-    scheduler, decisions = Scheduler(cluster), list[GoalDecision]()
+    scheduler = Scheduler(cluster)
+    decisions = list[GoalDecision]()
 
     def decide(subject: str, revision: int, decision: GoalDecision | None) -> None:
         """Add a decision to the result, unless an earlier call of `pursue` has just made it.

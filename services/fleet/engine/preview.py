@@ -44,7 +44,8 @@ def _of_metadata(view: ClusterState, intent: MetadataRequest) -> dict[str, str]:
     Units that `MachineOf=` ties together move as a group. Each planned move reserves capacity on
     its target, so that the next group cannot count on the same capacity.
     """
-    host, found = view.host(intent.machine), dict[str, str]()
+    host = view.host(intent.machine)
+    found = dict[str, str]()
     if not host.alive:
         return {}
     view.set_machine(replace(host.machine, metadata=intent.metadata))

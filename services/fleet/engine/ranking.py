@@ -65,7 +65,9 @@ class Ranking:
 
     def first(self, fits: Callable[[int], Feasibility]) -> int | None:
         """Return the lowest-ranked item that `fits` accepts, or None."""
-        heap, live, entry_of = self._heap, self._live, self._entry_of
+        heap = self._heap
+        live = self._live
+        entry_of = self._entry_of
         skipped: list[int] = []
         found = None
         while heap:

@@ -75,7 +75,8 @@ def _advance_move(scheduler: Scheduler, planned: PlannedMove) -> bool:
     has to stop before it can start elsewhere, it also waits until `web@1` is up.
     """
     cluster = scheduler.cluster
-    job, source = cluster.jobs.get(planned.name), cluster.host(planned.source)
+    job = cluster.jobs.get(planned.name)
+    source = cluster.host(planned.source)
     if job is None:  # The unit has been destroyed.
         return False
     if moves.is_moving(cluster, job) or planned.name in cluster.updating:
@@ -96,7 +97,8 @@ class _Planner:
     """The planning of the moves. Each one is reserved, so that later ones see its effect."""
 
     def __init__(self, cluster: ClusterState, reservations: Reservations) -> None:
-        self._cluster, self._reservations = cluster, reservations
+        self._cluster = cluster
+        self._reservations = reservations
         hosts = sorted(cluster.hosts.values(), key=lambda host: host.machine.id)
         self._held = {
             host: [

@@ -124,7 +124,8 @@ class MachineRecord:
         Memory is treated in the same way. While machines are less than half full, units without
         requests are thus balanced by their number alone, as in fleet 1.0.
         """
-        capacity, utilization = self.machine.capacity, 0.0
+        capacity = self.machine.capacity
+        utilization = 0.0
         if capacity.cpu:
             utilization = max(self.declared_cpu, 2 * self.cpu - capacity.cpu) / capacity.cpu
         if capacity.memory:
@@ -291,7 +292,8 @@ class Job:
         if self.unit.desired is not JobState.LAUNCHED or self.holder is None:
             return False
         machine_id = self.holder.machine.id
-        state, assignment = self.states.get(machine_id), self.assignments.get(machine_id)
+        state = self.states.get(machine_id)
+        assignment = self.assignments.get(machine_id)
         failed = state is not None and state.active == "failed" and state.hash == self.unit.hash
         assigned = (
             assignment is not None

@@ -27,6 +27,7 @@ class Rollout:
         if self.in_progress:
             return ()
         count = max(1, size // BATCH_DIVISOR)
-        batch, self.remaining = self.remaining[:count], self.remaining[count:]
+        batch = self.remaining[:count]
+        self.remaining = self.remaining[count:]
         self.in_progress.update(batch)
         return batch

@@ -247,7 +247,8 @@ class Scheduler:
             self.mark_freed(host)
 
     def on_state_set(self, state: UnitState) -> None:
-        job, host = self.cluster.jobs.get(state.name), self.cluster.host(state.machine)
+        job = self.cluster.jobs.get(state.name)
+        host = self.cluster.host(state.machine)
         if job is None or state.machine not in job.assignments:
             return
         if self.cluster.record_usage(host, job, state.used):
@@ -309,7 +310,8 @@ class Scheduler:
 
     def reconcile(self, job: Job) -> None:
         """Make the decisions that bring one unit's assignments in line with its desired state."""
-        cluster, name = self.cluster, job.unit.name
+        cluster = self.cluster
+        name = job.unit.name
         if cluster.jobs.get(name) is not job:
             return  # The job was removed while it waited in the queue.
         if not job.should_be_scheduled:
@@ -369,7 +371,8 @@ class Scheduler:
         A unit stays against the machine's metadata if its data is or may be there, or if it has
         failed on the other machines. `MachineID=` moves a unit even away from its data.
         """
-        cluster, requirements = self.cluster, job.unit.requirements
+        cluster = self.cluster
+        requirements = job.unit.requirements
         if job.holder is host and job.is_placed:
             group = moves.group_of(cluster, job)
             if reason == _WRONG_METADATA and moves.reason_to_await_volumes(group):
@@ -395,7 +398,8 @@ class Scheduler:
         unit then simply goes back there. Return False if the unit has to be updated in place: it
         is exclusive, is among the `keepers`, is not running, is moving already, or cannot move.
         """
-        target, state = job.assignment, job.states.get(host.machine.id)
+        target = job.assignment
+        state = job.states.get(host.machine.id)
         stays_launched = target.desired is assignment.desired is JobState.LAUNCHED
         if (
             job.exclusive
@@ -450,7 +454,8 @@ class Scheduler:
         A copy that is down has nothing to interrupt, so it is updated at once. `was_down` has the
         machines on which the unit was down before the update, and no batch waits for those.
         """
-        rollout, updated = Rollout(), []
+        rollout = Rollout()
+        updated = []
         update = self.cluster.updating.get(job.unit.name)
         was_down = update.down_on if update else ()
         for machine_id, host in list(self.cluster.hosts.items()):
@@ -546,7 +551,8 @@ class Scheduler:
         5. A move has stopped the unit, and a machine is left for that move.
         6. The unit goes to the best machine, or waits for one.
         """
-        cluster, requirements = self.cluster, job.unit.requirements
+        cluster = self.cluster
+        requirements = job.unit.requirements
         for host in [cluster.hosts[machine_id] for machine_id in job.assignments]:
             if host.alive and job.assignments[host.machine.id].desired is not JobState.INACTIVE:
                 reason = self.eviction_reason(job, host)
@@ -582,7 +588,9 @@ class Scheduler:
 
     def continue_move(self, job: Job) -> bool:
         """Place a unit that has stopped for a move. Return False if no machine is left for that."""
-        cluster, source, target = self.cluster, job.source, job.destination
+        cluster = self.cluster
+        source = job.source
+        target = job.destination
         job.destination = None
         if target is None or target is source or cluster.infeasible_reason(target, job):
             found = moves.find_target(cluster, [job], source) if source else ""
@@ -599,7 +607,8 @@ class Scheduler:
 
     def schedule_pinned(self, job: Job, home: MachineRecord | None) -> None:
         """Place a unit that is pinned by `MachineID=`, by `MachineOf=`, or by its data."""
-        cluster, requirements = self.cluster, job.unit.requirements
+        cluster = self.cluster
+        requirements = job.unit.requirements
         hosts = {self.current_host(peer) for peer in requirements.machine_of}
         if home is not None:
             hosts.add(home)
@@ -623,7 +632,8 @@ class Scheduler:
 
     def place(self, job: Job, host: MachineRecord, reason: str) -> None:
         """Make `host` the holder of a unit, and evict the units that it replaces there."""
-        cluster, previous = self.cluster, job.holder
+        cluster = self.cluster
+        previous = job.holder
         cluster.clear_pending(job)
         if previous is not None:
             cluster.clear_deadline(job.unit.name)
@@ -642,7 +652,8 @@ class Scheduler:
         self, job: Job, host: MachineRecord, reason: str, previous: MachineRecord | None = None
     ) -> None:
         """Write an assignment. `previous` is the unit's holder so far, which may be `host`."""
-        machine_id, is_global = host.machine.id, job.unit.requirements.is_global
+        machine_id = host.machine.id
+        is_global = job.unit.requirements.is_global
         assignment, awaited = self.assignment_for(job, machine_id)
         job.reason = reason
         self.cluster.add_assignment(host, job, assignment)
@@ -665,7 +676,8 @@ class Scheduler:
         While such a unit is starting, the assignment only loads `job`. A unit that is itself
         ordered after `job` is not waited for, because the two would wait for each other.
         """
-        assignment, current = job.assignment, job.assignments.get(machine_id)
+        assignment = job.assignment
+        current = job.assignments.get(machine_id)
         if assignment.desired is JobState.LAUNCHED and (
             current is None or current.desired is not assignment.desired
         ):
@@ -697,7 +709,8 @@ class Scheduler:
         gives clients time to switch to other instances. A later call without `graceful` cuts that
         wait short.
         """
-        machine_id, is_holder = host.machine.id, job.holder is host
+        machine_id = host.machine.id
+        is_holder = job.holder is host
         if host.alive:
             before = job.assignments[machine_id]
             cuts_wait_short = before.graceful and not graceful

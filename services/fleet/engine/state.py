@@ -105,7 +105,8 @@ class ClusterState:
         for host in hosts:
             self.remove_from_host(host, job)
         self._unindex_references(job)
-        job.unit, job.scheduling_class = unit, None
+        job.unit = unit
+        job.scheduling_class = None
         # A glob of the job may match its own name, as `Conflicts=web@*` does in `web@1`. Indexing
         # would count that match on each host of the job, and `add_to_host` would count it again.
         # So the assignments are hidden during the indexing.
@@ -154,7 +155,8 @@ class ClusterState:
 
     def _index_references(self, job: Job) -> None:
         """Index the names and globs by which a unit refers to other units."""
-        name, requirements = job.unit.name, job.unit.requirements
+        name = job.unit.name
+        requirements = job.unit.requirements
         for pattern in (*requirements.conflicts, *requirements.replaces):
             if is_glob(pattern):
                 for matched in self._patterns.add_user(pattern, name):
@@ -171,12 +173,14 @@ class ClusterState:
     def _match(self, job: Job, pattern: str) -> None:
         """Record that a newly added glob matches an existing job."""
         if pattern not in job.matched:
-            job.matched, job.scheduling_class = tuple(sorted((*job.matched, pattern))), None
+            job.matched = tuple(sorted((*job.matched, pattern)))
+            job.scheduling_class = None
             for machine_id in job.assignments:
                 count(self.hosts[machine_id].matched, pattern, 1)
 
     def _unindex_references(self, job: Job) -> None:
-        name, requirements = job.unit.name, job.unit.requirements
+        name = job.unit.name
+        requirements = job.unit.requirements
         for pattern in {*requirements.conflicts, *requirements.replaces}:
             if is_glob(pattern):
                 self._patterns.remove_user(pattern, name)
@@ -192,7 +196,8 @@ class ClusterState:
         """Return the job's scheduling class. Jobs with equal constraints share one instance."""
         if job.scheduling_class is not None:
             return job.scheduling_class
-        requirements, resources = job.unit.requirements, job.unit.requirements.resources
+        requirements = job.unit.requirements
+        resources = job.unit.requirements.resources
         parts = (
             tuple(sorted(requirements.metadata.items())),
             resources.cpu,
@@ -212,7 +217,8 @@ class ClusterState:
 
     def conflicting_jobs(self, job: Job) -> list[Job]:
         """Return the jobs that conflict with `job` by exact name, in either direction."""
-        name, named = job.unit.name, job.unit.requirements.conflicts
+        name = job.unit.name
+        named = job.unit.requirements.conflicts
         if not named and name not in self._exact:
             return []
         found = [self.jobs[other] for other in named if other in self.jobs and other != name]
@@ -243,7 +249,8 @@ class ClusterState:
 
     def comes_after(self, name: str, other: str) -> bool:
         """Return whether `name` is ordered after `other` by `After=`, directly or transitively."""
-        known, new = {name}, [name]
+        known = {name}
+        new = [name]
         while new and other not in known:
             job = self.jobs.get(new.pop())
             peers = set(job.unit.requirements.after) - known if job else set()
@@ -374,7 +381,8 @@ class ClusterState:
         if machine.metadata != host.machine.metadata:
             for job in jobs:
                 job.failed_moves.clear()
-        host.machine, host.alive = machine, True
+        host.machine = machine
+        host.alive = True
         for job in jobs:
             self._count_spread(host, job, 1)
         host.update_load()
@@ -423,7 +431,8 @@ class ClusterState:
 
     def record_usage(self, host: MachineRecord, job: Job, used: Resources) -> bool:
         """Account for the larger of a unit's request and its usage. Return whether that changed."""
-        declared, before = job.unit.requirements.resources, host.jobs[job.unit.name]
+        declared = job.unit.requirements.resources
+        before = host.jobs[job.unit.name]
         accounted = declared.max_with(used)
         if accounted == before:
             return False
@@ -525,7 +534,8 @@ class ClusterState:
         `COMMON_PORT_THRESHOLD` hosts. Those hosts are not listed. The port is returned instead, and
         the machine index leaves them out.
         """
-        others, ports = self.conflicting_jobs(job), job.unit.requirements.resources.ports
+        others = self.conflicting_jobs(job)
+        ports = job.unit.requirements.resources.ports
         if not others and not ports:
             return EMPTY, EMPTY
         excluded = {

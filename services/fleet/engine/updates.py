@@ -69,7 +69,8 @@ def preview(scheduler: Scheduler, goal: Update) -> dict[str, str]:
 
     The reason is "" if the service would stay up.
     """
-    updating, jobs = _Updating(scheduler, goal), scheduler.cluster.jobs
+    updating = _Updating(scheduler, goal)
+    jobs = scheduler.cluster.jobs
     return {
         unit.name: updating.interruption(job, _with_version(job.unit, unit.new))
         for unit in goal.units
@@ -81,7 +82,9 @@ class _Updating:
     """One step of an update. Its methods return the next change of the goal, or None to wait."""
 
     def __init__(self, scheduler: Scheduler, goal: Update) -> None:
-        self._scheduler, self._cluster, self._goal = scheduler, scheduler.cluster, goal
+        self._scheduler = scheduler
+        self._cluster = scheduler.cluster
+        self._goal = goal
 
     # Choosing the next unit
 
@@ -118,7 +121,8 @@ class _Updating:
         found = []
         for prefix, unit_type in sorted(types):
             for job in self._cluster.instances(f"{prefix}@.{unit_type}"):
-                step, new = steps.get(job.unit.name), successors.get((prefix, job.unit.hash))
+                step = steps.get(job.unit.name)
+                new = successors.get((prefix, job.unit.hash))
                 is_outdated = new not in (None, job.unit.contents) and not job.gone
                 if new and is_outdated and (step is None or step.phase in _PASSED):
                     version = Version(new, job.unit.desired)
@@ -196,12 +200,14 @@ class _Updating:
         """Record how a unit was before its update, for a rollback."""
         for member in moves.group_of(self._cluster, job):
             member.failed_moves.clear()
-        old, new = Version(job.unit.contents, job.unit.desired, job.unit.finished), unit.new
+        old = Version(job.unit.contents, job.unit.desired, job.unit.finished)
+        new = unit.new
         if unit.at_request and unit.at_request._replace(hash=job.unit.hash) != Wishes.of(job.unit):
             new = replace(new, desired=old.desired)  # Rule 3.
         if (new.contents, new.desired) == (old.contents, old.desired):
             new = old  # Rule 7. That keeps `finished`, so a `RunOnce=` unit does not run again.
-        serving, live = self._serving_hosts(job), self._live_hosts(job)
+        serving = self._serving_hosts(job)
+        live = self._live_hosts(job)
         down = [host for host in live if host not in serving]
         return replace(
             unit,
@@ -274,7 +280,8 @@ class _Updating:
 
     def follow(self, unit: UnitUpdate) -> GoalChange | None:
         """Check whether the unit that is being updated or restored has come up, or has failed."""
-        job, is_restoring = self._cluster.jobs.get(unit.name), unit.phase is Phase.RESTORING
+        job = self._cluster.jobs.get(unit.name)
+        is_restoring = unit.phase is Phase.RESTORING
         if job is not None and not job.gone and job.revision <= unit.revision:
             # The unit was stored in one transaction with the goal. Each has its own watch, and the
             # engine has received only the goal so far.
@@ -309,11 +316,13 @@ class _Updating:
         If only one machine could be tried, the old machine is next, unless that would stop the last
         healthy copy of the service.
         """
-        cluster, host = self._cluster, job.holder
+        cluster = self._cluster
+        host = job.holder
         old = next(iter(moves.old_hosts(cluster, job)), None)
         if host is None or old is None or not job.is_placed or job.has_one_version:
             return False
-        group, reason = moves.group_of(cluster, job), moves.describe(job.unit.name, failure)
+        group = moves.group_of(cluster, job)
+        reason = moves.describe(job.unit.name, failure)
         if handover.try_another_machine(self._scheduler, group, host, reason):
             return True
         is_needed = any(cluster.is_last_healthy_copy(member, old) for member in group)

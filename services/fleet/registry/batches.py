@@ -29,7 +29,8 @@ Get = Callable[[Sequence[str]], Coroutine[Any, Any, Sequence[Item]]]
 
 async def get(keys: Collection[str], read: Get) -> Mapping[str, Item]:
     """Read any number of keys, in as few transactions as possible."""
-    unique, found = list(dict.fromkeys(keys)), dict[str, Item]()
+    unique = list(dict.fromkeys(keys))
+    found = dict[str, Item]()
     parts = [unique[start : start + MAX_TXN_OPS] for start in range(0, len(unique), MAX_TXN_OPS)]
     for start in range(0, len(parts), MAX_IN_FLIGHT):
         results = await until_first_error(*map(read, parts[start : start + MAX_IN_FLIGHT]))
@@ -65,7 +66,8 @@ def _runs(changes: Sequence[Change]) -> Iterator[list[Change]]:
         keys.update(change.deletes)
         if not touched.isdisjoint(keys):
             yield run
-            run, touched = [], set()
+            run = []
+            touched = set()
         run.append(change)
         touched |= keys
     if run:
@@ -82,9 +84,13 @@ def groups(changes: Sequence[Change]) -> Iterator[list[Change]]:
         full = max(guards + len(change.guards), operations + new_operations) > MAX_TXN_OPS
         if group and (full or size + length > MAX_TXN_BYTES):
             yield group
-            group, guards, operations, size = [], 0, 0, 0
+            group = []
+            guards = 0
+            operations = 0
+            size = 0
         group.append(change)
-        guards, operations = guards + len(change.guards), operations + new_operations
+        guards = guards + len(change.guards)
+        operations = operations + new_operations
         size += length
     if group:
         yield group

@@ -96,7 +96,9 @@ def place(decision: Placement) -> Change:
     A `Change` has guards, puts, deletes and a lease, in that order. It applies only if all of its
     guards hold. The "ways" below are those of the list in the module's docstring.
     """
-    name, machine, previous = decision.unit, decision.machine, decision.previous
+    name = decision.unit
+    machine = decision.machine
+    previous = decision.previous
     put = (f"placed/{machine}/{name}", encode_assignment(decision.assignment, decision.reason))
     holder = f"holder/{name}"
     if decision.is_global:
@@ -121,8 +123,10 @@ def remove(decision: Removal) -> Change:
     A live machine is told to release the unit. If the machine is down, its keys are deleted
     directly.
     """
-    name, machine = decision.unit, decision.machine
-    assignment_key, holder = f"placed/{machine}/{name}", f"holder/{name}"
+    name = decision.unit
+    machine = decision.machine
+    assignment_key = f"placed/{machine}/{name}"
+    holder = f"holder/{name}"
     if not decision.machine_gone:
         release = Assignment(JobState.INACTIVE, graceful=decision.graceful)
         value = encode_assignment(release, decision.reason)
@@ -141,7 +145,8 @@ def release(name: str, machine: str, revision: int) -> tuple[Change, Change]:
     The first succeeds if the machine is the holder, and the second is the fallback. Both fail
     unless the assignment is still at `revision`.
     """
-    assignment_key, holder = f"placed/{machine}/{name}", f"holder/{name}"
+    assignment_key = f"placed/{machine}/{name}"
+    holder = f"holder/{name}"
     keys = (assignment_key, f"states/{machine}/{name}")
     unchanged = Guard(assignment_key, revision=revision)
     return (
@@ -245,7 +250,8 @@ def encode_assignment(assignment: Assignment, reason: str) -> bytes:
 
 def decode_assignment(value: bytes) -> Assignment:
     fields = load(value)
-    desired, exclusive = JobState(fields["desired"]), fields.get("alone", False)
+    desired = JobState(fields["desired"])
+    exclusive = fields.get("alone", False)
     graceful = fields.get("graceful", False)
     if desired is JobState.INACTIVE and _ENDS_A_MOVE.fullmatch(fields.get("reason", "")):
         graceful = True
@@ -304,7 +310,8 @@ def default_metadata(
     one), or if either value is malformed.
     """
     name = f"changed/{machine_id}"
-    own, changed = items.get(f"machines/{machine_id}"), items.get(name)
+    own = items.get(f"machines/{machine_id}")
+    changed = items.get(name)
     try:
         fields = load(changed.value) if changed and changed.value else {}
         overrides = fields.get("metadata", {})

@@ -44,7 +44,9 @@ class Coalescer(Generic[Request, Result]):
         finally:
             self._callers -= 1
             if not self._callers:
-                task, self._task, self._waiting = self._task, None, []
+                task = self._task
+                self._task = None
+                self._waiting = []
                 await cancel(task)
 
     async def _run(self) -> None:

@@ -102,7 +102,8 @@ def _finish(change: Change, name: str, machine: str, stored: Mapping[str, Item])
     Return None if the unit has changed since the worker read it. Otherwise a guard is added, so
     that the change applies only if the unit is assigned to this machine.
     """
-    item, revision = stored.get(f"units/{name}"), _guarded_revision(change)
+    item = stored.get(f"units/{name}")
+    revision = _guarded_revision(change)
     if item is None or item.revision != revision:
         return None
     unit = decode_unit(name, item.value or b"")

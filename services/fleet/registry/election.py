@@ -31,14 +31,16 @@ async def campaign(
     out runs an older release, and this machine replaces it without waiting.
     """
     items, revision = await store.read(key)
-    may_take_over, replaced_lease = Guard(key, exists=False), 0
+    may_take_over = Guard(key, exists=False)
+    replaced_lease = 0
     for item in items:  # There is an item only if there is a leader.
         leader, _, leaders_lease = (item.value or b"").decode().partition(" ")
         if leader == machine_id and leaders_lease.isdecimal():
             # An earlier process on this machine was killed as leader. Revoke its lease.
             await store.revoke(int(leaders_lease))
         elif markers and leaders_lease.isdecimal() and not await _is_marked(store, markers, item):
-            may_take_over, replaced_lease = Guard(key, item.value), int(leaders_lease)
+            may_take_over = Guard(key, item.value)
+            replaced_lease = int(leaders_lease)
         else:
             # Wait until the leader's key is deleted.
             async for _ in store.watch(key, revision + 1, only_deletes=True):

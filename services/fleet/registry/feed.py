@@ -136,8 +136,10 @@ def decode_unit(name: str, value: bytes) -> Unit:
     per_instance = "%" in text.partition("[X-Fleet]")[2] or _AFTER_INSTANCE.search(text) is not None
     requirements = _requirements(name, text) if per_instance else _shared_requirements(text)
     units.check_name(name)
-    desired, restarted = JobState(fields["desired"]), fields.get("restarted", 0.0)
-    finished, last_run = fields.get("finished", False), fields.get("last_run", 0.0)
+    desired = JobState(fields["desired"])
+    restarted = fields.get("restarted", 0.0)
+    finished = fields.get("finished", False)
+    last_run = fields.get("last_run", 0.0)
     return Unit(name, text, desired, requirements, restarted, finished, last_run)
 
 
@@ -203,7 +205,9 @@ class Feed:
         return self
 
     async def _start(self) -> None:
-        decoder, found, revision = EventDecoder(), [], 0
+        decoder = EventDecoder()
+        found = []
+        revision = 0
         # Watch each prefix from the revision at which it was read, so that no change is missed.
         # Duplicate events are harmless.
         for kind in KINDS[:-1]:

@@ -13,14 +13,16 @@ from services.etcd.client.json_api import Json
 from services.fleet.registry import batches
 from services.fleet.registry.store import PREFIX, Change, Guard, Item, StoreError
 
-_FORBIDDEN, _NOT_FOUND = 403, 404
+_FORBIDDEN = 403
+_NOT_FOUND = 404
 
 
 class GatewayStore:
     """A `Store` for the keys under `prefix`, accessed over HTTP and JSON."""
 
     def __init__(self, client: GatewayClient, prefix: str = PREFIX) -> None:
-        self._client, self._prefix = client, prefix
+        self._client = client
+        self._prefix = prefix
 
     async def read(self, prefix: str) -> tuple[Sequence[Item], int]:
         result = await self._client.call("kv/range", self._range(prefix))

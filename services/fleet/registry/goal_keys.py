@@ -39,8 +39,11 @@ from services.fleet.model import JobState
 from services.fleet.registry import changes
 from services.fleet.registry.store import Change, Guard
 
-GOALS, REPORTS, ORIGINS = "goals/", "drained/", "origin/"
-LEADER, MOVER = "engine", "mover"
+GOALS = "goals/"
+REPORTS = "drained/"
+ORIGINS = "origin/"
+LEADER = "engine"
+MOVER = "mover"
 MARKERS = (MOVER, "keeps-data")
 
 
@@ -65,7 +68,8 @@ def for_decision(decision: GoalDecision) -> Change:
     if isinstance(decision, DrainReport):
         return Change(puts=((REPORTS + decision.machine, changes.dump(asdict(decision))),))
     if isinstance(decision, Origin):
-        key, fields = ORIGINS + decision.unit, {"home": decision.home, "source": decision.source}
+        key = ORIGINS + decision.unit
+        fields = {"home": decision.home, "source": decision.source}
         if not any(fields.values()):
             return Change(deletes=(key,))
         return Change(puts=((key, changes.dump(fields)),))
@@ -135,7 +139,9 @@ def _encode_unit(unit: UnitUpdate, texts: dict[str, int]) -> dict[str, Any]:
 
 def _decode_unit(fields: dict[str, Any], texts: list[str]) -> UnitUpdate:
     def version(row: list[Any]) -> Version:
-        text_index, desired, finished = row[0], row[1], row[2]
+        text_index = row[0]
+        desired = row[1]
+        finished = row[2]
         return Version(texts[text_index], JobState(desired), finished)
 
     def failure(row: dict[str, Any] | None) -> Failure | None:

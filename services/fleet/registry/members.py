@@ -25,7 +25,8 @@ from services.lib.runtime.tasks import until_first_error
 log = logging.getLogger("strake.fleet.registry")
 
 SAVED = Path("/var/lib/fleet/etcd-members.json")
-_REFRESH_S, _RETRY_S = 60.0, 2.0
+_REFRESH_S = 60.0
+_RETRY_S = 2.0
 _LIST_TIMEOUT_S = 2.0
 """A health report uses the last known members if etcd does not list them in this time."""
 
@@ -61,7 +62,9 @@ class Members:
     """The known members of the etcd cluster that `client` uses."""
 
     def __init__(self, client: GatewayClient, config: GatewayConfig, saved: Path = SAVED) -> None:
-        self._client, self._config, self._saved = client, config, saved
+        self._client = client
+        self._config = config
+        self._saved = saved
         self._members: list[Json] = []
         with suppress(OSError, ValueError, KeyError, TypeError, AttributeError):
             fields = json.loads(saved.read_bytes())

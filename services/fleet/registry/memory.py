@@ -103,7 +103,8 @@ class MemoryStore:
     ) -> AsyncIterator[Sequence[Item]]:
         seen = 0
         while True:
-            changed, new = self._changed, self.keys.history[seen:]
+            changed = self._changed
+            new = self.keys.history[seen:]
             seen += len(new)
             items = [
                 item

@@ -158,7 +158,8 @@ class Registry:
 
     async def destroy(self, name: str) -> bool:
         """Delete a unit with its variables. Return False if it does not exist."""
-        key, (items, _) = f"units/{name}", await self.store.read(variables.key(name, ""))
+        key = f"units/{name}"
+        items, _ = await self.store.read(variables.key(name, ""))
         destroyed = await self._commit(Change((Guard(key, exists=True),), (), (key,)))
         if items:
             await self.store.commit([Change(deletes=(item.key,)) for item in items])
@@ -187,7 +188,8 @@ class Registry:
 
     async def machines(self) -> tuple[FleetMachine, ...]:
         """Return the live machines, sorted by ID."""
-        decoder, found = EventDecoder(), dict[str, FleetMachine]()
+        decoder = EventDecoder()
+        found = dict[str, FleetMachine]()
         for kind in ("machines/", "changed/"):
             items, _ = await self.store.read(kind)
             for event in decoder.events(items):

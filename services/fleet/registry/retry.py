@@ -9,7 +9,8 @@ from services.etcd.client.errors import ResponseError
 from services.lib.runtime.retry import Backoff
 
 _FORBIDDEN = 403
-_GROWTH, _MAX_DELAY_S = 1.2, 30.0
+_GROWTH = 1.2
+_MAX_DELAY_S = 30.0
 _RECOVERED_S = 2 * _MAX_DELAY_S
 """An outage has ended if no attempt has failed for this long."""
 
@@ -26,7 +27,8 @@ class Retry:
     """
 
     def __init__(self, delay: float) -> None:
-        self._backoff, self._failures = Backoff(delay, _MAX_DELAY_S, _GROWTH), 0
+        self._backoff = Backoff(delay, _MAX_DELAY_S, _GROWTH)
+        self._failures = 0
         self._failed: dict[bool, float] = {}
 
     def is_news(self, error: BaseException) -> bool:
@@ -34,8 +36,10 @@ class Retry:
 
         The message cannot tell, because it names whichever member was tried last.
         """
-        kind, now = is_denial(error), time.monotonic()
-        last, self._failed[kind] = self._failed.get(kind), now
+        kind = is_denial(error)
+        now = time.monotonic()
+        last = self._failed.get(kind)
+        self._failed[kind] = now
         return last is None or now - last > _RECOVERED_S
 
     def reset(self) -> None:

@@ -91,7 +91,9 @@ def links(name: str, text: str) -> tuple[str, ...]:
     For example, `WantedBy=multi-user.target` in web.service gives
     `multi-user.target.wants/web.service`, and `Alias=www.service` gives `www.service`.
     """
-    parts, options, paths = check_name(name), parse(text), list[str]()
+    parts = check_name(name)
+    options = parse(text)
+    paths = list[str]()
     for key, suffix in _INSTALL.items():
         for other in fleet_section.dependencies(parts, options, key, "Install"):
             with suppress(UnitError):

@@ -66,7 +66,10 @@ def interval(text: str) -> float:
 
 def read(name: Name, options: Sequence[Option]) -> Discovery:
     """Return a unit's settings. Raises OptionError."""
-    reserved, named, check, seconds = list[Port](), list[Port](), "", INTERVAL_S
+    reserved = list[Port]()
+    named = list[Port]()
+    check = ""
+    seconds = INTERVAL_S
     for option in filter(is_fleet_option, options):
         if name.is_template and "%" in option.value:
             continue  # Specifiers can only be expanded for an instance.

@@ -8,7 +8,8 @@ from hashlib import sha1
 
 MACHINE_LABEL_CHARS = 8
 """A machine's label is the start of its ID, as `fleetctl` abbreviates it."""
-_MAX_LABEL_CHARS, _DIGEST_CHARS = 63, 8
+_MAX_LABEL_CHARS = 63
+_DIGEST_CHARS = 8
 _MAX_DOMAIN_CHARS = 100
 """This leaves room for the labels of a machine, an instance and a template in a name."""
 _LABEL = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?")

@@ -141,8 +141,10 @@ def requirements(name: Name, options: Sequence[Option]) -> Requirements:
     Raises:
         UnitError: a value is invalid, or two options contradict each other.
     """
-    section, after = _Section(name, options), dependencies(name, options, "After")
-    is_job, visible_data = service.is_job(options), volumes.data(options)
+    section = _Section(name, options)
+    after = dependencies(name, options, "After")
+    is_job = service.is_job(options)
+    visible_data = volumes.data(options)
     variables_id = variables.id_in(options)
     if not (section.used or after or is_job or visible_data or variables_id):
         return _NO_REQUIREMENTS
@@ -232,7 +234,8 @@ def values(line: str) -> list[str]:
     """Split an option value into its double-quoted items. An unquoted value is a single item."""
     if not (line.startswith('"') and line.endswith('"')):
         return [line]
-    found, quoted = [""], False
+    found = [""]
+    quoted = False
     for character in line:
         if character == '"':
             quoted = not quoted
@@ -296,7 +299,8 @@ def _affinities(section: _Section) -> Iterator[Affinity]:
         for option, text in section.pairs(key):
             pair, _, weight = text.rpartition(" ")
             if not (pair and weight.isdecimal()):
-                pair, weight = text, "1"
+                pair = text
+                weight = "1"
             name, equals, value = pair.strip().partition("=")
             if not (name and equals and value):
                 raise OptionError(option, "expected KEY=VALUE [WEIGHT], such as disk=ssd 10")

@@ -14,7 +14,8 @@ from services.lib.machine.workloads import WorkloadFiles
 @report_errors()
 def main(argv: Sequence[str]) -> int:
     """Run `record` or `check`, and return the exit status."""
-    host, files = ThisMachine(), WorkloadFiles()
+    host = ThisMachine()
+    files = WorkloadFiles()
     if list(argv) == ["record"]:
         record = steps.record(host, files)
         print(f"{len(record.workloads)} units and containers must run again after the update")

@@ -53,7 +53,8 @@ class EngineView:
             is_lost = workload.source and os.path.exists(workload.source)
             cause = f"is unknown to {self.kind}, although its files exist"
             return Observation(Phase.DOWN, cause) if is_lost else _NOT_EXPECTED
-        state, started = found["State"], self._time(found, "StartedAt")
+        state = found["State"]
+        started = self._time(found, "StartedAt")
         if state["Status"] == "running":
             return _running(found, started, now)
         if state["Status"] == "paused" or self._was_stopped(found):

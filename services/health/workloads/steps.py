@@ -46,7 +46,8 @@ def record(host: WorkloadHost, files: WorkloadFiles) -> Record:
     # A manager or an engine that does not respond now must not erase what it ran earlier.
     earlier = files.record()
     known = earlier.workloads if earlier and earlier.version == host.version else ()
-    now, observations = host.now(), host.survey(known)
+    now = host.now()
+    observations = host.survey(known)
     steady = tuple(
         key
         for key, seen in observations.items()
@@ -70,7 +71,8 @@ def check(host: WorkloadHost, files: WorkloadFiles) -> Failure | None:
     findings = files.findings()
     counted = judge.counted(recorded, findings)
     failed, running = _wait_for(host, counted, judge.STEADY_S)
-    now, uncounted = host.now(), host.observe([key for key in recorded if key not in counted])
+    now = host.now()
+    uncounted = host.observe([key for key in recorded if key not in counted])
     running |= {key for key, seen in uncounted.items() if judge.is_steady(seen, now)}
     updated = judge.after_trial(findings, host.version, failed, running)
     with suppress(OSError):  # A full disk must not change the result.

@@ -53,7 +53,8 @@ class World:
     is_development_image = False
 
     def __init__(self, seed, directory, counts):
-        self.random, self.counts = random.Random(seed), counts
+        self.random = random.Random(seed)
+        self.counts = counts
         self.files = WorkloadFiles(directory / "workloads")
         self.state_path = directory / "state.json"
         self.installer = Installer(Version(1, 0, 0), Version(1, 0, 0))
@@ -65,9 +66,12 @@ class World:
             )
             for number in range(self.random.randint(1, 4))
         }
-        self.breaks, self.removes = {}, {}
+        self.breaks = {}
+        self.removes = {}
         self.is_outage = self.is_checking = self.has_faults = False
-        self.boots, self.uptime, self.elapsed = 0, 5000.0, 0.0
+        self.boots = 0
+        self.uptime = 5000.0
+        self.elapsed = 0.0
 
     @property
     def version(self):
@@ -151,7 +155,9 @@ class World:
     def boot(self):
         """Boot the running release, and return whether its check passes."""
         while True:
-            self.boots, self.uptime, self.is_checking = self.boots + 1, 5.0, True
+            self.boots = self.boots + 1
+            self.uptime = 5.0
+            self.is_checking = True
             for service in self.services.values():
                 service.is_stopped = False
             with suppress(PowerCutError):
@@ -161,7 +167,8 @@ class World:
 
     def take_update(self):
         """Reboot into the staged release, and check the rules on what follows."""
-        old, new = self.installer.running, self.installer.next_boot_version
+        old = self.installer.running
+        new = self.installer.next_boot_version
         ran = {key for key in self.services if self.is_expected(key) and self.works(key)}
         if self.has_faults and self.random.random() < 0.2:
             self.counts["reboot by a power cut"] += 1
@@ -170,7 +177,8 @@ class World:
         is_known_fragile = {key for key, n in self.files.findings().false_alarms.items() if n > 1}
         if self.has_faults and self.random.random() < 0.3:
             self.is_outage = True
-        self.installer.running, self.installer.next_boot_version = new, None
+        self.installer.running = new
+        self.installer.next_boot_version = None
         self.installer.boot_unconfirmed = True
         for _ in range(BOOTS):
             is_kept = self.boot()
@@ -209,7 +217,8 @@ class World:
 
     def publish(self, *, is_good=False):
         self.installer.offered = Version(self.installer.offered.build + 1, 0, 0)
-        victim, dice = self.random.choice(list(self.services)), self.random.random()
+        victim = self.random.choice(list(self.services))
+        dice = self.random.random()
         if dice < 0.4 and not is_good:
             self.breaks[str(self.installer.offered)] = {victim}
         elif dice > 0.9:
@@ -217,7 +226,8 @@ class World:
             self.removes[str(self.installer.offered)] = {victim}
 
     def act(self):
-        service, dice = self.random.choice(list(self.services.values())), self.random.random()
+        service = self.random.choice(list(self.services.values()))
+        dice = self.random.random()
         if dice < 0.5:
             self.publish()
         elif dice < 0.6:

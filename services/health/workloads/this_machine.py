@@ -153,7 +153,8 @@ class ThisMachine:
 
 def _groups(workloads: Collection[Workload]) -> dict[tuple[Kind, str], list[Workload]]:
     """Group workloads by what runs them, without those that the owner has left out."""
-    patterns, users = _ignored(), ("", *user_units.lingering(_ROOT))
+    patterns = _ignored()
+    users = ("", *user_units.lingering(_ROOT))
     groups: dict[tuple[Kind, str], list[Workload]] = {}
     for workload in workloads:
         is_ignored = any(fnmatchcase(workload.name, pattern) for pattern in patterns)

@@ -99,7 +99,8 @@ def observe(
 def _observe(workload: Workload, manager: ServiceManager, uid: int | None) -> Observation:
     name = workload.name
     values = manager[name]
-    started, restarts = manager.time(name, "InactiveExit"), int(values.get("NRestarts") or 0)
+    started = manager.time(name, "InactiveExit")
+    restarts = int(values.get("NRestarts") or 0)
     # A unit that is deactivating at the shutdown has run until then.
     is_stopped_by_job = values["ActiveState"] == "deactivating" and values["Job"]
     is_active = values["ActiveState"] in ("active", "reloading", "refreshing")
@@ -225,7 +226,8 @@ def _waits_for_check(name: str, manager: ServiceManager) -> bool:
     """Return whether a unit's job is queued behind this check, as after boot-complete.target."""
     if manager.user:
         return False
-    queued, newest = set[str](), {CHECK_UNIT}
+    queued = set[str]()
+    newest = {CHECK_UNIT}
     while newest:
         later = {other for unit in newest for other in manager.related(unit, "Before")}
         listed_later = later & manager.listed.keys()

@@ -182,7 +182,8 @@ class Client:
         status = self._connection.channel.unary_stream(
             f"{CONTROL}/Status", pb.StatusRequest.SerializeToString, pb.StatusResponse.FromString
         )
-        solved, seen = threading.Event(), threading.Event()
+        solved = threading.Event()
+        seen = threading.Event()
         solve.add_done_callback(lambda _: solved.set())
 
         def end_late(stream: grpc.RpcContext, ended: threading.Event) -> None:
@@ -191,7 +192,8 @@ class Client:
                 stream.cancel()
 
         while True:
-            stream, ended = status(pb.StatusRequest(ref=ref)), threading.Event()
+            stream = status(pb.StatusRequest(ref=ref))
+            ended = threading.Event()
             threading.Thread(target=end_late, args=(stream, ended), daemon=True).start()
             try:
                 for response in stream:

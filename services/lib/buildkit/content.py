@@ -83,9 +83,12 @@ def methods(stores: Mapping[str, Store]) -> list[Method]:
 
 async def _ingest(call: StreamCall, directory: Path, file: BinaryIO) -> None:
     """Write one blob. It gets its name only when it is complete, verified and durable."""
-    hashed, total, expected = hashlib.sha256(), 0, ""
+    hashed = hashlib.sha256()
+    total = 0
+    expected = ""
     async for request in call:
-        total, expected = request.total or total, request.expected or expected
+        total = request.total or total
+        expected = request.expected or expected
         if request.expected and blob_path(directory, expected).is_file():
             raise GrpcError(Status.ALREADY_EXISTS, f"content {expected}: already exists")
         if request.action != WriteRequest.STAT:

@@ -33,7 +33,8 @@ class Location:
     def excerpt(self) -> list[str]:
         """Return the marked lines and their neighbours, with line numbers."""
         lines = self.text.removesuffix("\n").split("\n")
-        start, end = max(1, self.first - _CONTEXT_LINES), self.last + _CONTEXT_LINES
+        start = max(1, self.first - _CONTEXT_LINES)
+        end = self.last + _CONTEXT_LINES
         return [
             f"{'>' if self.first <= number <= self.last else ' '}{number:4} | {line}".rstrip()
             for number, line in enumerate(lines[start - 1 : end], start)

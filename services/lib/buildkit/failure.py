@@ -75,7 +75,8 @@ def _location(details: bytes, names: Mapping[str, str]) -> Location | None:
             if "errdefs.Source" not in detail.type_url:
                 continue
             source = json.loads(detail.value)
-            info, ranges = source["info"], source.get("ranges") or ()
+            info = source["info"]
+            ranges = source.get("ranges") or ()
             lines = [end["line"] for each in ranges for end in each.values() if end.get("line")]
             if lines:
                 text = base64.b64decode(info.get("data", "")).decode("utf-8-sig", "replace")

@@ -281,7 +281,9 @@ def marshal(state: State, platform: str, *, host_network: bool = False) -> Marsh
     architecture, _, variant = machine.partition("/")
     if not system or not architecture:
         raise BuildKitError(f"{platform} is not a platform", "write it as linux/amd64")
-    definition, directories, uses_host = pb.Definition(), {}, False
+    definition = pb.Definition()
+    directories = {}
+    uses_host = False
     digests: dict[_Node, str] = {}
     # An empty file system has no operation, but the graph needs one as its result.
     result = state._node or state.mkdir("/")._node
@@ -331,13 +333,19 @@ def _mount(
     mount = pb.Mount(input=_NONE, output=_NONE, dest=dest)
     match source:
         case State():
-            mount.input, mount.readonly = _index(inputs, source), True
+            mount.input = _index(inputs, source)
+            mount.readonly = True
         case Secret():
-            mount.type, mount.secret.id, mount.secret.mode = pb.Mount.SECRET, source.id, source.mode
+            mount.type = pb.Mount.SECRET
+            mount.secret.id = source.id
+            mount.secret.mode = source.mode
         case Ssh():
-            mount.type, mount.ssh.id, mount.ssh.mode = pb.Mount.SSH, source.id, source.mode
+            mount.type = pb.Mount.SSH
+            mount.ssh.id = source.id
+            mount.ssh.mode = source.mode
         case CacheDirectory():
-            mount.type, mount.cache.id = pb.Mount.CACHE, source.id
+            mount.type = pb.Mount.CACHE
+            mount.cache.id = source.id
         case Tmpfs():
             mount.type = pb.Mount.TMPFS
     return mount

@@ -149,7 +149,8 @@ class SolvePlan:
 
     def _offer_dockerfile(self, spec: Dockerfile, context: Path | None) -> str:
         """Offer copies of the Dockerfile and its ignore file, which may be links or pipes."""
-        file, text = spec.file, spec.text
+        file = spec.file
+        text = spec.text
         if text is None:
             assert context
             file = file or next((p for n in _FILE_NAMES if (p := context / n).exists()), None)
@@ -228,7 +229,8 @@ class SolvePlan:
         return "moby" if self._daemon.is_docker else "image"
 
     def _deliver(self, output: Output, attrs: dict[str, str]) -> None:
-        dest, index = output.dest, len(self.request.exporters)
+        dest = output.dest
+        index = len(self.request.exporters)
         if dest is None:
             raise BuildKitError(f"an output of type {output.type} needs a dest")
         if output.type in _IMAGES:

@@ -97,7 +97,8 @@ class Lines:
         key = (log.step, log.stream)
         *lines, rest = (self._partial.get(key, b"") + log.data).split(b"\n")
         if len(rest) > _MAX_LINE:
-            lines, rest = [*lines, rest], b""
+            lines = [*lines, rest]
+            rest = b""
         self._partial[key] = rest
         return [terminal_line(_text(line)) for line in lines]
 
@@ -148,7 +149,8 @@ class PlainProgress:
 
     def _task(self, task: Task) -> None:
         sizes = " / ".join(format_size(size) for size in (task.current, task.total) if size)
-        text, key = f"{task.name} {sizes}".rstrip(), (task.step, task.name)
+        text = f"{task.name} {sizes}".rstrip()
+        key = (task.step, task.name)
         now = time.monotonic()
         if task.done:
             self._say_once(task.step, task.name, f"{text} done")

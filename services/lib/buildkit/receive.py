@@ -115,7 +115,8 @@ class TreeWriter:
             inside = False
         if not inside or info.path in self._entries or b"\0" in info.path:
             raise BuildKitError(f"the daemon sent the invalid entry {os.fsdecode(info.path)!r}")
-        number, path = len(self._entries), self._path(info.path)
+        number = len(self._entries)
+        path = self._path(info.path)
         self._entries[info.path] = info
         if path.is_dir() and not path.is_symlink():
             if kind != stat.S_IFDIR:
@@ -158,7 +159,8 @@ class TreeWriter:
     def finish(self) -> None:
         """Set names, modes and times. Directories come last, since they may be read-only."""
         for info in reversed(self._entries.values()):
-            path, mode = self._path(info.path), modes.from_go(info.mode)
+            path = self._path(info.path)
+            mode = modes.from_go(info.mode)
             if staged := self._staged.get(info.path):
                 staged.replace(path)
                 del self._staged[info.path]

@@ -72,7 +72,8 @@ class _Sender:
     def _describe(self, number: int, path: str, entry: os.DirEntry[str]) -> Packet:
         status = entry.stat(follow_symlinks=False)
         packet = Packet()
-        info, kind = packet.stat, stat.S_IFMT(status.st_mode)
+        info = packet.stat
+        kind = stat.S_IFMT(status.st_mode)
         info.path = os.fsencode(path)
         info.mode = modes.to_go(status.st_mode)
         info.mtime_ns = status.st_mtime_ns
@@ -81,7 +82,8 @@ class _Sender:
         if kind == stat.S_IFLNK:
             info.link = os.fsencode(os.readlink(entry.path))
         elif kind in (stat.S_IFCHR, stat.S_IFBLK):
-            info.major, info.minor = os.major(status.st_rdev), os.minor(status.st_rdev)
+            info.major = os.major(status.st_rdev)
+            info.minor = os.minor(status.st_rdev)
         elif kind == stat.S_IFSOCK:
             self._files[number] = os.devnull
         elif kind == stat.S_IFREG:

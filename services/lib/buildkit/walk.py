@@ -86,7 +86,8 @@ def follow_links(top: str, paths: Iterable[str]) -> list[str]:
         seen.add(path)
         names = path.split("/")
         for count in range(1, len(names) + 1):
-            head, rest = "/".join(names[:count]), names[count:]
+            head = "/".join(names[:count])
+            rest = names[count:]
             targets = list(_link_targets(top, head))
             todo += [(_inside("/".join([target, *rest])), depth + 1) for target in targets]
             if targets or not rest:

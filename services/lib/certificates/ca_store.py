@@ -92,13 +92,15 @@ def parse(path: str, content: bytes) -> Source:
     """
     found: tuple[Certificate, ...]
     if content.startswith(_DER_SEQUENCE):
-        found, complete = (Certificate(content),), True
+        found = (Certificate(content),)
+        complete = True
     elif b"-----BEGIN " in content:
         found = tuple(certificate for _, certificate in read_bundle(content))
         complete = len(found) == len(_BEGIN.findall(content))
     else:
         textfile.decode(content, path, CertificateError)  # This names a wrong encoding.
-        found, complete = (), False
+        found = ()
+        complete = False
     if not complete or not all(certificate.is_valid() for certificate in found):
         raise CertificateError(f"{path} is not a valid certificate in PEM or DER format")
     return Source(path, content, found)

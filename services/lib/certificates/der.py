@@ -8,7 +8,8 @@ from __future__ import annotations
 
 def split(data: bytes) -> tuple[bytes, bytes]:
     """Return the content of the first value, and what follows that value."""
-    start, length = 2, int.from_bytes(data[1:2])
+    start = 2
+    length = int.from_bytes(data[1:2])
     if length & 0x80:
         start += length & 0x7F
         length = int.from_bytes(data[2:start])
@@ -19,7 +20,8 @@ def elements(data: bytes) -> list[tuple[int, bytes]]:
     """Return the tags and contents of consecutive values."""
     found = []
     while data:
-        tag, (content, data) = data[0], split(data)
+        tag = data[0]
+        content, data = split(data)
         found.append((tag, content))
     return found
 

@@ -46,7 +46,8 @@ def private_server(directory: Path) -> Iterator[PrivateServer]:
     """Serve with a CA that lacks the extensions that `ssl.VERIFY_X509_STRICT` demands."""
     ca_key, key = (ec.generate_private_key(ec.SECP256R1()) for _ in range(2))
     loopback = x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address("127.0.0.1"))])
-    ca_file, server_file = directory / "ca.pem", directory / "server.pem"
+    ca_file = directory / "ca.pem"
+    server_file = directory / "server.pem"
     ca_file.write_bytes(_certificate("ca", ca_key, ca_key, x509.BasicConstraints(True, None)))
     private = key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
@@ -71,7 +72,8 @@ def _certificate(
     ca_key: ec.EllipticCurvePrivateKey,
     extension: x509.ExtensionType,
 ) -> bytes:
-    now, day = datetime.datetime.now(datetime.UTC), datetime.timedelta(days=1)
+    now = datetime.datetime.now(datetime.UTC)
+    day = datetime.timedelta(days=1)
     builder = x509.CertificateBuilder(
         issuer_name=x509.Name.from_rfc4514_string("CN=ca"),
         subject_name=x509.Name.from_rfc4514_string(f"CN={name}"),

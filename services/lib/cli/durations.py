@@ -8,7 +8,9 @@ import re
 from services.lib.text.gotext import GoError, quote_text
 
 _SECOND = 10**9
-_MINUTE, _HOUR, _DAY = 60 * _SECOND, 3600 * _SECOND, 86400 * _SECOND
+_MINUTE = 60 * _SECOND
+_HOUR = 3600 * _SECOND
+_DAY = 86400 * _SECOND
 _UNITS = {"ns": 1, "us": 1000, "µs": 1000, "μs": 1000, "ms": 10**6, "s": _SECOND, "m": _MINUTE}
 _LONG_UNITS = {
     spelling: size
@@ -36,7 +38,8 @@ def parse_duration(
     """
     quoted = quote_text(text)
     body = text[1:] if text[:1] in ("-", "+") else text
-    nanos, at = 0.0, 0
+    nanos = 0.0
+    at = 0
     while term := re.compile(_TERM).match(body, at):
         number, unit = term.groups()
         if not unit:
@@ -48,7 +51,8 @@ def parse_duration(
         size = _UNITS.get(unit) or _LONG_UNITS.get(unit.removeprefix(" ").lower())
         if size is None:
             raise GoError(f"time: unknown unit {quote_text(unit)} in duration {quoted}")
-        nanos, at = nanos + float(number) * size, term.end()
+        nanos = nanos + float(number) * size
+        at = term.end()
     is_malformed = not body or at < len(body)
     is_too_long = nanos / _SECOND > maximum or math.isinf(nanos)
     if is_malformed or is_too_long:

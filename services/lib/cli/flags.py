@@ -240,19 +240,23 @@ class _Scanner:
 
     def __init__(self, argv: Sequence[str], flags: Iterable[Flag], dialect: Dialect) -> None:
         self.dash: int | None = None
-        self._words, self._dialect = iter(argv), dialect
+        self._words = iter(argv)
+        self._dialect = dialect
         self._names = {flag.name: flag for flag in flags}
         self._shorts = {flag.short: flag for flag in self._names.values() if flag.short}
         self._spellings: dict[str, str] = {}
 
     def __iter__(self) -> Iterator[Token]:
-        dialect, count, escaped = self._dialect, 0, False
+        dialect = self._dialect
+        count = 0
+        escaped = False
         for word in self._words:
             ended = escaped or 0 < dialect.flags_end_after <= count
             if word == dialect.resume:
                 escaped = False
             elif word == "--" and not ended:
-                self.dash, escaped = count if self.dash is None else self.dash, True
+                self.dash = count if self.dash is None else self.dash
+                escaped = True
             elif is_flag(word) and not ended and (tokens := self._flags(word, count)):
                 yield from tokens
             elif dialect.arguments:
@@ -289,13 +293,17 @@ class _Scanner:
         return True
 
     def _shorthands(self, word: str) -> list[Token]:
-        tokens, letters = [], word[1:]
+        tokens = []
+        letters = word[1:]
         while letters:
-            letter, letters, text = letters[0], letters[1:], None
+            letter = letters[0]
+            letters = letters[1:]
+            text = None
             if (flag := self._shorts.get(letter)) is None:
                 raise UnknownFlagError(f"unknown shorthand flag: '{letter}' in {word}", letter)
             if letters.startswith("=") or (letters and flag.takes_value):
-                text, letters = letters.removeprefix("="), ""
+                text = letters.removeprefix("=")
+                letters = ""
             tokens.append(self._token(flag, letter, text, f"'{letter}' in {word}"))
         return tokens
 

@@ -9,12 +9,17 @@ from services.lib.disk import pe
 from services.lib.release import architectures
 from services.lib.release.architectures import Architecture
 
-_SECTOR, _PAGE = 0x200, 0x1000
+_SECTOR = 0x200
+_PAGE = 0x1000
 _PE_AT = 0x40
 _OPTIONAL = struct.Struct("<H2x5IQ2I6H4I2H4Q2I128x")
 """The optional header of PE32+, with 16 empty data directories."""
-_EXECUTABLE, _PE32_PLUS, _EFI_APPLICATION, _NX_COMPATIBLE = 0x22, 0x20B, 10, 0x100
-_CODE, _DATA = 0x60000020, 0x40000040
+_EXECUTABLE = 0x22
+_PE32_PLUS = 0x20B
+_EFI_APPLICATION = 10
+_NX_COMPATIBLE = 0x100
+_CODE = 0x60000020
+_DATA = 0x40000040
 _MACHINES = {
     architectures.X86_64: (0x8664, bytes.fromhex("48b80300000000000080c3")),
     architectures.ARM64: (0xAA64, bytes.fromhex("600080d20000f0f2c0035fd6")),
@@ -34,7 +39,8 @@ def build(arguments: str, architecture: Architecture = architectures.DEFAULT) ->
         (b".cmdline", arguments.encode(), _DATA),
         (b".sbat", _SBAT, _DATA),
     )
-    table, body = b"", b""
+    table = b""
+    body = b""
     for number, (name, content, flags) in enumerate(sections, 1):
         stored = content + bytes(-len(content) % _SECTOR)
         place = (len(content), number * _PAGE, len(stored), _SECTOR + len(body))

@@ -80,7 +80,8 @@ def member_states(name: str, root: Path = _ROOT) -> list[MemberState]:
     """Return the members of an array."""
     states = []
     for member in sorted((root / "sys/block" / name / "md").glob("dev-*")):
-        partition, role = member / "block", (member / "slot").read_text().strip()
+        partition = member / "block"
+        role = (member / "slot").read_text().strip()
         states.append(
             MemberState(
                 member.name.removeprefix("dev-"),

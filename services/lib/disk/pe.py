@@ -10,7 +10,8 @@ BIOS_SECTION = ".bios"
 """The section with which the loader of a BIOS machine finds the kernel in a UKI."""
 
 _PE_AT = 0x3C
-_SYMBOL_BYTES, _MAX_NAME_BYTES = 18, 64
+_SYMBOL_BYTES = 18
+_MAX_NAME_BYTES = 64
 _COFF = struct.Struct("<4sHHIIIHH")
 _SECTION = struct.Struct("<8sIIIIIIHHI")
 

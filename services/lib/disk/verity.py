@@ -74,7 +74,8 @@ def verified_leaves(stored: bytes, salt: bytes, data_blocks: int, root_hash: str
     Raises:
         VerityError: the levels do not match the root hash.
     """
-    expected, offset = bytes.fromhex(root_hash), 0
+    expected = bytes.fromhex(root_hash)
+    offset = 0
     for size in reversed(level_sizes(data_blocks)):
         level = stored[offset : offset + size * BLOCK]
         if len(level) != size * BLOCK or _hashed(level, salt) != expected[: size * DIGEST]:

@@ -87,7 +87,8 @@ class Client:
     def with_tls(self, tls: Callable[[], ssl.SSLContext]) -> Client:
         """Return a client without a login, whose TLS context comes from `tls`."""
         other = copy.copy(self)
-        other.login, other._tls = None, functools.cache(tls)
+        other.login = None
+        other._tls = functools.cache(tls)
         return other
 
     def read(
@@ -155,7 +156,8 @@ class Client:
                     yield response
                     return
             if response.status == HTTPStatus.SEE_OTHER and method != "HEAD":
-                method, body = "GET", None
+                method = "GET"
+                body = None
             allow_downgrade = self._allow_downgrade and body is None
             previous = current_url
             current_url, given = _redirected(previous, location, allow_downgrade=allow_downgrade)
@@ -198,7 +200,8 @@ class Client:
     def _header(
         self, method: str, route: Route, given: Mapping[str, str], body: bytes | Body | None
     ) -> bytes:
-        url, port = route.url, PORTS[route.url.scheme]
+        url = route.url
+        port = PORTS[route.url.scheme]
         host = authority(url.hostname or "", url.port or port).removesuffix(f":{port}")
         target = quote((url.path or "/") + (f"?{url.query}" if url.query else ""), _URL_SAFE)
         fields = {

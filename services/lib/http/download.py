@@ -120,7 +120,8 @@ class _Download:
 
     def _request(self) -> Generator[bytes, None, bool]:
         """Make one request, yield its new bytes, and return whether the download is complete."""
-        url, headers = self._progress.url, dict(_NO_CACHE if self._bypass_caches else {})
+        url = self._progress.url
+        headers = dict(_NO_CACHE if self._bypass_caches else {})
         if self._end is not None or (self._at and self._ranges_work):
             headers["Range"] = f"bytes={self._at}-{'' if self._end is None else self._end - 1}"
         unsupported = NoRangesError(url, "the server does not support range requests")

@@ -19,7 +19,10 @@ from services.lib.text.redaction import without_secrets
 
 BUSY_STATUSES = frozenset({408, 429, 500, 502, 503, 504})
 
-_NOT_YET_VALID, _EXPIRED, _HOST_MISMATCH, _IP_MISMATCH = 9, 10, 62, 64
+_NOT_YET_VALID = 9
+_EXPIRED = 10
+_HOST_MISMATCH = 62
+_IP_MISMATCH = 64
 _UNKNOWN_AUTHORITY = frozenset({2, 18, 19, 20, 21})
 """OpenSSL's codes for a chain that does not end at a trusted certificate."""
 
@@ -36,7 +39,9 @@ class HttpError(StrakeError):
     connected = True
 
     def __init__(self, url: str, reason: str, hint: str = "", *, transient: bool = False) -> None:
-        self.url, self.reason, self.transient = without_secrets(url), reason, transient
+        self.url = without_secrets(url)
+        self.reason = reason
+        self.transient = transient
         super().__init__(f"{self.url}: {reason}", hint)
 
 
@@ -46,7 +51,9 @@ class StatusError(HttpError):
     def __init__(
         self, response: http.client.HTTPResponse, *, has_login: bool, sent_login: bool
     ) -> None:
-        self.status, self.headers, self.body = response.status, response.headers, b""
+        self.status = response.status
+        self.headers = response.headers
+        self.body = b""
         self.has_login = has_login
         self.retry_after_s = _retry_after(response.headers)
         hint = ""
@@ -101,17 +108,22 @@ def translated(url: str, timeout: float | None, *, connected: bool = True) -> It
 def connection_error(url: str, error: Exception, proxy: str = "") -> HttpError:
     """Describe a failed connection. `proxy` names the proxy, if the failure is on the way to it."""
     reason = excerpt(str(getattr(error, "strerror", None) or error))
-    peer, hint, transient = "the proxy" if proxy else "the server", "check the URL", False
+    peer = "the proxy" if proxy else "the server"
+    hint = "check the URL"
+    transient = False
     match error:
         case ssl.SSLCertVerificationError():
-            reason, hint = f"{error.reason}: {error.verify_message}", _certificate(error)
+            reason = f"{error.reason}: {error.verify_message}"
+            hint = _certificate(error)
         case ConnectionRefusedError():
             hint = f"nothing listens there; check that {peer} runs, and its address and port"
         case http.client.IncompleteRead():
             reason = "the response is truncated"
-            hint, transient = "the connection was reset; try again", True
+            hint = "the connection was reset; try again"
+            transient = True
         case ConnectionError() | ssl.SSLEOFError():
-            hint, transient = "the connection was reset; try again", True
+            hint = "the connection was reset; try again"
+            transient = True
         case ssl.SSLError():
             hint = f"TLS failed; check that {peer} expects https:// on that port, and not http://"
         case socket.gaierror():
@@ -121,7 +133,8 @@ def connection_error(url: str, error: Exception, proxy: str = "") -> HttpError:
         case OSError(errno=errno.ENETUNREACH | errno.EHOSTUNREACH):
             hint = f"there is no route to {peer}; check the network, and whether it needs a proxy"
         case http.client.HTTPException():
-            reason, hint = f"the answer is not HTTP: {reason}", f"check the port of {peer}"
+            reason = f"the answer is not HTTP: {reason}"
+            hint = f"check the port of {peer}"
         case ProtocolError():
             hint = f"check the port of {peer}"
         case OSError() if proxy:

@@ -114,7 +114,8 @@ class ResponseParser:
         """
         if not data and not self._started:
             raise ConnectionResetError("the server closed the connection")
-        self._started, self._closed = True, not data
+        self._started = True
+        self._closed = not data
         self._buffer += data
         next(self._steps, None)
         body = b"".join(self._body)
@@ -243,7 +244,8 @@ class AsyncConnection:
     """
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._reader, self._writer = reader, writer
+        self._reader = reader
+        self._writer = writer
         self._parser = ResponseParser()
         self._first_part = b""
 

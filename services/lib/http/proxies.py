@@ -67,9 +67,11 @@ def select(url: SplitResult, variables: Mapping[str, str]) -> Proxy | None:
     scheme = scheme.lower()
     try:
         parts = urlsplit(f"//{place}")
-        host, port = parts.hostname, parts.port or PORTS.get(scheme, _SOCKS_PORT)
+        host = parts.hostname
+        port = parts.port or PORTS.get(scheme, _SOCKS_PORT)
     except ValueError:
-        host, port = None, 0
+        host = None
+        port = 0
     if not host or scheme not in (*PORTS, *socks.SCHEMES):
         raise HttpError(
             url.geturl(),

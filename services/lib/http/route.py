@@ -38,7 +38,8 @@ class Response(http.client.HTTPResponse):
         self, sock: socket.socket, url: str, progress: Progress | None, method: str
     ) -> None:
         super().__init__(sock, method=method)
-        self.url, self._socket = url, sock
+        self.url = url
+        self._socket = sock
         if progress is not None:
             self.fp = io.BufferedReader(PacedReader(self.fp.detach(), progress))
 
@@ -106,7 +107,8 @@ class Route:
             HttpError: the proxy failed.
             OSError: the connection to the server failed.
         """
-        host, port = self.url.hostname or "", self.url.port or PORTS[self.url.scheme]
+        host = self.url.hostname or ""
+        port = self.url.port or PORTS[self.url.scheme]
         with ExitStack() as stack:
             if self.proxy is None:
                 sock = stack.enter_context(self._dial(host, port))
@@ -169,7 +171,8 @@ class _InnerTls(io.RawIOBase):
 
     def __init__(self, outer: ssl.SSLSocket, context: ssl.SSLContext, host: str) -> None:
         self._outer = outer
-        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._incoming = ssl.MemoryBIO()
+        self._outgoing = ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host)
         self._complete(self._tls.do_handshake)
 

@@ -11,9 +11,12 @@ import struct
 
 SCHEMES = ("socks", "socks4", "socks4a", "socks5", "socks5h")
 
-_NO_LOGIN, _PASSWORD = 0, 2
+_NO_LOGIN = 0
+_PASSWORD = 2
 _CONNECT = 1
-_IPV4, _NAME, _IPV6 = 1, 3, 4
+_IPV4 = 1
+_NAME = 3
+_IPV6 = 4
 _GRANTED_4 = 90
 _FAILURES_5 = {
     2: "its rules forbid the connection",
@@ -54,9 +57,11 @@ def connect(
 
 def _connect_4(proxy: socket.socket, host: str, port: int, user: str) -> None:
     try:
-        address, name = ipaddress.IPv4Address(host).packed, b""
+        address = ipaddress.IPv4Address(host).packed
+        name = b""
     except ValueError:
-        address, name = b"\0\0\0\1", host.encode("idna") + b"\0"
+        address = b"\0\0\0\1"
+        name = host.encode("idna") + b"\0"
     proxy.sendall(struct.pack(">BBH", 4, _CONNECT, port) + address + user.encode() + b"\0" + name)
     version, result = _receive(proxy, 8)[:2]
     if version != 0:

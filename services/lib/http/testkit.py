@@ -168,5 +168,6 @@ def downgrading(directory: Path, body: bytes) -> Iterator[tuple[ScriptedServer, 
     with private_server(directory):
         context.load_cert_chain(directory / "server.pem")
     with running(ScriptedServer(context)) as origin, running(ScriptedServer()) as plain:
-        origin.answers, plain.answers = [answer(302, Location=plain.url)], [answer(200, body)]
+        origin.answers = [answer(302, Location=plain.url)]
+        plain.answers = [answer(200, body)]
         yield origin, plain

@@ -40,7 +40,8 @@ def client_context(
     else:  # Loading the system's CAs is slow.
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     if not verify:
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
     # As in curl and Go, STRICT is off, because it rejects a CA without a key usage extension, which
     # is what `openssl req -x509` creates. PARTIAL_CHAIN is on, so that an intermediate CA can be
     # trusted without its root.

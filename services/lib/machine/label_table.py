@@ -21,7 +21,8 @@ class Rule:
 
     def covers(self, path: str) -> bool:
         """Return whether the rule labels an existing file."""
-        wanted, names = parts(self.path), parts(path)
+        wanted = parts(self.path)
+        names = parts(path)
         deep_enough = len(names) == len(wanted) or (
             len(names) > len(wanted) and self.scope == "tree"
         )

@@ -42,7 +42,8 @@ def run(
         environment: the whole environment. The default is `system_environment()`.
         sockets: the file descriptors of socket activation, which podman passes to a container.
     """
-    argv, base = ["podman", *words], dict(environment or system_environment())
+    argv = ["podman", *words]
+    base = dict(environment or system_environment())
     if sockets:
         argv[:0] = _WITH_SOCKETS
         base |= {name: value for name, value in os.environ.items() if name.startswith("LISTEN_")}

@@ -101,8 +101,10 @@ def _parse(entry: object) -> Problem:
     """Unknown fields are ignored, so that a later release can add some."""
     if not isinstance(entry, dict) or not {"kind", "message"} <= entry.keys():
         raise ValueError('each entry must be an object with "kind" and "message"')
-    kind, message = entry["kind"], entry["message"]
-    hint, subject = entry.get("hint", ""), entry.get("subject", "")
+    kind = entry["kind"]
+    message = entry["message"]
+    hint = entry.get("hint", "")
+    subject = entry.get("subject", "")
     not_before = entry.get("not_before", 0)
     if not isinstance(not_before, int | float):
         raise ValueError("not_before is not a number")

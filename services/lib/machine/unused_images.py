@@ -53,7 +53,8 @@ def unused(listed: Iterable[Mapping[str, Any]], references: Collection[str]) -> 
     digests = {reference.rpartition(":")[2][:12] for reference in references}
     found: dict[str, Image] = {}
     for image in listed:
-        own, identifier = image.get("Names") or [], image["Id"]
+        own = image.get("Names") or []
+        identifier = image["Id"]
         is_held = image.get("Containers") or image.get("ReadOnly")
         is_pinned = any(name.startswith(_PINNED) for name in own)
         is_named = any(
@@ -73,7 +74,8 @@ def recently_started(events: Iterable[Mapping[str, Any]]) -> set[str]:
     """Return the last two images of each container name, from podman's entries in the journal."""
     by_name: dict[str, list[str]] = {}
     for event in events:
-        name, image = str(event.get("PODMAN_NAME")), str(event.get("PODMAN_IMAGE"))
+        name = str(event.get("PODMAN_NAME"))
+        image = str(event.get("PODMAN_IMAGE"))
         is_gears = re.search('"PODMAN_SYSTEMD_UNIT":"ctr-', str(event.get("PODMAN_LABELS")))
         if not (is_gears or name.startswith(("gear-run-", "gear-release-"))):
             by_name[name] = [*(old for old in by_name.get(name, ()) if old != image), image][-2:]

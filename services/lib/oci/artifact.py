@@ -29,7 +29,9 @@ MAX_REFERENCES = 190
 """The most layers of a manifest, and manifests of an index. GitLab.com allows 200, and ECR 500."""
 MAX_FILES = MAX_REFERENCES**2
 REF_NAME = "org.opencontainers.image.ref.name"
-LAYOUT_FILE, LAYOUT_INDEX, LAYOUT_BLOBS = "oci-layout", "index.json", "blobs/sha256"
+LAYOUT_FILE = "oci-layout"
+LAYOUT_INDEX = "index.json"
+LAYOUT_BLOBS = "blobs/sha256"
 
 _CATALOG = "application/vnd.tuf.repository.v1+json"
 _FILE = "application/vnd.tuf.file"

@@ -87,7 +87,8 @@ def tls_context(endpoint: Endpoint, places: Places) -> ssl.SSLContext:
     """
     context = client_context()
     if endpoint.insecure:
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
     parents = (places.user_config, places.etc / "containers", places.etc / "docker")
     folders = (parent / "certs.d" / endpoint.reference.host for parent in parents)
     folder = next(filter(os.path.isdir, folders), None)
@@ -111,7 +112,8 @@ def settings(places: Places) -> Iterator[tuple[Path, dict[str, Any]]]:
 
     If the user has a registries.conf, the system's file and drop-ins are not read at all.
     """
-    system, own = places.etc / "containers", places.user_config
+    system = places.etc / "containers"
+    own = places.user_config
     folders = [own] if os.path.exists(own / "registries.conf") else [system, own]
     drop_ins = (
         path

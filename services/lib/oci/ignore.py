@@ -70,7 +70,8 @@ class Matcher:
         self._prefixes: dict[bool, list[str]] = {False: [], True: []}
         for text in filter(None, map(str.strip, patterns)):
             cleaned = posixpath.normpath(text)
-            negated, pattern = cleaned[0] == "!", cleaned.removeprefix("!")
+            negated = cleaned[0] == "!"
+            pattern = cleaned.removeprefix("!")
             if not pattern:
                 raise PatternError("the pattern ! is not valid", "name a path after it")
             self._rules.append((1 << len(self._rules), negated, compile_pattern(pattern)))
@@ -92,7 +93,8 @@ class Matcher:
 
     def match(self, path: str, parent: int) -> tuple[bool, int]:
         """Return whether the list selects a path, and its state, given its directory's state."""
-        selected, state = False, parent
+        selected = False
+        state = parent
         for bit, negated, regex in self._rules:
             if parent & bit or (negated == selected and regex.fullmatch(path)):
                 selected = not negated
@@ -101,7 +103,9 @@ class Matcher:
 
     def selects(self, path: str) -> bool:
         """Return whether the list selects a path, for a caller that does not walk the tree."""
-        selected, state, parts = False, 0, path.split("/")
+        selected = False
+        state = 0
+        parts = path.split("/")
         for depth in range(len(parts)):
             selected, state = self.match("/".join(parts[: depth + 1]), state)
         return selected

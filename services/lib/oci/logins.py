@@ -73,7 +73,8 @@ def _from_files(wanted: Reference, places: Places) -> Login | None:
 
 
 def _files(places: Places) -> Iterator[Path]:
-    variables, uid = places.environment, os.getuid()
+    variables = places.environment
+    uid = os.getuid()
     if named := places.auth_file or variables.get("REGISTRY_AUTH_FILE"):
         yield Path(named)
         return

@@ -10,7 +10,8 @@ from services.lib.errors import StrakeError
 
 DEFAULT_TAG = "latest"
 
-_SCHEME, _PLAIN_SCHEME = "oci://", "oci+http://"
+_SCHEME = "oci://"
+_PLAIN_SCHEME = "oci+http://"
 _WORD = r"[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*"
 _REFERENCE = re.compile(
     r"(?P<host>(?:[A-Za-z0-9_][A-Za-z0-9_.-]*|\[[0-9A-Fa-f:.]+\])(?::(?P<port>\d{1,5}))?)"

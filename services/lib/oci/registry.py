@@ -157,7 +157,8 @@ class Registry:
         not_tls = isinstance(cause, ssl.SSLError) and getattr(cause, "reason", "") in _NOT_TLS
         if self._scheme_is_known or not (not_tls or self._endpoint.insecure):
             return False
-        self._scheme, self._scheme_is_known = "http", True
+        self._scheme = "http"
+        self._scheme_is_known = True
         return True
 
     @cached_property
@@ -183,16 +184,19 @@ class Registry:
         return login is not None
 
     def _token(self, asked: Mapping[str, str], progress: Progress | None) -> str:
-        realm, login = asked["realm"], self._login_for(asked["realm"])
+        realm = asked["realm"]
+        login = self._login_for(asked["realm"])
         fields = [("service", asked["service"])] if asked.get("service") else []
         scopes = dict.fromkeys((self._scope, *asked.get("scope", "").split()))
         fields += [("scope", scope) for scope in scopes]
         if login and login.user == logins.TOKEN_USER:
             fields += [("grant_type", "refresh_token"), ("refresh_token", login.password)]
             form = urlencode([*fields, ("client_id", "update-engine")]).encode()
-            url, headers = realm, {"Content-Type": "application/x-www-form-urlencoded"}
+            url = realm
+            headers = {"Content-Type": "application/x-www-form-urlencoded"}
         else:
-            url, form = f"{realm}{'&' if '?' in realm else '?'}{urlencode(fields)}", None
+            url = f"{realm}{'&' if '?' in realm else '?'}{urlencode(fields)}"
+            form = None
             headers = _header(basic((login.user, login.password)) if login else "")
         try:
             with self._client.open(url, headers=headers, body=form, progress=progress) as response:
@@ -216,7 +220,8 @@ class Registry:
             error.args = (error.message,)
         if error.status not in _REFUSED:
             return error
-        host, login = self.reference.host, self._login
+        host = self.reference.host
+        login = self._login
         if self._login_withheld:
             error.hint = (
                 f"{host} does not use TLS, so the login was not sent; to allow that, write the"

@@ -62,7 +62,8 @@ def parse_request(body: bytes) -> Request:
 
 
 def _app_request(app: ElementTree.Element, root: ElementTree.Element) -> AppRequest:
-    events, check = app.findall("event"), app.find("updatecheck")
+    events = app.findall("event")
+    check = app.find("updatecheck")
     if len(events) > MAX_EVENTS:
         raise ProtocolError(f"the request has more than {MAX_EVENTS} events for one application")
     return AppRequest(
@@ -171,11 +172,13 @@ def parse_response(body: bytes) -> Response:
 def _update_check(check: ElementTree.Element | None) -> UpdateCheck | None:
     if check is None:
         return None
-    status, manifest = _text(check, "status"), check.find("manifest")
+    status = _text(check, "status")
+    manifest = check.find("manifest")
     version = _text(manifest, "version") if status == "ok" and manifest is not None else ""
     if not status or (status == "ok" and not version):
         raise ProtocolError("the answer to the update check has no status or no version")
-    code, text = _text(check, "reason"), _text(check, "reasontext", MAX_SENTENCE)
+    code = _text(check, "reason")
+    text = _text(check, "reasontext", MAX_SENTENCE)
     action = check.find("manifest/actions/action[@event='postinstall']")
     return UpdateCheck(
         version=version,
@@ -192,7 +195,8 @@ def _update_check(check: ElementTree.Element | None) -> UpdateCheck | None:
 
 
 def _package(package: ElementTree.Element) -> Package:
-    name, size = _text(package, "name"), max(_number(package, "size"), 0)
+    name = _text(package, "name")
+    size = max(_number(package, "size"), 0)
     return Package(name, size, _text(package, "hash"), _text(package, "hash_sha256"))
 
 
@@ -260,7 +264,8 @@ def _render_action(action: Action) -> str:
 def _document(body: bytes, name: str) -> ElementTree.Element:
     if len(body) > MAX_BODY_BYTES:
         raise ProtocolError(f"the {name} is larger than {MAX_BODY_BYTES // 1024} KiB")
-    builder, parser = ElementTree.TreeBuilder(), expat.ParserCreate()
+    builder = ElementTree.TreeBuilder()
+    parser = expat.ParserCreate()
     parser.StartElementHandler = builder.start
     parser.EndElementHandler = builder.end
     parser.StartDoctypeDeclHandler = _refuse_doctype

@@ -274,7 +274,8 @@ class _Pump:
         assert self._on_line is not None
         *lines, rest = (self._partial.get(stream, b"") + chunk).split(b"\n")
         if not chunk and rest:
-            lines, rest = [*lines, rest], b""
+            lines = [*lines, rest]
+            rest = b""
         self._partial[stream] = rest
         for line in lines:
             self._on_line(line.decode("utf-8", "replace").rstrip("\r"))

@@ -39,7 +39,8 @@ def _entries(text: str) -> Iterator[ChangelogEntry]:
 
 def fixed_between(entries: tuple[ChangelogEntry, ...], old: str, new: str) -> tuple[str, ...]:
     """Return the CVE IDs of the versions after `old`, up to and including `new`."""
-    low, high = Version(old), Version(new)
+    low = Version(old)
+    high = Version(new)
     found = {
         fix for entry in entries if low < Version(entry.version) <= high for fix in entry.fixes
     }

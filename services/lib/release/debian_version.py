@@ -47,7 +47,8 @@ class Version:
 
 def compare(left: str, right: str) -> int:
     """Return -1, 0 or 1 if `left` is older than, equal to or newer than `right`."""
-    a, b = Version(left), Version(right)
+    a = Version(left)
+    b = Version(right)
     return (a > b) - (a < b)
 
 

@@ -19,7 +19,8 @@ extensions take precedence over pushed files, as they do over those of the image
 """
 RELEASE_FILE = f"usr/lib/extension-release.d/extension-release.{EXTENSION}"
 
-IMAGE, FILES = "image", "files"
+IMAGE = "image"
+FILES = "files"
 
 
 def is_image(command_line: str) -> bool:

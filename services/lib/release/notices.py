@@ -64,7 +64,8 @@ def pack(notices: Iterable[Notice]) -> bytes:
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w", format=tarfile.GNU_FORMAT) as tar:
         for name, text in files.items():
-            info, data = tarfile.TarInfo(name), text.encode()
+            info = tarfile.TarInfo(name)
+            data = text.encode()
             info.size = len(data)
             tar.addfile(info, io.BytesIO(data))
     return lzma.compress(out.getvalue())

@@ -140,5 +140,6 @@ def _is_p256(der: bytes) -> bool:
     point = der.removeprefix(_P256_HEADER)
     if not der.startswith(_P256_HEADER) or len(point) != 64:
         return False
-    x, y = int.from_bytes(point[:32]), int.from_bytes(point[32:])
+    x = int.from_bytes(point[:32])
+    y = int.from_bytes(point[32:])
     return max(x, y) < P256_PRIME and (x**3 - 3 * x + P256_B - y * y) % P256_PRIME == 0

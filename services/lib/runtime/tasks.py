@@ -83,7 +83,8 @@ async def stop_signal(
     signals: Sequence[int] = (signal.SIGINT, signal.SIGTERM),
 ) -> AsyncIterator[asyncio.Event]:
     """Yield an event that the signals set, so that a command can stop early and still clean up."""
-    stopped, loop = asyncio.Event(), asyncio.get_running_loop()
+    stopped = asyncio.Event()
+    loop = asyncio.get_running_loop()
     for signum in signals:
         loop.add_signal_handler(signum, stopped.set)
     try:
@@ -160,7 +161,8 @@ async def run_process(
     Raises:
         OSError: the program cannot be started, or has timed out (TimeoutError).
     """
-    child, source = _Child(), DEVNULL if stdin is None else PIPE
+    child = _Child()
+    source = DEVNULL if stdin is None else PIPE
     try:
         async with asyncio.timeout(timeout):
             transport, _ = await asyncio.get_running_loop().subprocess_exec(
@@ -194,7 +196,8 @@ class _Child(asyncio.SubprocessProtocol):
     def __init__(self) -> None:
         self.transport: Any = None
         self.output = {1: bytearray(), 2: bytearray()}
-        self.exited, self.closed = asyncio.Event(), asyncio.Event()
+        self.exited = asyncio.Event()
+        self.closed = asyncio.Event()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = transport

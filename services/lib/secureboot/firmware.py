@@ -69,7 +69,8 @@ class Firmware(NamedTuple):
 
     def accepts(self, program: BinaryIO, *, by_shim: bool) -> bool:
         """Return whether the firmware, or the shim, would start a program with Secure Boot on."""
-        allowed, forbidden = [self.db], [signature_lists.parse(self.read("dbx", DATABASES))]
+        allowed = [self.db]
+        forbidden = [signature_lists.parse(self.read("dbx", DATABASES))]
         if by_shim:
             allowed.append(self.owner_keys)
             forbidden.append(self._mirrored("MokListXRT"))

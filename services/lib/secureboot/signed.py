@@ -14,7 +14,8 @@ from typing import BinaryIO, NamedTuple
 from services.lib.certificates import der
 from services.lib.secureboot.signature_lists import Database
 
-_PE32, _PE32_PLUS = 0x10B, 0x20B
+_PE32 = 0x10B
+_PE32_PLUS = 0x20B
 _CERTIFICATE_ENTRY = 4
 _ENTRY_HEADER_BYTES = 8
 _MAX_TABLE_BYTES = 1 << 20

@@ -39,13 +39,16 @@ def certificate(name: str, issuer: str = "") -> bytes:
     return builder.sign(signing, None).public_bytes(serialization.Encoding.DER)
 
 
-BRAND, MICROSOFT = certificate("brand"), certificate("microsoft")
+BRAND = certificate("brand")
+MICROSOFT = certificate("microsoft")
 _SHIM_SIGNER = certificate("publisher", "microsoft")
 
 
 def program(sections: Mapping[str, bytes], signers: Iterable[bytes] = ()) -> bytes:
     """Return a PE file with these sections, and with a signature for each DER certificate."""
-    at, table, strings = 0x58 + _OPTIONAL_BYTES + 40 * len(sections), b"", b""
+    at = 0x58 + _OPTIONAL_BYTES + 40 * len(sections)
+    table = b""
+    strings = b""
     for name, data in sections.items():
         short = name.encode()
         if len(short) > 8:
@@ -85,7 +88,8 @@ def boot_files(*, signs_shim: bool = True, brand: bytes = BRAND) -> carried.Boot
         for name, others in kept.items()
         for variable in ("PK", "KEK", "db")
     }
-    first, manager = shim(signers=[brand] if signs_shim else []), program({".text": b"MokManager"})
+    first = shim(signers=[brand] if signs_shim else [])
+    manager = program({".text": b"MokManager"})
     return carried.BootFiles(first, manager, loader(signer=brand), brand, lists)
 
 

@@ -39,7 +39,8 @@ class SystemdError(StrakeError):
 
     def __init__(self, name: str, message: str) -> None:
         super().__init__(f"systemd: {message}")
-        self.name, self.reason = name, message
+        self.name = name
+        self.reason = message
 
 
 class BusError(StrakeError):
@@ -72,7 +73,8 @@ def call(member: str, signature: str, *values: object) -> tuple[Any, ...]:
 
 def _send(request: Message) -> Message:
     global _connection
-    connection, _connection = _connection or open_dbus_connection("SYSTEM"), None
+    connection = _connection or open_dbus_connection("SYSTEM")
+    _connection = None
     try:
         reply = connection.send_and_get_reply(request, timeout=_TIMEOUT_S)
     except BaseException:

@@ -75,10 +75,8 @@ class Systemd:
         (rows,) = await self._call("ListUnitsByNames", "as", list(names))
         statuses = {}
         for name, _, load, active, sub, _, _, _, job_type, _ in rows:
-            starts, stops = (
-                job_type in ("start", "restart"),
-                (job_type, active) == ("stop", "active"),
-            )
+            starts = job_type in ("start", "restart")
+            stops = (job_type, active) == ("stop", "active")
             effective = "activating" if starts else "deactivating" if stops else active
             statuses[name] = UnitStatus(load, effective, sub)
         return statuses

@@ -19,7 +19,8 @@ _FIRST_DESCRIPTOR = 3
 
 @cache
 def _remaining() -> dict[int, str]:
-    count, names = os.environ.pop("LISTEN_FDS", "0"), os.environ.pop("LISTEN_FDNAMES", "")
+    count = os.environ.pop("LISTEN_FDS", "0")
+    names = os.environ.pop("LISTEN_FDNAMES", "")
     if os.environ.pop("LISTEN_PID", "") != str(os.getpid()):
         return {}
     descriptors = range(_FIRST_DESCRIPTOR, _FIRST_DESCRIPTOR + int(count))
@@ -29,7 +30,8 @@ def _remaining() -> dict[int, str]:
 
 def take(wanted: Callable[[str], bool]) -> list[socket.socket]:
     """Return the passed sockets whose names are `wanted`. Each is returned only once."""
-    remaining, sockets = _remaining(), []
+    remaining = _remaining()
+    sockets = []
     for descriptor in [descriptor for descriptor, name in remaining.items() if wanted(name)]:
         del remaining[descriptor]
         os.set_inheritable(descriptor, False)

@@ -66,7 +66,8 @@ def settings(contents: str) -> dict[str, dict[str, str]]:
 
 
 def _logical_lines(contents: str) -> Iterator[tuple[int, str]]:
-    first, pending = 0, ""
+    first = 0
+    pending = ""
     for line_number, physical in enumerate(contents.splitlines(), 1):
         line = physical.strip()
         if line.startswith(("#", ";")) or not (line or pending):
@@ -77,6 +78,7 @@ def _logical_lines(contents: str) -> Iterator[tuple[int, str]]:
             continue
         if joined := (pending + line).strip():
             yield first, joined
-        first, pending = 0, ""
+        first = 0
+        pending = ""
     if pending.strip():
         yield first, pending.strip()

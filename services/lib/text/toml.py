@@ -69,7 +69,9 @@ class Table:
     """A TOML table with typed accessors. It records which keys have been read."""
 
     def __init__(self, data: Mapping[str, Any], where: str, error: type[StrakeError]) -> None:
-        self._data, self._where, self._error = data, where, error
+        self._data = data
+        self._where = where
+        self._error = error
         self._known_keys: set[str] = set()
         self._children: list[Table] = []
         if any(not key.strip() for key in data):
@@ -247,7 +249,9 @@ def _explain(text: str, message: str) -> str:
     position = _POSITION.fullmatch(message)
     if position is None:
         return message
-    reason, row, column = position[1], int(position[2]), int(position[3])
+    reason = position[1]
+    row = int(position[2])
+    column = int(position[3])
     line = text.split("\n")[row - 1]
     found = line[column - 1 : column]
     quotes = [at for at, char in enumerate(line, 1) if _is_quote(char)]
@@ -263,7 +267,8 @@ def _explain(text: str, message: str) -> str:
     is_printable_ascii = " " <= found <= "~"
     if found and not is_printable_ascii:
         name = unicodedata.name(found, "a control character")
-        problem, advice = f"U+{ord(found):04X}, {name}", _suggest_replacement(found)
+        problem = f"U+{ord(found):04X}, {name}"
+        advice = _suggest_replacement(found)
     return f"{problem} (at line {row}, column {column}){': ' if advice else ''}{advice}"
 
 

@@ -43,7 +43,8 @@ class CertificatePolicy:
 
 def _san_matches(kind: str, name: str, host: str) -> bool:
     if kind == "DNS":
-        name, host = name.lower(), host.lower()
+        name = name.lower()
+        host = host.lower()
         return name == host or (name.startswith("*.") and name[1:] == host[host.find(".") :])
     if kind != "IP Address":
         return False

@@ -176,12 +176,12 @@ class Connection:
             if not at:
                 return 0
         unpack = frames.FRAME_HEADER.unpack_from
-        sender, blocks, bodies = self.sender, self._targets_by_block, self.windows.bodies
-        streams, max_streams, window = (
-            sender.streams,
-            self.limits.streams,
-            self.limits.stream_window,
-        )
+        sender = self.sender
+        blocks = self._targets_by_block
+        bodies = self.windows.bodies
+        streams = sender.streams
+        max_streams = self.limits.streams
+        window = self.limits.stream_window
         max_sid = frames.MAX_STREAM_ID
         while size - at >= 9:
             word, flags, sid = unpack(buffer, at)
@@ -375,7 +375,8 @@ class Connection:
         """Open a stream, unless the connection is draining or over its limits."""
         if sid > self._accept_up_to:
             return
-        limits, sender = self.limits, self.sender
+        limits = self.limits
+        sender = self.sender
         if len(sender.streams) >= limits.streams or sender.queued > limits.outbound_queue:
             self._reset_stream(Http2StreamError(sid, ErrorCode.REFUSED_STREAM, "too many streams"))
             return

@@ -75,7 +75,8 @@ class FloodGuard:
     def ping(self, now: float, has_streams: bool, responses: int) -> None:
         """Count a PING. `responses` is the total of completed streams and DATA frames sent."""
         policy = self._keepalive
-        since, self._last_ping = now - self._last_ping, now
+        since = now - self._last_ping
+        self._last_ping = now
         if responses != self._responses:
             self._responses = responses
             self._strikes = 0

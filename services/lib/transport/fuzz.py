@@ -111,7 +111,8 @@ def mutate(data: bytes, others: list[bytes], rng: random.Random) -> bytes:
         return data[:at] + other[rng.randrange(len(other) + 1) :]
     if choice == 4:
         payload = rng.randbytes(rng.choice((0, 1, 4, 5, 6, 8, 20)))
-        kind, flags = rng.randrange(11), rng.choice((0, 1, 4, 5, 8, 13, 37))
+        kind = rng.randrange(11)
+        flags = rng.choice((0, 1, 4, 5, 8, 13, 37))
         return data + frames.frame(kind, flags, rng.randrange(8), payload)
     return data + rng.choice(others)[len(frames.PREFACE) + 9 :]
 

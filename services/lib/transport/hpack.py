@@ -92,9 +92,13 @@ class Decoder:
             HpackError: the block is malformed, and the connection must be closed.
             HeaderListTooLarge: the header list exceeds the limit. The table is still in sync.
         """
-        table, entries = self._table, self._table.entries
+        table = self._table
+        entries = self._table.entries
         fields: list[Field] = []
-        total, limit, at, end = 0, self._list_limit, 0, len(block)
+        total = 0
+        limit = self._list_limit
+        at = 0
+        end = len(block)
         self.table_changed = False
         while at < end:
             first = block[at]
@@ -219,9 +223,11 @@ class Encoder:
         if self._should_index(field):
             self._table.add(field)
             self.version += 1
-            bits, first = 6, 64
+            bits = 6
+            first = 64
         else:
-            bits, first = 4, 0
+            bits = 4
+            first = 0
         index = STATIC_NAME.get(name, 0)
         prefix = encode_integer(index, bits, first)
         return prefix + self._string(value) if index else prefix + self._string(name, value)

@@ -27,7 +27,8 @@ def response_head(version: str, status: int, headers: Headers, framing: str) -> 
     Raises:
         ValueError: a header contains a delimiter.
     """
-    start, date = _last_start.of(version, status, headers), _date_line(int(time.time()))
+    start = _last_start.of(version, status, headers)
+    date = _date_line(int(time.time()))
     return f"{start}{date}{framing}\r\n".encode("latin-1", "replace")
 
 

@@ -182,7 +182,8 @@ class Http1Session:
 
     def _step(self, may_start: bool) -> bool:
         """Continue with the current request or start the next. Return whether it has finished."""
-        parser, head = self._parser, self._head
+        parser = self._parser
+        head = self._head
         if head is None:
             if parser.buffered and not (may_start and self._writable()):
                 self._blocked = True
@@ -281,10 +282,12 @@ class Http1Session:
     # --- responses
 
     def _respond(self, response: HttpResponse) -> None:
-        head, request = self._head, self._request
+        head = self._head
+        request = self._request
         if self.closed or head is None or request is None:
             return
-        status, body = response.status, response.body
+        status = response.status
+        body = response.body
         headers = request.response_headers + response.headers
         keep_alive = head.fields.keep_alive and not self.draining
         if response.tunnel is not None:

@@ -144,7 +144,8 @@ class HttpExchange(Stream):
         self._report_buffered()
 
     async def _send(self, chunk: bytes) -> None:
-        sender, dispatcher = self._context.sender, self._context.dispatcher
+        sender = self._context.sender
+        dispatcher = self._context.dispatcher
         if not self.active:
             raise CallEnded("the client disconnected")
         sender.send_data(self, chunk)

@@ -18,7 +18,8 @@ _CODES = codes()
 
 def encode(text: bytes) -> bytes:
     """Huffman-encode `text`, and pad it with one bits to a byte boundary."""
-    bits, length = 0, 0
+    bits = 0
+    length = 0
     for byte in text:
         bits = bits << LENGTHS[byte] | _CODES[byte]
         length += LENGTHS[byte]
@@ -75,7 +76,8 @@ def _tables() -> tuple[list[int], list[int], list[bool]]:
     emit: list[int] = []
     for state in states:
         for nibble in range(16):
-            at, symbol = state, -1
+            at = state
+            symbol = -1
             for shift in (3, 2, 1, 0):
                 at = at << 1 | nibble >> shift & 1
                 if at in symbols:

@@ -36,7 +36,8 @@ LENGTHS: Final = (
 def codes() -> tuple[int, ...]:
     """Return the code of each symbol, in the low `LENGTHS[symbol]` bits."""
     result = [0] * len(LENGTHS)
-    code, length = 0, min(LENGTHS)
+    code = 0
+    length = min(LENGTHS)
     for symbol in sorted(range(len(LENGTHS)), key=lambda s: (LENGTHS[s], s)):
         code <<= LENGTHS[symbol] - length
         length = LENGTHS[symbol]

@@ -107,7 +107,8 @@ class Link(asyncio.Protocol):
     def flush(self) -> None:
         """Write the session's pending output, and close the socket if the session has finished."""
         self._dirty = False
-        transport, session = self._transport, self._session
+        transport = self._transport
+        session = self._session
         if transport is None or session is None or transport.is_closing():
             return
         self._write(session.data_to_send())

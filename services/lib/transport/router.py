@@ -18,7 +18,8 @@ from services.lib.transport.stream_calls import StreamCall
 
 _GRPC = b"application/grpc"
 _ENCODINGS = (b"identity", b"gzip")
-_VERSION, _UNKNOWN = "client-api-version", "unknown"
+_VERSION = "client-api-version"
+_UNKNOWN = "unknown"
 _MAX_CLIENT_VERSIONS = 32
 """The number of client API versions that get a counter. Further ones count as unknown."""
 
@@ -110,5 +111,6 @@ class Router:
             text = f'grpc: Decompressor is not installed for grpc-encoding "{name}"'
             raise GrpcError(Status.UNIMPLEMENTED, text)
         if value == b"gzip":
-            route.gzip, route.has_default_headers = True, False
+            route.gzip = True
+            route.has_default_headers = False
             route.response_headers = (*route.base_headers, (b"grpc-encoding", b"gzip"))

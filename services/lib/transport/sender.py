@@ -371,7 +371,8 @@ class Sender:
             )
 
     def _cache_response_blocks(self, headers: bytes, trailers: bytes) -> None:
-        self._headers_block, self._trailers_block = headers, trailers
+        self._headers_block = headers
+        self._trailers_block = trailers
         self._headers_word = len(headers) << 8 | frames.HEADERS
         self._trailers_word = len(trailers) << 8 | frames.HEADERS
         self._response_prefix = struct.Struct(f">IBI{len(headers)}sIBIBI")

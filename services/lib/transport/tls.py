@@ -128,7 +128,8 @@ def revoked(file: str) -> frozenset[int]:
 def _admission(config: TlsConfig) -> CertificatePolicy:
     if not (config.client_ca or config.client_certificate_required):
         return CertificatePolicy()  # client certificates are not requested
-    names, hosts = frozenset(config.allowed_names), frozenset(config.allowed_hosts)
+    names = frozenset(config.allowed_names)
+    hosts = frozenset(config.allowed_hosts)
     return CertificatePolicy(names, hosts, revoked(config.crl))
 
 
@@ -149,11 +150,14 @@ class TlsSource:
         stamp = file_stamps(self.config.files())
         if stamp != self._stamp:
             try:
-                context, admission = make_context(self.config), _admission(self.config)
+                context = make_context(self.config)
+                admission = _admission(self.config)
             except TlsError:
                 return self._context
             self.generation += trusts_less(context, self._context)
-            self._context, self.admission, self._stamp = context, admission, stamp
+            self._context = context
+            self.admission = admission
+            self._stamp = stamp
         return self._context
 
 

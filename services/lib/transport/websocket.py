@@ -17,8 +17,11 @@ from enum import IntEnum
 from struct import Struct, unpack_from
 
 _GUID = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
-_U16, _U64 = Struct(">H"), Struct(">Q")
-_FIN, _RESERVED, _MASKED = 0x80, 0x70, 0x80
+_U16 = Struct(">H")
+_U64 = Struct(">Q")
+_FIN = 0x80
+_RESERVED = 0x70
+_MASKED = 0x80
 _CONTROL = 0x8
 _MAX_CONTROL_PAYLOAD = 125
 _VALID_CLOSE_CODES = frozenset({*range(1000, 1004), *range(1007, 1015)})
@@ -50,7 +53,8 @@ class WebSocketError(Exception):
 
     def __init__(self, code: CloseCode, text: str) -> None:
         super().__init__(text)
-        self.code, self.reason = code, text
+        self.code = code
+        self.reason = text
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,10 +139,12 @@ class Reader:
         buffer = self._buffer
         if len(buffer) < 2:
             return None
-        first, second = buffer[0], buffer[1]
+        first = buffer[0]
+        second = buffer[1]
         _require(not first & _RESERVED, "a reserved bit is set")
         _require(bool(second & _MASKED), "the frame is not masked")
-        at, length = 2, second & ~_MASKED
+        at = 2
+        length = second & ~_MASKED
         if first & _CONTROL:
             _require(bool(first & _FIN), "a control frame is fragmented")
             _require(length <= _MAX_CONTROL_PAYLOAD, "a control frame is too long")
@@ -181,8 +187,11 @@ class Reader:
         self._size += len(payload)
         if not final:
             return None
-        message, text = b"".join(self._parts), self._opcode is Opcode.TEXT
-        self._parts, self._size, self._opcode = [], 0, None
+        message = b"".join(self._parts)
+        text = self._opcode is Opcode.TEXT
+        self._parts = []
+        self._size = 0
+        self._opcode = None
         if text:
             _decode(message)
         return Message(message)

@@ -53,7 +53,8 @@ class RefusedError(DownloadHTTPError):
 
     def __init__(self, message: str, status: int, hint: str, retry_after_s: float = 0) -> None:
         super().__init__(message, status)
-        self.hint, self.retry_after_s = hint, retry_after_s
+        self.hint = hint
+        self.retry_after_s = retry_after_s
 
 
 class HttpFetcher(FetcherInterface):

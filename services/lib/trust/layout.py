@@ -331,7 +331,8 @@ def parse_delta(path: str, custom: object) -> tuple[Version, str] | None:
         return None
     try:
         fields = _json_object(_json_object(custom)[CUSTOM_KEY])
-        old, root_hash = parse_version(str(fields["from"])), str(fields["slot"])
+        old = parse_version(str(fields["from"]))
+        root_hash = str(fields["slot"])
     except (KeyError, TypeError, VersionError) as error:
         raise MetadataError(f"{path}: malformed custom metadata: {error}") from error
     if path.rpartition("/")[2] != delta_name(old, flavor) or not _HASH.fullmatch(root_hash):
@@ -465,7 +466,9 @@ def _flavor_fields(files: Iterable[FlavorFiles]) -> dict[str, object]:
 
 def _blob(value: object) -> Blob:
     fields = _json_object(value)
-    name, sha256, size = fields["name"], fields["sha256"], fields["size"]
+    name = fields["name"]
+    sha256 = fields["sha256"]
+    size = fields["size"]
     if not isinstance(name, str) or not isinstance(sha256, str) or not isinstance(size, int):
         raise TypeError("a file entry needs name, sha256 and size")
     if not is_file_name(name) or len(sha256) != 64 or size < 0:

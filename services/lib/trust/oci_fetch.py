@@ -66,7 +66,8 @@ class OciFetcher(FetcherInterface):
         Each session begins with this call. `cache` is the session's directory, in which the store
         may keep a copy of the tagged index.
         """
-        self._head, self._cache = None, cache
+        self._head = None
+        self._cache = cache
         self.__dict__.pop("_catalog", None)
 
     def part(self, url: str, start: int, length: int) -> Iterator[bytes]:
@@ -81,7 +82,8 @@ class OciFetcher(FetcherInterface):
         return self._file(url.removeprefix(self.BASE), None)
 
     def _file(self, path: str, span: tuple[int, int] | None) -> Iterator[bytes]:
-        head, root = self.head, _ROOT.fullmatch(path)
+        head = self.head
+        root = _ROOT.fullmatch(path)
         # To look for a new root, each session asks for 3.root.json if the newest is 2.root.json.
         # The head shows that this file does not exist, so the catalog need not be downloaded.
         is_after_newest_root = root is not None and int(root["version"]) > head.root

@@ -135,7 +135,8 @@ def read_tag(registry: Registry, http: HttpFetcher) -> bytes:
     Raises:
         DownloadError: the download has failed.
     """
-    shown, tag = str(registry.reference), registry.reference.tag
+    shown = str(registry.reference)
+    tag = registry.reference.tag
     try:
         return bounded(http.download(registry, f"manifests/{tag}", shown), shown)
     except DownloadHTTPError as error:

@@ -59,7 +59,9 @@ class NotReproducedError(StrakeError):
         self, message: str, hint: str, version: Version, signed: int, *, disputed: bool
     ) -> None:
         super().__init__(message, hint)
-        self.version, self.signed, self.disputed = version, signed, disputed
+        self.version = version
+        self.signed = signed
+        self.disputed = disputed
 
 
 def require(
@@ -116,7 +118,9 @@ def shortfall(
     short = {name for name, count in counts.items() if count < required}
     if not short:
         return None
-    silent, reasons, disputed = [], [], False
+    silent = []
+    reasons = []
+    disputed = False
     for rebuilder, built in found.items():
         lacking = short - agreed[rebuilder]
         if different := {name for name in lacking for each in built if each.get(name)}:

@@ -404,7 +404,8 @@ class Session:
                 then discard the data.
             EndlessDataError: as soon as the data exceeds the signed length.
         """
-        hashers, size = target.hashers(), 0
+        hashers = target.hashers()
+        size = 0
         with self._explained():
             for chunk in self._source.fetcher.fetch(self._source.targets + target.location):
                 size += len(chunk)

@@ -163,7 +163,8 @@ _TEXTS = tuple(each.name for each in fields(Vulnerability) if each.name != "part
 
 
 def _vulnerability(entry: Mapping[str, object]) -> Vulnerability:
-    parts, texts = entry["parts"], {name: _text(entry[name]) for name in _TEXTS}
+    parts = entry["parts"]
+    texts = {name: _text(entry[name]) for name in _TEXTS}
     if not isinstance(parts, list) or not is_id(texts["id"]):
         raise ValueError("an entry is malformed")
     datetime.datetime.fromisoformat(texts["since"])

@@ -12,7 +12,8 @@ MIN_CONTRAST = 4.5
 
 _BASIC = (0, 205)
 _CUBE = (0, 95, 135, 175, 215, 255)
-_BLACK, _WHITE = (0, 0, 0), (255, 255, 255)
+_BLACK = (0, 0, 0)
+_WHITE = (255, 255, 255)
 
 
 def parse(text: str) -> Colour:

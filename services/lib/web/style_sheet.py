@@ -82,7 +82,8 @@ def brand_rules(root: Path | None) -> str:
 
 def _variables(colour: str, scheme: int) -> str:
     values = {name: both[scheme] for name, both in PALETTES.items()}
-    page, card = colours.parse(values["page"]), colours.parse(values["card"])
+    page = colours.parse(values["page"])
+    card = colours.parse(values["card"])
     accent = colours.with_contrast(colours.parse(colour), page, card)
     values["accent"] = colours.to_hex(accent)
     values["on-accent"] = colours.to_hex(colours.with_contrast(page, accent))

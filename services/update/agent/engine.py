@@ -406,7 +406,9 @@ class Engine:
     def _operation(self, channel: str = "", *, rebooting: bool = False) -> Iterator[Installer]:
         """Wrap an operation: load the state, then record the result and schedule any reboot."""
         self.recorder.state = status.load(self._env.state_path)
-        installer, self._link, self.recorder.size = None, None, 0
+        installer = None
+        self._link = None
+        self.recorder.size = 0
         try:
             installer = self._installer(channel)
             self._link = self._open_link(installer.running, self.recorder.state, channel)
@@ -512,7 +514,8 @@ class Engine:
         `downgraded_from`, which the older release reads as failed versions. And where necessary,
         the settings are rewritten into a form that the older release can use.
         """
-        staged, link = outcome.staged, self._link
+        staged = outcome.staged
+        link = self._link
         if staged is None or staged == self.recorder.state.staged:
             return outcome
         self.recorder.state = self.recorder.state.after_staging(

@@ -159,7 +159,8 @@ class ThisMachine:
     def _private_session(self, request: UpdateRequest) -> Iterator[trust.Session]:
         """Open a TUF session that leaves the machine's own cache of metadata unchanged."""
         repository = self._repository(request)
-        root, now = repository.root.read_bytes(), repository.now or utc_now()
+        root = repository.root.read_bytes()
+        now = repository.now or utc_now()
         with (
             catalog.private_cache(repository.work / "trust") as cache,
             trust.session(cache, root, repository.source, now) as session,

@@ -164,7 +164,9 @@ def _postpone(error: StrakeError) -> None:
 
 def _attempt() -> int:
     """Reboot if it is time, or else schedule the reboot. Return the exit status."""
-    config, now, state = settings.load(), utc_now(), status.load()
+    config = settings.load()
+    now = utc_now()
+    state = status.load()
     pending = pending_reboot(state)  # The staged update or the requested reboot, if there is one.
     if pending is None or config.strategy is Strategy.OFF:
         print(off_reason(config) if pending else "no update is staged")
@@ -190,7 +192,9 @@ def _check_again(before: Settings, version: str) -> None:
 
     `before` has the settings with which the reboot was planned, and its lock was chosen.
     """
-    config, now, pending = settings.load(), utc_now(), pending_reboot(status.load())
+    config = settings.load()
+    now = utc_now()
+    pending = pending_reboot(status.load())
     if config.strategy is Strategy.OFF:
         raise RebootPostponedError(off_reason(config))
     if pending is None or pending.version != version:

@@ -55,7 +55,8 @@ class Report(NamedTuple):
         `postponed`, and `reboot_lock.held` is `holding`. `waiting_for` lists the other machines
         whose hold on the lock has postponed the reboot.
         """
-        postponed, holding = self.postponed or Notice(""), self.holding or Notice("")
+        postponed = self.postponed or Notice("")
+        holding = self.holding or Notice("")
         return {
             "restart": self.at.isoformat() if self.at else None,
             "restart_held": postponed.message or None,

@@ -125,7 +125,8 @@ def schedule(delay: datetime.timedelta = MIN_REBOOT_DELAY) -> None:
     Raises:
         StrakeError: the timer cannot be created, or the settings cannot be read.
     """
-    now, config = utc_now(), settings.load()
+    now = utc_now()
+    config = settings.load()
     try:
         pending = pending_reboot(status.load())
     except status.StateError:

@@ -17,7 +17,9 @@ class Recorder:
     """The state and the status of the agent. `size` is the last one that was reported."""
 
     def __init__(self, path: Path, boot_id: str, on_status: Callable[[Status], None]) -> None:
-        self._path, self._boot_id, self._on_status = path, boot_id, on_status
+        self._path = path
+        self._boot_id = boot_id
+        self._on_status = on_status
         self.state = self.load_or_new()
         self.status = status.resting_status(self.state, boot_id)
         self.size = 0
@@ -25,7 +27,8 @@ class Recorder:
 
     def legacy_status(self) -> tuple[int, float, str, str, int]:
         """Return update_engine's status: last check, progress, operation, new version, new size."""
-        current, last_check = self.status, self.state.last_check
+        current = self.status
+        last_check = self.state.last_check
         if self.attempt_announced and current.operation in _RESTING:
             current = Status(Operation.CHECKING_FOR_UPDATE)
         seconds = int(last_check.timestamp()) if last_check else 0

@@ -20,7 +20,8 @@ def is_due(state: State, now: datetime.datetime, interval_s: int = 0) -> bool:
     `interval_s` is the least time between two checks that the owner allows.
     """
     if state.last_error is None:
-        last, pause = state.last_check, datetime.timedelta(seconds=min(interval_s, _MAX_SECONDS))
+        last = state.last_check
+        pause = datetime.timedelta(seconds=min(interval_s, _MAX_SECONDS))
         return last is None or not last <= now < last + pause
     backoff = datetime.timedelta(seconds=_BACKOFF.delay(state.errors))
     last = state.last_error.time

@@ -82,8 +82,11 @@ class ServerLink:
     ) -> None:
         self.running = running
         self.server_state = self._saved = server_state.load(path)
-        self._access, self._settings, self._channel = access, settings, channel
-        self._boot_id, self._path = boot_id, path
+        self._access = access
+        self._settings = settings
+        self._channel = channel
+        self._boot_id = boot_id
+        self._path = path
         self._unreachable = False
 
     def remember(self, **fields: Any) -> None:
@@ -112,7 +115,8 @@ class ServerLink:
 
     def observe(self, state: State) -> None:
         """Queue the events for what was staged, booted or cancelled since the last call."""
-        before, staged = self.server_state.staged, str(state.staged or "")
+        before = self.server_state.staged
+        staged = str(state.staged or "")
         if before and before != staged:
             granted = before == self.server_state.granted
             event = reporting.result_event(state, before, granted=granted)
@@ -190,7 +194,8 @@ class ServerLink:
         return 0 if seconds >= TIMER_INTERVAL_S else seconds * random.uniform(1, 1 + _JITTER)
 
     def _describe(self, state: State, own_wait: str) -> omaha.AppRequest:
-        values, staged = self._settings.values, self.server_state.staged
+        values = self._settings.values
+        staged = self.server_state.staged
         owners_choice = state.pin or ("" if staged == self.server_state.granted else staged)
         return omaha.AppRequest(
             f"{{{omaha.OS_APP_ID}}}",

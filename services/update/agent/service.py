@@ -221,7 +221,8 @@ class StatusPublisher:
         same = (current.operation, current.version) == (self._last.operation, self._last.version)
         if same and not advanced and now - self._time < _MAX_SILENCE_S:
             return
-        self._last, self._time = current, now
+        self._last = current
+        self._time = now
         status.save_status(current)
         self._signal()
 

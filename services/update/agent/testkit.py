@@ -47,7 +47,9 @@ class FakeMachine:
 
     def attempt(self, request: UpdateRequest) -> Outcome:
         """Stage the requested, pinned, granted or offered version."""
-        requested, state, report = request.version, request.state, request.report
+        requested = request.version
+        state = request.state
+        report = request.report
         self.requests.append((requested, request.channel))
         self._begin(report)
         newest = request.grant.version if request.grant else max(self.offered, self.running)

@@ -24,7 +24,8 @@ _FLAGS = {
 }
 """If several flags are given, the first of these wins, as in the original."""
 _FLAG = re.compile(r"--?(?P<no>no[-_]?)?(?P<name>[\w-]+)(?:=(?P<value>.*))?")
-_TRUE, _FALSE = ("1", "t", "true", "y", "yes"), ("0", "f", "false", "n", "no")
+_TRUE = ("1", "t", "true", "y", "yes")
+_FALSE = ("0", "f", "false", "n", "no")
 _PRINT_INTERVAL_S = 5.0
 
 
@@ -86,7 +87,8 @@ def update(connection: DBusConnection) -> None:
         nonlocal printed, printed_at
         now = time.monotonic()
         if printed is None or status[2] != printed[2] or now - printed_at >= _PRINT_INTERVAL_S:
-            printed, printed_at = status, now
+            printed = status
+            printed_at = now
             print(lines(status), flush=True)
 
     print("Initiating update check and install.", file=sys.stderr)

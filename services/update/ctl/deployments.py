@@ -32,7 +32,8 @@ _LABEL_WIDTH = 26
 
 def read(releases: Releases) -> dict[str, Any]:
     """Return the JSON document of `status` for this machine. Raises StrakeError."""
-    state, known = status.load(), catalog.load(HistoryStore())
+    state = status.load()
+    known = catalog.load(HistoryStore())
     with suppress(StrakeError):
         known = Catalog(settings.load().effective_channel(state), known.published)
     name = ExtensionHost().os_release().get("ID", "")

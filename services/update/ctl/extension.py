@@ -39,7 +39,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace, progress: Callable[[str, float], None]) -> str:
     """Run the parsed command and return its output. Raises StrakeError."""
-    host, is_root = ExtensionHost(), os.geteuid() == 0
+    host = ExtensionHost()
+    is_root = os.geteuid() == 0
     if args.action == "list":
         found = report.read(host, scan=is_root)
         if not found.entries:

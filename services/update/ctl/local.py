@@ -83,9 +83,11 @@ def lists() -> Iterator[tuple[contents.Lists, str]]:
     with ExitStack() as stack:
         try:
             read_channel()
-            found, problem = contents.Lists(HistoryStore(), *stack.enter_context(_session())), ""
+            found = contents.Lists(HistoryStore(), *stack.enter_context(_session()))
+            problem = ""
         except StrakeError as error:
-            found, problem = contents.Lists(HistoryStore()), error.message
+            found = contents.Lists(HistoryStore())
+            problem = error.message
         yield found, problem
 
 

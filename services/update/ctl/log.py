@@ -32,7 +32,9 @@ _PLACES = {
 
 def run(*, as_json: bool) -> None:
     """Print the log. Without a repository, it is the channel as it was last seen."""
-    state, known, notes = show.with_boot_result(status.load()), catalog.load(HistoryStore()), []
+    state = show.with_boot_result(status.load())
+    known = catalog.load(HistoryStore())
+    notes = []
     try:
         known = known.after(local.read_channel())
     except StrakeError as error:
@@ -86,7 +88,8 @@ def as_text(found: Sequence[Mapping[str, Any]]) -> str:
             "" if row["withdrawn"] is None else f"withdrawn: {row['withdrawn']}",
             row["problem"] or "",
         ]
-        date, ran = (row["published"] or "-")[:10], "yes" if row["ran"] else "-"
+        date = (row["published"] or "-")[:10]
+        ran = "yes" if row["ran"] else "-"
         table.append((row["version"], date, ran, _place(row), "; ".join(filter(None, remarks))))
     return format_table(table)
 

@@ -19,7 +19,8 @@ _STATUS = "see: strakectl status"
 
 def problems(snapshot: Snapshot) -> Iterator[Problem]:
     """Yield the reasons why the machine does not get to the release that it should run."""
-    state, reboot = snapshot.state, snapshot.reboot
+    state = snapshot.state
+    reboot = snapshot.reboot
     # `./strake push` has put a development image or files on the machine.
     if snapshot.modified:
         yield Problem("modified", *development.describe(snapshot.modified))
@@ -62,7 +63,8 @@ def problems(snapshot: Snapshot) -> Iterator[Problem]:
 
 
 def _rolled_back(entry: Installation) -> Problem:
-    version, previous = entry.version, entry.previous
+    version = entry.version
+    previous = entry.previous
     again = f"wait for a newer release, or try again: sudo strakectl update --to {version}"
     if entry.retry_at:
         message = f"{version} is tried again, because {entry.cause} on it and on {previous}"

@@ -133,7 +133,8 @@ def _status(args: argparse.Namespace) -> int:
 def _change(args: argparse.Namespace) -> int:
     """Run `upgrade`, `deploy` or `rebase`."""
     before = Releases.read()
-    revision, channel = args.revision, ""
+    revision = args.revision
+    channel = ""
     if "branch" in args:
         if args.branch:  # the only positional argument is then the version
             revision = args.refspec

@@ -130,7 +130,8 @@ def read_snapshot(active_units: frozenset[str] = frozenset()) -> Snapshot:
     be active in `active_units`, and systemd is not asked about them.
     """
     errors = []
-    config, state = Settings(), State()
+    config = Settings()
+    state = State()
     try:
         config = settings.load(SettingsHost(active_units=active_units))
     except StrakeError as error:
@@ -204,7 +205,8 @@ def _boot_result(version: Version) -> Result:
 
 def as_json(snapshot: Snapshot, now: datetime.datetime) -> dict[str, object]:
     """Return the output of `strakectl status --json`. Empty values are null."""
-    state, error = snapshot.state, snapshot.failure
+    state = snapshot.state
+    error = snapshot.failure
     retry_after = _retry_after(state, now)
     return {
         "version": snapshot.version,
@@ -272,7 +274,8 @@ def _lines(snapshot: Snapshot, now: datetime.datetime) -> Iterator[tuple[str, st
             version=snapshot.status.version, percent=int(snapshot.status.progress * 100)
         ),
     )
-    awaited, server_reason = snapshot.awaited, snapshot.server_state.waiting
+    awaited = snapshot.awaited
+    server_reason = snapshot.server_state.waiting
     # The update server's reason may only repeat that the release waits for rebuilders.
     is_repeated = awaited and server_reason and server_reason.text.startswith(awaited.message)
     if update_server and server_reason and not is_repeated:
@@ -314,7 +317,8 @@ def _lines(snapshot: Snapshot, now: datetime.datetime) -> Iterator[tuple[str, st
 
 def _rebuilders(snapshot: Snapshot) -> dict[str, object] | None:
     """Return the `rebuilders` object of the JSON output, or None if none are required."""
-    policy, awaited = snapshot.settings.rebuilder_policy, snapshot.awaited
+    policy = snapshot.settings.rebuilder_policy
+    awaited = snapshot.awaited
     if not policy.applies:
         return None
     return {
@@ -349,7 +353,8 @@ def _channel(snapshot: Snapshot) -> str:
 
 def _update_server(snapshot: Snapshot) -> dict[str, object] | None:
     """Return the `update_server` object of the JSON output, or None if there is no server."""
-    channel, found = snapshot.settings.effective_channel(snapshot.state), snapshot.server_state
+    channel = snapshot.settings.effective_channel(snapshot.state)
+    found = snapshot.server_state
     if not (url := snapshot.settings.update_server_url(channel)):
         return None
     interval = max(found.poll_interval_s, server_link.MIN_INTERVAL_S)

@@ -48,7 +48,9 @@ def run(name: str | None, *, everything: bool, as_json: bool) -> None:
         raise UpdateError(
             f"{name[:40]!r} is not a vulnerability's ID", "write it as CVE-2026-12345"
         )
-    version, flavor, store = parse_version(running()), variants.running().name, HistoryStore()
+    version = parse_version(running())
+    flavor = variants.running().name
+    store = HistoryStore()
     try:
         found = local.look(lambda session, channel: fetch(store, session, channel, version, flavor))
         knowledge = from_lists(store, version, flavor, found, "")
@@ -98,7 +100,8 @@ def from_lists(
             if problem
             else "the vendor publishes them for recent releases; see: strakectl log",
         )
-    newest, newer = max(published or lists.versions(store).values(), default=version), None
+    newest = max(published or lists.versions(store).values(), default=version)
+    newer = None
     if newest > version:
         with suppress(trust.MetadataError):
             packed = published.get(newest) or lists.stored(store, newest, flavor) or b""
@@ -117,7 +120,9 @@ def describe(
     everything: bool = False,
 ) -> dict[str, Any]:
     """Return the output of `--json`. `unused` are the parts of the release that do not run here."""
-    own, newer, notes = knowledge.own, knowledge.newer, list(knowledge.notes)
+    own = knowledge.own
+    newer = knowledge.newer
+    notes = list(knowledge.notes)
     rows = [
         {
             **asdict(each),
@@ -165,7 +170,8 @@ _STATUSES = {
 
 def lines(document: Mapping[str, Any]) -> Iterator[str]:
     """Yield the text of a description."""
-    rows, days = document["vulnerabilities"], document["age"] // 86400
+    rows = document["vulnerabilities"]
+    days = document["age"] // 86400
     age = counted(days, "day") if days else counted(document["age"] // 3600, "hour")
     variant = variants.of(architectures.named(document["architecture"]), document["flavor"])
     yield f"release: {document['version']}, {variant.title}"

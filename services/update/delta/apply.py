@@ -59,8 +59,11 @@ class Header:
     def parse(cls, raw: Mapping[str, Any]) -> Header:
         """Validate a decoded JSON header. Raises IntegrityError."""
         try:
-            old, new, uki = raw["old"], raw["new"], raw["uki"]
-            root_hash, salt = str(new["root_hash"]), bytes.fromhex(new["salt"])
+            old = raw["old"]
+            new = raw["new"]
+            uki = raw["uki"]
+            root_hash = str(new["root_hash"])
+            salt = bytes.fromhex(new["salt"])
             if len(bytes.fromhex(root_hash)) != 32 or len(bytes.fromhex(old["root_hash"])) != 32:
                 raise corrupt_delta("the header has an invalid root hash")
             blocks = checked_int(new["blocks"], "the slot's size", MAX_SLOT_SIZE // BLOCK)
@@ -159,7 +162,8 @@ def _decompress_kernel(
     lz4: Lz4, file: int, table: Sequence[tuple[int, int]], kernel: IO[bytes]
 ) -> Read:
     """Decompress the old kernel into `kernel`. `table` has each block's offset and length."""
-    buffer, size = mmap.mmap(-1, KERNEL_BLOCK_SIZE), 0
+    buffer = mmap.mmap(-1, KERNEL_BLOCK_SIZE)
+    size = 0
     for at, compressed in table:
         length = lz4.decompress(read_exactly(file, at, compressed), buffer, 0, KERNEL_BLOCK_SIZE)
         kernel.write(memoryview(buffer)[:length])
@@ -172,7 +176,8 @@ def _compress_block(
     lz4: Lz4, patched: Iterator[bytes], length: int, image: IO[bytes], level: int
 ) -> None:
     """Compress one block of the new kernel into `image`. Untouched mmap pages use no memory."""
-    plain, compressed = mmap.mmap(-1, KERNEL_BLOCK_SIZE), mmap.mmap(-1, 2 * KERNEL_BLOCK_SIZE)
+    plain = mmap.mmap(-1, KERNEL_BLOCK_SIZE)
+    compressed = mmap.mmap(-1, 2 * KERNEL_BLOCK_SIZE)
     at = 0
     for piece in patched:
         plain[at : at + len(piece)] = piece
@@ -205,8 +210,10 @@ def rebuild_slot(
     with ExitStack() as stack:
         reader = stack.enter_context(Reader(delta_path))
         slot = stack.enter_context(open_fd(old.slot))
-        header, library = Header.parse(reader.header), lz4 or Lz4()
-        (files_plan, files), (rest_plan, rest) = reader.part("files"), reader.part("rest")
+        header = Header.parse(reader.header)
+        library = lz4 or Lz4()
+        files_plan, files = reader.part("files")
+        rest_plan, rest = reader.part("rest")
         plan = SlotPlan.parse(files_plan, rest_plan, header.verity.start)
         old_digests = _leaves(old, slot, header.verity)
         writer = SlotWriter(header.verity, plan.extents, target, slot, old_digests)

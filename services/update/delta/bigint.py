@@ -19,7 +19,8 @@ def add_subtract(first: bytes, addend: bytes, subtrahend: bytes) -> bytes:
 
     The other two operands must be at least as long as `first`.
     """
-    size, gmp = len(first), _gmp()
+    size = len(first)
+    gmp = _gmp()
     if min(len(addend), len(subtrahend)) < size:
         raise ValueError("an operand is shorter than the first")
     if gmp is None or not size:
@@ -32,7 +33,8 @@ def add_subtract(first: bytes, addend: bytes, subtrahend: bytes) -> bytes:
             *(data[:size] + bytes(-size % _LIMB) for data in (first, addend, subtrahend))
         )[:size]
     result = bytearray(size)
-    pointer, limbs = ctypes.byref(ctypes.c_char.from_buffer(result)), ctypes.c_long(size // _LIMB)
+    pointer = ctypes.byref(ctypes.c_char.from_buffer(result))
+    limbs = ctypes.c_long(size // _LIMB)
     gmp.__gmpn_add_n(pointer, first, addend, limbs)
     gmp.__gmpn_sub_n(pointer, pointer, subtrahend, limbs)
     return bytes(result)

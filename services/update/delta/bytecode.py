@@ -124,7 +124,8 @@ def _compile(root: Path, inputs: IO[bytes], outputs: IO[bytes]) -> None:
 
 def _records(file: IO[bytes]) -> Iterator[tuple[int, int, int]]:
     """Yield the file descriptor, start offset and end offset of each record."""
-    fd, end = file.fileno(), 0
+    fd = file.fileno()
+    end = 0
     size = os.fstat(fd).st_size
     while end < size:
         start = end + compiler.LENGTH

@@ -121,7 +121,8 @@ def verified(slot: BinaryIO, verity: VerityParams) -> Iterator[bytes]:
     slot.seek(verity.start * BLOCK)
     leaves = verity.leaves(slot.read(sum(verity.level_sizes) * BLOCK))
     slot.seek(0)
-    at, end = 0, verity.end // BLOCK
+    at = 0
+    end = verity.end // BLOCK
     while at < end:
         data = slot.read(min(_BATCH_BLOCKS, end - at) * BLOCK)
         count = len(data) // BLOCK

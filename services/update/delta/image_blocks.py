@@ -109,7 +109,8 @@ def plan(fetch: Fetch, size: int, sources: Sequence[BinaryIO]) -> Plan:
     local: _Index = {}
     for source in sources:
         local.update(_index(source, layout.salt))
-    tree, digests = io.BytesIO(), layout.root_hash
+    tree = io.BytesIO()
+    digests = layout.root_hash
     # Go from the top level to the lowest. `digests` are those of the `count` blocks of the next
     # level: first the root hash, and after that the content of the level above.
     for count in reversed(verity.level_sizes(layout.blocks)):

@@ -46,7 +46,8 @@ class Lz4:
 
         Return (bytes consumed, output).
         """
-        taken, target = ctypes.c_int(len(data)), ctypes.create_string_buffer(capacity)
+        taken = ctypes.c_int(len(data))
+        target = ctypes.create_string_buffer(capacity)
         written = self._lz4.LZ4_compress_HC_destSize(
             self._state, data, target, ctypes.byref(taken), capacity, level
         )

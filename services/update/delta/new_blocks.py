@@ -33,14 +33,16 @@ class ChunkReader:
 
     def __init__(self, chunks: Iterator[bytes]) -> None:
         self._chunks = chunks
-        self._data, self._at = b"", 0
+        self._data = b""
+        self._at = 0
 
     def take(self, length: int) -> bytes:
         """Return exactly the next `length` bytes."""
         parts = []
         while length:
             if self._at == len(self._data):
-                self._data, self._at = next(self._chunks), 0
+                self._data = next(self._chunks)
+                self._at = 0
             part = self._data[self._at : self._at + length]
             self._at += len(part)
             length -= len(part)

@@ -38,9 +38,11 @@ class Patches:
     """A sequential decoder for the patches in one part of a delta."""
 
     def __init__(self, streams: Mapping[str, Stream]) -> None:
-        self._control, self._fresh = streams["control"].varints().__next__, streams["fresh"]
+        self._control = streams["control"].varints().__next__
+        self._fresh = streams["fresh"]
         self._counts = streams["counts"].varints()
-        self._gaps, self._changes = streams["gaps"], streams["changes"]
+        self._gaps = streams["gaps"]
+        self._changes = streams["changes"]
         self._code = streams["code"]
         self._addresses = {kind: _addresses(streams[kind]) for kind in x86.KINDS}
 
@@ -52,14 +54,20 @@ class Patches:
         """
         next_control = self._control
         fresh: Callable[[int], bytes] = self._fresh.take
-        at, end, add, take = start, start + size, 0, 0
+        at = start
+        end = start + size
+        add = 0
+        take = 0
         for first in range(start, end, CHUNK_SIZE):
-            here, last = first, min(first + CHUNK_SIZE, end)
+            here = first
+            last = min(first + CHUNK_SIZE, end)
             parts = []
             while here < last:
                 if not add and not take:
                     at += next_control()
-                    add, take, fresh = next_control(), next_control(), self._fresh.take
+                    add = next_control()
+                    take = next_control()
+                    fresh = self._fresh.take
                     if take < 0:
                         take = -take
                         fresh = io.BytesIO(self._machine_code(here + add, take)).read

@@ -46,12 +46,14 @@ def download(fetch: Fetch, spans: Sequence[Span], connections: int = 1) -> Gener
 
 def _pieces(fetch: Fetch, first: int, count: int) -> Iterator[Piece]:
     """Download `count` blocks from block `first`, and regroup the chunks into whole blocks."""
-    at, rest = first, b""
+    at = first
+    rest = b""
     for chunk in fetch(first * BLOCK, count * BLOCK):
         rest += chunk
         if whole := len(rest) // BLOCK:
             yield at, rest[: whole * BLOCK]
-            at, rest = at + whole, rest[whole * BLOCK :]
+            at = at + whole
+            rest = rest[whole * BLOCK :]
     if at != first + count:
         raise IntegrityError("the server sent less of the image than was requested")
 
@@ -92,7 +94,8 @@ class _Workers:
             self._put(None)
 
     def _download(self, first: int, count: int) -> None:
-        at, end = first, first + count
+        at = first
+        end = first + count
         try:
             # `download` requests the rest again, and raises the error if it happens again.
             with suppress(StrakeError, OSError):

@@ -71,7 +71,8 @@ class Run:
 
     def stored(self, plain: bytes, lz4: Lz4, level: int) -> bytes:
         """Compress the run's data into its on-disk bytes. Raises IntegrityError."""
-        at, parts = 0, []
+        at = 0
+        parts = []
         for cluster in self.clusters:
             parts.append(cluster.stored(plain, at, lz4, level))
             at += cluster.input_size

@@ -93,7 +93,8 @@ def _kept(raw: object) -> Iterator[range]:
     """
     if not isinstance(raw, list) or len(raw) % 2:
         raise corrupt_delta("invalid list of kept blocks")
-    numbers, at = [checked_int(value, "a number of blocks") for value in raw], 0
+    numbers = [checked_int(value, "a number of blocks") for value in raw]
+    at = 0
     for gap, count in zip(numbers[::2], numbers[1::2], strict=True):
         at += gap + count
         yield range(at - count, at)

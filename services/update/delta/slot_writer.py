@@ -51,8 +51,11 @@ class SlotWriter:
         old: int,
         old_digests: bytes | None,
     ) -> None:
-        self._verity, self._extents, self._target = verity, extents, target
-        self._old, self._old_digests = old, old_digests or b""
+        self._verity = verity
+        self._extents = extents
+        self._target = target
+        self._old = old
+        self._old_digests = old_digests or b""
         self._written: list[tuple[int, bytes]] = []
         """The first block index and the block digests of each write."""
         self._stop = Event()
@@ -115,7 +118,8 @@ class SlotWriter:
         digests: list[bytes] = []
         for _, blocks, source in batch:
             if source is None:
-                data, old_digests = rebuild(blocks * BLOCK), b""
+                data = rebuild(blocks * BLOCK)
+                old_digests = b""
             else:
                 data = read_exactly(self._old, source * BLOCK, blocks * BLOCK)
                 old_digests = self._old_digests[source * DIGEST : (source + blocks) * DIGEST]

@@ -41,7 +41,8 @@ def concatenated(ranges: Sequence[tuple[Read, int, int]]) -> Read:
     starts = [0, *accumulate(length for _, _, length in ranges)]
 
     def read(at: int, length: int) -> bytes:
-        parts, end = [], at + length
+        parts = []
+        end = at + length
         if at < 0 or end > starts[-1]:
             raise corrupt_delta("a patch reads outside the old data")
         while at < end:
@@ -57,7 +58,8 @@ def concatenated(ranges: Sequence[tuple[Read, int, int]]) -> Read:
 
 def buffered(file: int, first: int, size: int) -> Read:
     """Return a buffered reader for the bytes of an open file from offset `first` to `size`."""
-    data, start = b"", 0
+    data = b""
+    start = 0
 
     def read(at: int, length: int) -> bytes:
         nonlocal data, start

@@ -111,16 +111,21 @@ class Stream:
     """A compressed stream that is decompressed incrementally."""
 
     def __init__(self, name: str, file: int, at: int, length: int) -> None:
-        self._file, self._at, self._end = file, at, at + length
+        self._file = file
+        self._at = at
+        self._end = at + length
         self._decompressor = lzma.LZMADecompressor(lzma.FORMAT_RAW, filters=filters(name))
-        self._data, self._next = b"", 0
+        self._data = b""
+        self._next = 0
 
     def take(self, length: int) -> bytes:
         """Return exactly the next `length` bytes."""
-        start, end = self._next, self._next + length
+        start = self._next
+        end = self._next + length
         if end > len(self._data):
             self._data = self._data[start:] + self._decompress(end - len(self._data))
-            start, end = 0, length
+            start = 0
+            end = length
             if end > len(self._data):
                 raise corrupt_delta("a stream is truncated")
         self._next = end
@@ -154,7 +159,8 @@ class Stream:
 
     def _decompress(self, minimum: int) -> bytes:
         """Decompress at least `minimum` more bytes, or fewer at the end of the stream."""
-        parts, have = [], 0
+        parts = []
+        have = 0
         while have < minimum and not self._decompressor.eof:
             compressed = b""
             if self._decompressor.needs_input:

@@ -40,7 +40,9 @@ def split(code: bytes, at: int) -> tuple[bytes, list[tuple[str, bytes]]]:
 
 def join(stripped: bytes, at: int, count: int, addresses: Mapping[str, Iterator[int]]) -> bytes:
     """Reverse `split`: reinsert `count` addresses into the address-free code."""
-    code, done = bytearray(), 0  # a list of fragments would use 30 times the memory
+    # a list of fragments would use 30 times the memory
+    code = bytearray()
+    done = 0
     for match in islice(_WITHOUT_ADDRESS.finditer(stripped), count):
         end = match.end()
         at += WIDTH

@@ -32,7 +32,8 @@ def sync_with_retries(
     from services.lib.trust import TrustError
 
     is_first = report.last_error(host) is None
-    pauses, deadline = iter(_PAUSES_S if is_first else ()), time.monotonic() + _TIMEOUT_S
+    pauses = iter(_PAUSES_S if is_first else ())
+    deadline = time.monotonic() + _TIMEOUT_S
     host.path(f"{RUN}/adopted").unlink(missing_ok=True)
     while True:
         try:

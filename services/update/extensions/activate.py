@@ -31,7 +31,8 @@ from services.update.extensions.inventory import ExtensionInventory
 from services.update.extensions.store import ExtensionStore
 
 _CHECK = "/usr/lib/strake/check-extensions"
-_SERVICE, _SOCKET = "docker.service", "docker.socket"
+_SERVICE = "docker.service"
+_SOCKET = "docker.socket"
 _APPLY = "strake-extensions-apply.service"
 _MODULES = "kernel-modules.service"
 """Loads the vendor's kernel modules. Only an image with such modules has it."""
@@ -49,7 +50,8 @@ def activate(host: ExtensionHost, *, replaced: bool = False) -> None:
     Raises:
         StrakeError: systemd failed, or did not load a downloaded extension.
     """
-    inventory, store = ExtensionInventory.take(host), ExtensionStore(host)
+    inventory = ExtensionInventory.take(host)
+    store = ExtensionStore(host)
     own = [image for image in inventory.own if image.kind is SYSEXT]
     downloaded = {name for name in inventory.managed if store.has(inventory.running, name)}
     to_load = {name for name in downloaded if not host.is_loaded(name)}

@@ -25,7 +25,8 @@ def adopt(inventory: ExtensionInventory, other: Version | None) -> Iterator[str]
     Args:
         other: the release in the other slot, if it is known.
     """
-    host, running = inventory.host, inventory.running
+    host = inventory.host
+    running = inventory.running
     store = ExtensionStore(host)
     for image in sorted(inventory.copies, key=_level, reverse=True):
         name = copied_extension(host, image)
@@ -51,10 +52,12 @@ def _releases(level: int, inventory: ExtensionInventory, other: Version | None) 
 
 def _keep(store: ExtensionStore, image: Image, name: str, versions: list[Version]) -> None:
     """Put an image into the store. The target of a link stays the owner's, so it is copied."""
-    source, copy = image.content, image.path.is_symlink()
+    source = image.content
+    copy = image.path.is_symlink()
     for version in versions:
         store.put(source, version, name, copy=copy)
-        source, copy = store.file(version, name), False
+        source = store.file(version, name)
+        copy = False
         # The agent has no capabilities, and could not read the private file of another user.
         os.chown(source, os.geteuid(), os.getegid())
         source.chmod(0o644)
@@ -62,7 +65,8 @@ def _keep(store: ExtensionStore, image: Image, name: str, versions: list[Version
 
 def _replace(store: ExtensionStore, image: Image, name: str, fallback: Version | None) -> None:
     """Remove the copy, and leave a fallback link to the build of `fallback` in its place."""
-    link, path = store.fallback_link(name), image.path
+    link = store.fallback_link(name)
+    path = image.path
     if fallback is not None:
         # Two names for one image would make systemd merge it twice. /etc is another file system.
         with suppress(OSError):

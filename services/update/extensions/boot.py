@@ -25,7 +25,8 @@ def prepare(host: ExtensionHost) -> frozenset[str]:
     Raises:
         StrakeError: a list cannot be read. Nothing was changed.
     """
-    store, run = ExtensionStore(host), host.path(RUN)
+    store = ExtensionStore(host)
+    run = host.path(RUN)
     run.mkdir(parents=True, exist_ok=True)
     inventory = ExtensionInventory.take(host)
     other = _other_release(host, inventory.running)

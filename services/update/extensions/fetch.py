@@ -56,7 +56,8 @@ class Fetcher:
 
     def size(self, version: Version, name: str) -> int:
         """Return the number of bytes that `fetch` would download for a published extension."""
-        target, before = self.published(version)[name], self.fetched
+        target = self.published(version)[name]
+        before = self.fetched
         if self._identical(name, target) is not None:
             return 0
         # Planning downloads the image's hash tree, which counts too. If no plan can be made, the
@@ -80,7 +81,8 @@ class Fetcher:
                 reproduced the build.
             StrakeError: the download or its verification failed. The next call resumes it.
         """
-        store, target = self._store, self.published(version)[name]
+        store = self._store
+        target = self.published(version)[name]
         # `identical` is this release's own file, the file of another release with the same bytes,
         # or None. Only in the first case does the store stay as it is.
         identical = self._identical(name, target, first=version)
@@ -153,10 +155,12 @@ class Fetcher:
     ) -> None:
         """Build the image from local blocks, and download only the others."""
         target = self.published(version)[name]
-        ranges, resumed = self._ranges(target), part.exists()
+        ranges = self._ranges(target)
+        resumed = part.exists()
         with self._sources(version, name) as sources:
             plan = image_blocks.plan(ranges, target.size, sources)
-            total, before = max(1, plan.bytes), self.fetched
+            total = max(1, plan.bytes)
+            before = self.fetched
             with part.open("r+b" if resumed else "w+b") as file:
                 file.truncate(target.size)
                 step = _pacer(file, lambda: progress((self.fetched - before) / total))
@@ -208,7 +212,8 @@ def _extensions(
 
 def _pacer(file: BinaryIO, report: Callable[[], None]) -> Callable[[int], None]:
     """Return a callback for written bytes, which reports progress and limits the page cache."""
-    cache, total = CacheLimiter(file), 0
+    cache = CacheLimiter(file)
+    total = 0
 
     def step(size: int) -> None:
         nonlocal total

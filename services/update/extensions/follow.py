@@ -78,7 +78,8 @@ class ExtensionUpdate:
 
         An adopted build of the running release is replaced by the published one for the next boot.
         """
-        store, running = self._store, self._extensions.running
+        store = self._store
+        running = self._extensions.running
         with _logged("old extensions were not deleted"):
             store.retain_versions((running, other))
         for name in sorted(self._extensions.managed):

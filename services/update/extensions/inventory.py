@@ -53,7 +53,8 @@ class ExtensionInventory(NamedTuple):
         What is inside a disk image is known from an index. With `scan`, the images that the index
         lacks are read first. Without it, their `release` is None.
         """
-        listed, system = lists.load(host), host.os_release()
+        listed = lists.load(host)
+        system = host.os_release()
         adoptable = (lists.published(host) | listed.enabled.keys()) - listed.disabled
         found = images.find(host, scan=scan)
         copies = tuple(image for image in found if copied_extension(host, image) in adoptable)

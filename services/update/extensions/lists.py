@@ -68,7 +68,8 @@ def canonical(name: str) -> str:
 def merge(texts: Mapping[str, str]) -> EnabledLists:
     """Merge the files' texts, which are given by path in order of increasing precedence."""
     enabled: dict[str, str] = {}
-    disabled, notes = set(), []
+    disabled = set()
+    notes = []
     for path, text in texts.items():
         for number, word in _words(text):
             try:

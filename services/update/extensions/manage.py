@@ -53,14 +53,18 @@ def enable(
         StrakeError: it is not available for the running or the staged release, and nothing was
             enabled. Or it is enabled, but systemd did not load it.
     """
-    name, store = lists.canonical(name), ExtensionStore(host)
+    name = lists.canonical(name)
+    store = ExtensionStore(host)
     if name in lists.BUILT_IN - lists.published(host):
         return Change(name, False, notes=(f"{name} is part of the OS, and needs no extension",))
-    notes, fetched, replaced = [], 0, False
+    notes = []
+    fetched = 0
+    replaced = False
     with locked_inventory(host, adopt=True) as inventory, ExitStack() as stack:
         _refuse_own(inventory, name, "remove it first")
         changed = name not in inventory.managed or not host.is_loaded(name)
-        other, running = other_slot(), inventory.running
+        other = other_slot()
+        running = inventory.running
         try:
             fetcher = Fetcher(store, *stack.enter_context(connect()))
             _require_published(fetcher, running, name)
@@ -126,9 +130,12 @@ def sync(host: ExtensionHost, connect: Connect) -> None:
     Raises:
         StrakeError: an enabled extension is not loaded.
     """
-    store, replaced, errors = ExtensionStore(host), False, []
+    store = ExtensionStore(host)
+    replaced = False
+    errors = []
     with locked_inventory(host, adopt=True) as inventory, ExitStack() as stack:
-        running, fetcher = inventory.running, None
+        running = inventory.running
+        fetcher = None
         for name in sorted(inventory.managed):
             verified = store.has(running, name) and store.has(running, name, "sha256")
             if verified or store.has(running, name, "absent"):

@@ -107,7 +107,8 @@ def last_error(host: ExtensionHost) -> StrakeError | None:
 
 
 def _published(inventory: ExtensionInventory, name: str) -> Entry:
-    host, store = inventory.host, ExtensionStore(inventory.host)
+    host = inventory.host
+    store = ExtensionStore(inventory.host)
     if name in lists.BUILT_IN - lists.published(host):
         return Entry(name, SYSEXT.name, "image", enabled=True, loaded=True)
     enabled = name in inventory.managed
@@ -121,7 +122,8 @@ def _published(inventory: ExtensionInventory, name: str) -> Entry:
 
 
 def _why_not_loaded(inventory: ExtensionInventory, name: str) -> tuple[str, str]:
-    store, running = ExtensionStore(inventory.host), inventory.running
+    store = ExtensionStore(inventory.host)
+    running = inventory.running
     enable = f"sudo strakectl extension enable {name}"
     if store.has(running, name):
         return (
@@ -137,7 +139,8 @@ def _why_not_loaded(inventory: ExtensionInventory, name: str) -> tuple[str, str]
 
 
 def _own(inventory: ExtensionInventory, image: Image) -> Entry:
-    host, kind = inventory.host, image.kind
+    host = inventory.host
+    kind = image.kind
     loaded = image.name in host.merged(kind)
     is_mask = image.is_directory and not any(image.content.glob("*"))
     enabled = loaded or (host.merges_at_boot(kind) and not is_mask)

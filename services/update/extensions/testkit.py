@@ -111,7 +111,8 @@ class World:
         self._boot()
 
     def _publish(self, version: Version, names: tuple[str, ...]) -> SmallRelease:
-        release, folder = small_release(self.directory, str(version)), self.directory / str(version)
+        release = small_release(self.directory, str(version))
+        folder = self.directory / str(version)
         kernel = self.KERNEL.format(version=version)
         files = {"a.root": (Kind.SLOT, release.slot), kernel: (Kind.UKI, release.kernel)}
         for name in names:
@@ -224,7 +225,8 @@ class World:
 
     def _select(self) -> None:
         """Do what /usr/lib/strake/select-extensions does."""
-        names, links = boot.prepare(self.host), self.host.path("/run/extensions")
+        names = boot.prepare(self.host)
+        links = self.host.path("/run/extensions")
         links.mkdir(exist_ok=True)
         for link in filter(self.store.owns, links.iterdir()):
             link.unlink()
@@ -239,7 +241,8 @@ class World:
             for path in self.host.path(directory).glob("[!.]*"):
                 if path.exists():
                     found.setdefault(path.name.removesuffix(".raw"), path)
-        self.loaded, names = {}, []
+        self.loaded = {}
+        names = []
         with suppress(OSError):  # One damaged image fails the whole merge.
             loaded = {}
             for name, path in found.items():

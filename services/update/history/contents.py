@@ -169,7 +169,8 @@ def _package_changes(
     before: Mapping[str, Any], after: Mapping[str, Any]
 ) -> Iterator[PackageChange]:
     for name in sorted(before.keys() | after.keys()):
-        old, new = before.get(name), after.get(name)
+        old = before.get(name)
+        new = after.get(name)
         if old is None or new is None:
             yield PackageChange(name, old["version"] if old else "", new["version"] if new else "")
         elif old["version"] != new["version"]:
@@ -182,7 +183,8 @@ def _entry(row: Mapping[str, Any]) -> tuple[str, File] | None:
     """Convert a row of a file list while it is parsed, to save memory."""
     if "path" not in row:
         return None
-    path, kind = f"/{row['path']}", row["kind"]
+    path = f"/{row['path']}"
+    kind = row["kind"]
     if kind in ("link", "hard"):
         return path, File(kind, row.get("target") or row["content"])
     return path, File(kind, row.get("sha256", ""), int(row["mode"], 8), row["uid"], row["gid"])

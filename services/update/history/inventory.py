@@ -71,7 +71,8 @@ class InactiveRelease:
 def inactive_release(machine: BootDisk) -> InactiveRelease | None:
     """Return the release in the inactive slot, or None if the slot holds no complete release."""
     disk = machine.read_disk_state()
-    entry, kernel = disk.entry(disk.inactive.partition), machine.image(disk.inactive.partition)
+    entry = disk.entry(disk.inactive.partition)
+    kernel = machine.image(disk.inactive.partition)
     if entry is None or kernel is None or entry.is_development:
         return None
     with kernel.open("rb") as image:
@@ -104,9 +105,11 @@ def _kept(store: HistoryStore, in_slots: Sequence[LocalRelease]) -> Iterator[Loc
         try:
             chain = store.chain(version, [release.root_hash for release in in_slots])
             # The chain begins with the record of `version` itself.
-            root_hash, problem = chain[0].root_hash, store.damage(version)
+            root_hash = chain[0].root_hash
+            problem = store.damage(version)
         except UnusableReleaseError as error:
-            root_hash, problem = "", error.message
+            root_hash = ""
+            problem = error.message
         yield LocalRelease(version, Place.KEPT, root_hash, store.size(version), problem)
 
 

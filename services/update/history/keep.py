@@ -184,7 +184,8 @@ class _Writer:
         self._floor = RESERVED_BYTES if needed else keeper.floor()
 
     def write(self, inactive: InactiveRelease) -> None:
-        machine, store = self._keeper.machine, self._keeper.store
+        machine = self._keeper.machine
+        store = self._keeper.store
         version = inactive.entry.version
         parts = {
             ROOT: self._root(inactive),
@@ -196,7 +197,8 @@ class _Writer:
             directory = builds.top / str(version)
             absent = tuple(sorted(path.stem for path in directory.glob("*.absent")))
             for image in sorted(directory.glob("*.raw")):
-                name, base = EXTENSION + image.stem, builds.file(machine.version, image.stem)
+                name = EXTENSION + image.stem
+                base = builds.file(machine.version, image.stem)
                 published = builds.has(version, image.stem, "sha256")
                 parts[name] = replace(self._file(name, image, base), is_published=published)
         record = Record(
@@ -220,18 +222,21 @@ class _Writer:
     def _root(self, inactive: InactiveRelease) -> Part:
         machine = self._keeper.machine
         with inactive.slot.open("rb") as slot, machine.slot(machine.running_slot) as running:
-            target, base = View.of(slot, inactive.verity.end), View.of(running, machine.running.end)
+            target = View.of(slot, inactive.verity.end)
+            base = View.of(running, machine.running.end)
             return self._part(ROOT, target, base, hashtree.verified(slot, inactive.verity))
 
     def _file(self, name: str, path: Path, base_path: Path | None) -> Part:
         with ExitStack() as stack:
-            target, base = View.of(stack.enter_context(path.open("rb"))), EMPTY
+            target = View.of(stack.enter_context(path.open("rb")))
+            base = EMPTY
             if base_path is not None and base_path.exists():
                 base = View.of(stack.enter_context(base_path.open("rb")))
             return self._part(name, target, base, target.chunks())
 
     def _part(self, name: str, target: View, base: View, chunks: Iterable[bytes]) -> Part:
-        content, stored = hashlib.sha256(), hashlib.sha256()
+        content = hashlib.sha256()
+        stored = hashlib.sha256()
 
         def hashed() -> Iterator[bytes]:
             for chunk in chunks:

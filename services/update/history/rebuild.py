@@ -52,10 +52,8 @@ class KeptRelease:
     ) -> None:
         self._store = store
         self._host = host
-        slot, kernel = (
-            machine.device(machine.running_slot),
-            machine.image(machine.running.partition),
-        )
+        slot = machine.device(machine.running_slot)
+        kernel = machine.image(machine.running.partition)
         ends = {machine.running.root_hash: (slot, machine.running.end, kernel)}
         if use_inactive and (other := inventory.inactive_release(machine)):
             ends[other.verity.root_hash] = (other.slot, other.verity.end, other.kernel)
@@ -117,7 +115,8 @@ class KeptRelease:
             links.append(record)
             if not record.parts[part].has_base:
                 return links, None
-        base, source = links[-1].base, {ROOT: self._slot, KERNEL: self._kernel}.get(part)
+        base = links[-1].base
+        source = {ROOT: self._slot, KERNEL: self._kernel}.get(part)
         if part.startswith(EXTENSION) and self._host is not None:
             source = ExtensionStore(self._host).file(base, part.removeprefix(EXTENSION))
         if source is None or not source.exists():

@@ -153,7 +153,8 @@ def _equal_blocks(chunks: Iterable[bytes], base: View) -> array[int]:
 
 def _index_unused(base: View, sources: Iterable[int]) -> SimilarBlocks:
     """Index the blocks that only the base has. They hold the other version of what changed."""
-    used, similar = set(sources), SimilarBlocks()
+    used = set(sources)
+    similar = SimilarBlocks()
     unused = [number for number in range(len(base.sources)) if number not in used]
     for start in range(0, len(unused), _BATCH_BLOCKS):
         numbers = unused[start : start + _BATCH_BLOCKS]
@@ -178,7 +179,9 @@ def _copies(sources: Iterable[int]) -> Iterator[tuple[int, int, int]]:
             continue
         if count:
             yield start, first, count
-        start, first, count = at, source, int(source != _NOWHERE)
+        start = at
+        first = source
+        count = int(source != _NOWHERE)
     if count:
         yield start, first, count
 

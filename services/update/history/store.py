@@ -31,7 +31,8 @@ ROOT, KERNEL, EXTENSION = "root", "kernel", "extension-"
 """The names of the parts. That of an extension continues with the extension's name."""
 
 _FORMAT = 1
-_RECORD, _DAMAGED = "release.json", "damaged"
+_RECORD = "release.json"
+_DAMAGED = "damaged"
 _UNFINISHED = ".unfinished"
 
 
@@ -127,7 +128,8 @@ class HistoryStore:
         Raises:
             UnusableReleaseError: a record is damaged, or a base is gone.
         """
-        kept, found = self.versions(), [self.record(version)]
+        kept = self.versions()
+        found = [self.record(version)]
         while (last := found[-1]).base_root_hash not in live:
             base = self.record(last.base) if last.base in kept else None
             if base is None or base.root_hash != last.base_root_hash or base in found:

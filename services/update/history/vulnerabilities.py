@@ -30,7 +30,8 @@ def fetch(
     known = stored(store, version, flavor)
     if known is not None and hashlib.sha256(known).hexdigest() == target.sha256:
         return known
-    data, path = vulnerabilities.download(session, target), _path(store, version, flavor)
+    data = vulnerabilities.download(session, target)
+    path = _path(store, version, flavor)
     with suppress(OSError):  # the disk is full, or the caller is not root
         path.parent.mkdir(parents=True, exist_ok=True)
         files.write(path, data, mode=0o644)

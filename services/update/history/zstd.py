@@ -49,7 +49,8 @@ def compress(data: bytes, prefix: bytes) -> bytes:
 
 def decompress(frame: bytes, prefix: bytes, size: int) -> bytes:
     """Decompress a frame into `size` bytes. Raises UpdateError."""
-    library, target = _library(), ctypes.create_string_buffer(size)
+    library = _library()
+    target = ctypes.create_string_buffer(size)
     with _context(library.ZSTD_createDCtx, library.ZSTD_freeDCtx) as context:
         _checked(library.ZSTD_DCtx_refPrefix(context, prefix, len(prefix)))
         _checked(library.ZSTD_decompressDCtx(context, target, size, frame, len(frame)))
@@ -81,5 +82,6 @@ def _library() -> ctypes.CDLL:
         raise UnsupportedError("libzstd is missing, so releases cannot be kept") from error
     for name, (result, arguments) in _SIGNATURES.items():
         function = getattr(library, name)
-        function.restype, function.argtypes = result, arguments
+        function.restype = result
+        function.argtypes = arguments
     return library

@@ -123,11 +123,14 @@ def preview(
             return Preview(
                 None, check.extension_conflict.message, held=check.extension_conflict.hint
             )
-        session, offer, why = check.session, check.choice.offer, check.choice.why
+        session = check.session
+        offer = check.choice.offer
+        why = check.choice.why
         version = offer.version if offer else check.next_boot_version
         if version is None:
             return Preview(None, why, held=check.awaited.hint if check.awaited else "")
-        size, exact = 0, True
+        size = 0
+        exact = True
         if offer is not None:
             size, exact = _Job(machine, check, request, offer, repository.work).size()
         lists = Lists(history.store if history else None, session, request.channel)
@@ -172,7 +175,8 @@ def _check_channel(
 
     With `adopt`, published extensions that the owner copied by hand follow updates from now on.
     """
-    state, requested = request.state, request.version
+    state = request.state
+    requested = request.version
     request.report(Operation.CHECKING_FOR_UPDATE)
     root = repository.root.read_bytes()
     with ExitStack() as stack:
@@ -311,7 +315,8 @@ class _Job:
 
     def _install(self, choice: ReleaseChoice, history: Keeper | None) -> Outcome:
         """Apply the steps. An interrupted attempt is resumed from the state of the disk."""
-        version, downloader = self._offer.version, self._downloader
+        version = self._offer.version
+        downloader = self._downloader
         self._report_progress(Operation.UPDATE_AVAILABLE)
         verity = downloader.fetch_uki()
         require_bootable(self._machine, downloader.uki_path, version)

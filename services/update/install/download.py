@@ -26,7 +26,9 @@ from services.update.machine.space import require_space
 from services.update.machine.status import Operation
 from services.update.machine.write_behind import CacheLimiter, OffsetWriter, drop_cache
 
-_UKI, _DELTA, _BLOCKS = "kernel.efi", "difference", "blocks"
+_UKI = "kernel.efi"
+_DELTA = "difference"
+_BLOCKS = "blocks"
 
 ReportProgress = Callable[[Operation, float], None]
 
@@ -141,7 +143,8 @@ class Downloader:
 
     def _rebuild_uki_from_delta(self) -> bool:
         """Download the delta and rebuild the UKI from it. Return whether that succeeded."""
-        found, old = self.published_delta, self._machine.active_release
+        found = self.published_delta
+        old = self._machine.active_release
         if found is None or old is None:
             return False
         path = self._work / _DELTA

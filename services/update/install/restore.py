@@ -49,7 +49,8 @@ def plan(keeper: Keeper, request: UpdateRequest, look: Look) -> Restoration | No
     Raises:
         NotOfferedError: the release was withdrawn.
     """
-    machine, pin = keeper.machine, request.state.pin
+    machine = keeper.machine
+    pin = request.state.pin
     settled = (machine.version, machine.next_boot_version, *request.state.failed)
     version = request.version or (None if pin in settled else pin)
     if version is None:
@@ -62,9 +63,11 @@ def plan(keeper: Keeper, request: UpdateRequest, look: Look) -> Restoration | No
         return None  # It was only staged, perhaps before the owner required rebuilders.
     channel = look(version)
     if isinstance(channel, StrakeError):
-        known, unchecked = catalog.load(keeper.store), channel.message
+        known = catalog.load(keeper.store)
+        unchecked = channel.message
     else:
-        known, unchecked = keeper.saw(channel), ""
+        known = keeper.saw(channel)
+        unchecked = ""
         if _repository_decides(keeper, local, channel):
             return None
     if version in known.withdrawn and local.place is not Place.RUNNING:
@@ -113,7 +116,9 @@ class Restoration:
 
     def preview(self) -> Preview:
         """Describe what `install` would do. The release's content is not read."""
-        version, machine, host = self.local.version, self.keeper.machine, self.keeper.host
+        version = self.local.version
+        machine = self.keeper.machine
+        host = self.keeper.host
         if self.local.place is Place.RUNNING:
             return Preview(None, self._why())
         try:
@@ -133,7 +138,8 @@ class Restoration:
         Raises:
             StrakeError: the slots and the boot entries are as they were, unless writing failed.
         """
-        keeper, version = self.keeper, self.local.version
+        keeper = self.keeper
+        version = self.local.version
         if self.local.place is Place.RUNNING:
             attempt.cancel_staged(keeper.machine)
             return Outcome(None, self._why(), checked=not self.unchecked)
@@ -164,7 +170,8 @@ class Restoration:
         self._apply(release, inactive.kernel, attempt.no_write, extensions)
 
     def _install_kept(self, extensions: ExtensionInventory | None) -> None:
-        keeper, version = self.keeper, self.local.version
+        keeper = self.keeper
+        version = self.local.version
         try:
             kept = self._kept()
             record = kept.record
@@ -185,7 +192,8 @@ class Restoration:
 
     def _keep_inactive(self, kept: KeptRelease) -> None:
         """Move the end of the chain out of the slot that is about to be written."""
-        keeper, last = self.keeper, kept.chain[-1]
+        keeper = self.keeper
+        last = kept.chain[-1]
         if last.base_root_hash == keeper.machine.running.root_hash:
             return
         try:
@@ -201,7 +209,8 @@ class Restoration:
     def _write(
         self, kept: KeptRelease, release: slots.SlotRelease, extensions: ExtensionInventory | None
     ) -> None:
-        store, record = self.keeper.store, kept.record
+        store = self.keeper.store
+        record = kept.record
         with ExitStack() as stack:
             kernel = store.kernel
             stack.callback(kernel.unlink, missing_ok=True)
@@ -276,13 +285,15 @@ class Restoration:
 
 def _restore_extensions(kept: KeptRelease, extensions: ExtensionInventory) -> None:
     """Put the kept builds of the enabled extensions where the release looks for them."""
-    builds, record = ExtensionStore(extensions.host), kept.record
+    builds = ExtensionStore(extensions.host)
+    record = kept.record
     for name in sorted(extensions.managed):
         if name in record.absent:
             builds.note(record.version, name, "absent")
         if not kept.has(EXTENSION + name):
             continue
-        part, image = record.parts[EXTENSION + name], builds.file(record.version, name)
+        part = record.parts[EXTENSION + name]
+        image = builds.file(record.version, name)
         if not image.exists() or files.sha256(image) != part.sha256:
             require_space(builds.top, part.size, f"the extension {name} of {record.version}")
             builds.create(record.version)

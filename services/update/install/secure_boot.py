@@ -25,7 +25,8 @@ def require_accepted(
     if firmware.state != "on":
         _require_end_of_change(firmware.root, uki, version)
         return
-    refusal, signers = f"{version} cannot boot this machine: Secure Boot is on, and", _signers(uki)
+    refusal = f"{version} cannot boot this machine: Secure Boot is on, and"
+    signers = _signers(uki)
     is_new_key = running is None or signers != _signers(running)
     with uki.open("rb") as image:
         # The running release has booted, even if by a way that `accepts` does not know.

@@ -24,7 +24,8 @@ def _release_semaphore(machine: str, etcd: Mapping[str, Any]) -> bool:
     def get(key: str) -> str:
         return _run("etcdctl", "get", "--print-value-only", key, environment=environment).strip()
 
-    environment, key = etcd["environment"], etcd["semaphore"]
+    environment = etcd["environment"]
+    key = etcd["semaphore"]
     before = get(key)
     document = json.loads(before or "{}")
     if machine not in (document.get("holders") or ()) or etcd["token"] not in get(etcd["holder"]):

@@ -72,7 +72,8 @@ class EtcdLock:
         """Take the lock for a reboot, unless `me` has it already. Raises RebootPostponedError."""
 
         def decide(snapshot: Snapshot) -> _Change:
-            semaphore, mine = snapshot.semaphore(self.group), self._find(snapshot, me)
+            semaphore = snapshot.semaphore(self.group)
+            mine = self._find(snapshot, me)
             self._check_release(snapshot, me)
             if mine is None:
                 if semaphore.available <= 0 or me.machine in semaphore.holders:
@@ -186,7 +187,8 @@ class EtcdLock:
                 )
 
     def _taken(self, snapshot: Snapshot, me: Holder) -> RebootPostponedError:
-        holders, now = snapshot.holders(self.group), utc_now()
+        holders = snapshot.holders(self.group)
+        now = utc_now()
         lock = f"the reboot lock of group {self.group}" if self.group else "the reboot lock"
         if not holders:
             maximum = snapshot.semaphore(self.group).maximum

@@ -35,7 +35,8 @@ def load(path: Path) -> Notice | None:
 
 def post(path: Path, error: StrakeError) -> None:
     """Publish an error. It is logged only if it differs from the last one in more than numbers."""
-    notice, last = Notice(error.message, error.hint, getattr(error, "holders", ())), load(path)
+    notice = Notice(error.message, error.hint, getattr(error, "holders", ()))
+    last = load(path)
     if last is None or _gist(last.message) != _gist(notice.message):
         print(f"{notice.message}; {notice.hint}" if notice.hint else notice.message, flush=True)
     with contextlib.suppress(OSError):

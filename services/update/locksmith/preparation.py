@@ -42,7 +42,9 @@ class RebootPreparation:
     """The steps before one reboot. All of them raise StrakeError."""
 
     def __init__(self, planned: RebootRecord, lock: Lock | None, etcd: EtcdSetup) -> None:
-        self._planned, self._lock, self._etcd = planned, lock, etcd
+        self._planned = planned
+        self._lock = lock
+        self._etcd = etcd
 
     def acquire(self) -> None:
         """Take the lock, if the quorum allows the machine to leave.
@@ -58,7 +60,8 @@ class RebootPreparation:
             self._record(replace(self._planned, member=self._planned.member or found is not None))
             return found[1].local if found else 0
 
-        before, version = reboot_record.load(), self._planned.version
+        before = reboot_record.load()
+        version = self._planned.version
         state = f"updating to {version}" if version else "rebooting"
         try:
             self._lock.acquire(self._planned.holder(state), admit)

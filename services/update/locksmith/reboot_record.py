@@ -107,7 +107,8 @@ def exclusive(*, wait: bool) -> Iterator[bool]:
 
 
 def _record(document: Mapping[str, Any]) -> RebootRecord:
-    lock, earlier = document.get("lock"), document.get("earlier")
+    lock = document.get("lock")
+    earlier = document.get("earlier")
     known = known_fields(RebootRecord, document)
     known |= {"lock": lock and _lock(lock), "earlier": earlier and _record(earlier)}
     return RebootRecord(**known)

@@ -238,7 +238,8 @@ def _object(value: bytes) -> dict[str, Any]:
 
 def _semaphore(value: bytes) -> Semaphore | None:
     document = _object(value)
-    available, maximum = document.get("semaphore"), document.get("max")
+    available = document.get("semaphore")
+    maximum = document.get("max")
     holders = document.get("holders") or []  # locksmith writes null for an empty list
     if not (isinstance(available, int) and isinstance(maximum, int) and isinstance(holders, list)):
         return None

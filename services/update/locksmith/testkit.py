@@ -137,7 +137,8 @@ class RebootingMachine:
 
     def start(self, version: str = "") -> None:
         """Begin the next boot, by default with the same release."""
-        self.boot, self.running = self.boot + 1, version or self.running
+        self.boot = self.boot + 1
+        self.running = version or self.running
         self.commands.clear()
         for path in (self.root / "run").iterdir():
             path.unlink()

@@ -27,7 +27,8 @@ def as_json(snapshot: Snapshot, group: str, now: datetime.datetime) -> dict[str,
 
 def as_text(snapshot: Snapshot, group: str, now: datetime.datetime) -> str:
     """Return the status as text."""
-    semaphore, holders = snapshot.semaphore(group), snapshot.holders(group)
+    semaphore = snapshot.semaphore(group)
+    holders = snapshot.holders(group)
     parts = [f"Available: {semaphore.available}\nMax: {semaphore.maximum}"]
     if holders:
         rows = [(h.machine, h.hostname, _age(h, now), h.state) for h in holders]

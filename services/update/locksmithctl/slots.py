@@ -21,7 +21,8 @@ BY_HAND = "locked by hand"
 
 def lock(call: Invocation) -> Result:
     """Take a slot by hand. No machine reboots under it or releases it."""
-    target, machine = target_lock.choose(call), _named_machine(call)
+    target = target_lock.choose(call)
+    machine = _named_machine(call)
     if isinstance(target, FleetLock):
         machine = call.arguments[0] if call.arguments else target.client
         replace(target, client=machine).pre_reboot()
@@ -36,7 +37,8 @@ def lock(call: Invocation) -> Result:
 
 def unlock(call: Invocation) -> Result:
     """Release a slot."""
-    target, machine = target_lock.choose(call), _named_machine(call)
+    target = target_lock.choose(call)
+    machine = _named_machine(call)
     if isinstance(target, FleetLock):
         machine = call.arguments[0] if call.arguments else target.client
         target = replace(target, client=machine)
@@ -54,7 +56,8 @@ def set_max(call: Invocation) -> Result:
         raise CommandError("New maximum value must be set.")
     if not re.fullmatch(r"\+?[0-9]{1,9}", call.arguments[0]):
         raise CommandError(f"Invalid maximum value: {call.arguments[0]}")
-    target, new = target_lock.semaphore(call), int(call.arguments[0])
+    target = target_lock.semaphore(call)
+    new = int(call.arguments[0])
     target_lock.warn_if_separate(target, target.read())
     old = target.set_maximum(new)
     return {"group": target.group, "old_max": old, "max": new}, f"Old-Max: {old}\nMax: {new}"

@@ -16,7 +16,8 @@ from services.update.machine.boot import utc_now
 def status(call: Invocation) -> Result:
     """Show the semaphore and its holders."""
     lock = target_lock.semaphore(call)
-    snapshot, now = http_reads.read(lock.connection) or lock.read(), utc_now()
+    snapshot = http_reads.read(lock.connection) or lock.read()
+    now = utc_now()
     target_lock.warn_if_separate(lock, snapshot)
     if semaphore_key(lock.group) not in snapshot.values:
         with contextlib.suppress(LockError):  # A user who may only read gets the same status.

@@ -29,7 +29,8 @@ def on_machine() -> bool:
 
 def choose(call: Invocation, *, own_group: bool = False) -> Lock:
     """Return the lock to act on. As in locksmith, the default group is used if none is given."""
-    given, group = call.connection, call.group
+    given = call.connection
+    group = call.group
     found: Lock = EtcdLock(Connection())
     if on_machine() and (own_group or not given.endpoints):
         found = import_module(_MACHINE_LOCK).configured()

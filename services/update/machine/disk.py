@@ -87,7 +87,8 @@ class BootDisk:
         self.flavor = flavors.of_command_line(command_line)
         self.is_development = development.is_image(command_line)
         self.has_bios = is_bios_boot(command_line)
-        self.esp, self.firmware = paths.esp, paths.firmware
+        self.esp = paths.esp
+        self.firmware = paths.firmware
         self.is_mirrored = paths.update_mirror is not None
         self.read_disk_state()  # This raises if the disk has no A/B slots.
 
@@ -238,7 +239,8 @@ def read_entries(esp: Path) -> Iterator[slots.Entry]:
         with suppress(IntegrityError, VersionError, OSError), path.open("rb") as image:
             line = uki.command_line(image)
             partition = VerityParams.from_command_line(line).partition
-            size, is_development = path.stat().st_size, development.is_image(line)
+            size = path.stat().st_size
+            is_development = development.is_image(line)
             yield slots.Entry(path.name, version_of(line), partition, size, is_development)
 
 
@@ -249,7 +251,8 @@ def this_machine(command_line: Path = Path("/proc/cmdline"), esp: Path = ESP) ->
         UnsupportedError: the machine was not booted from a disk with A/B slots, or `esp` belongs to
             another disk.
     """
-    arguments, disk = command_line.read_text(), system_disk.find()
+    arguments = command_line.read_text()
+    disk = system_disk.find()
     # A kernel that boots from a slot gets the slot's dm-verity table in `dm-mod.create=`.
     if disk is None or "dm-mod.create=" not in arguments:
         raise _no_slots()

@@ -277,7 +277,8 @@ class State:
         *earlier, last = self.history
         if last.result is not Result.FAILED:
             return self
-        last, failed = replace(last, cause=str(failure)), self.failed
+        last = replace(last, cause=str(failure))
+        failed = self.failed
         if failure.blame is workloads.Blame.ELSEWHERE:
             last, failed = replace(last, retry_at=now + RETRY_DELAY), failed - {last.version}
         return replace(self, history=(*earlier, last), failed=failed)
@@ -432,8 +433,10 @@ def _state_from_json(document: dict[str, Any]) -> State:
 def _history(entries: Iterable[Mapping[str, str]]) -> Iterable[Installation]:
     for entry in entries:
         versions = parse_version(entry["version"]), parse_version(entry["previous"])
-        result, passed_over = Result(entry["result"]), bool(entry.get("passed_over"))
-        cause, retry_at = entry.get("cause", ""), _time(entry.get("retry_at"))
+        result = Result(entry["result"])
+        passed_over = bool(entry.get("passed_over"))
+        cause = entry.get("cause", "")
+        retry_at = _time(entry.get("retry_at"))
         yield Installation(
             *versions, _parse_time(entry["time"]), result, passed_over, cause, retry_at
         )

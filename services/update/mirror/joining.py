@@ -42,7 +42,8 @@ def request(devices: Sequence[Path]) -> None:
         return
     if (system := system_disk.find()) is None:
         raise UpdateError("the machine has not booted from a disk")
-    own, names = system.directory.name, [_name(device) for device in devices]
+    own = system.directory.name
+    names = [_name(device) for device in devices]
     if own not in names or len(set(names)) < len(names):
         raise UpdateError(f"the devices must be different disks, and {system.device} one of them")
     size = PartitionTable(system.device).partitions[disks.MEMBER].bytes
@@ -95,7 +96,8 @@ def install(first: Path, others: Sequence[Path]) -> None:
 
 def check_take_in(device: Path) -> None:
     """Raise UpdateError if `take_in` would refuse a disk."""
-    running, name = Array.of_this_machine(), _name(device)
+    running = Array.of_this_machine()
+    name = _name(device)
     working = [member.disk for member in running.members if member.is_working]
     if name in working:
         raise UpdateError(f"/dev/{name} is in the mirror already", command="strakectl health")
@@ -111,7 +113,8 @@ def check_take_in(device: Path) -> None:
 def take_in(device: Path) -> None:
     """Erase a disk, and give it the place of one that the mirror has lost."""
     check_take_in(device)
-    running, name = Array.of_this_machine(), _name(device)
+    running = Array.of_this_machine()
+    name = _name(device)
     upkeep.note_members(running)
     upkeep.replace_lost_primary(running)
     _join(running, name)
@@ -143,7 +146,8 @@ def _keeps_partitions(running: Array, name: str) -> bool:
 
 def _join(running: Array, name: str) -> None:
     """The boot files come first, so that a member with all the data can boot the machine."""
-    primary, keeps_partitions = mirror.primary() or "", _keeps_partitions(running, name)
+    primary = mirror.primary() or ""
+    keeps_partitions = _keeps_partitions(running, name)
     if not keeps_partitions:
         _check(name, primary, running.size)
     for state in running.members:
@@ -161,7 +165,8 @@ def _join(running: Array, name: str) -> None:
 
 def _check(name: str, primary: str, size: int) -> None:
     """Raise UpdateError unless a disk can hold a copy of the primary, with `size` for STATE."""
-    device, model = disks.named(name).device, disks.named(primary).device
+    device = disks.named(name).device
+    model = disks.named(primary).device
     if uses := _uses(name):
         hint = "run umount or swapoff, or choose another disk"
         raise UpdateError(f"{device} is in use as {uses}", hint)
@@ -228,7 +233,8 @@ def _erase(name: str) -> None:
 
 def _prepare(name: str, primary: str) -> None:
     """Give an erased disk the primary's partitions, an empty ESP, and a copy of OEM."""
-    disk, model = disks.named(name), disks.named(primary)
+    disk = disks.named(name)
+    model = disks.named(primary)
     lines = ["label: gpt"]
     for number, part in PartitionTable(model.device).partitions.items():
         size = _member_bytes(_capacity(name), part) if number == disks.MEMBER else part.bytes

@@ -65,10 +65,16 @@ class Disk:
 
 class Server:
     def __init__(self, chance):
-        self.chance, self.serials = chance, itertools.count(1000)
-        self.survivor, self.is_on, self.fuse = None, False, None
-        self.confirmed, self.newest, self.done = 0, 400, Counter()
-        self.crashing, self.given_up = set(), set()
+        self.chance = chance
+        self.serials = itertools.count(1000)
+        self.survivor = None
+        self.is_on = False
+        self.fuse = None
+        self.confirmed = 0
+        self.newest = 400
+        self.done = Counter()
+        self.crashing = set()
+        self.given_up = set()
         self.disks = [self.blank(), self.blank()]
         first = release(400)
         for role, disk in enumerate(self.disks):
@@ -149,7 +155,9 @@ class Server:
         raise AssertionError("the machine keeps rebooting")
 
     def start(self, booted, current, selection, attached):
-        self.primary, self.array, self.rebuilding = booted, current, None
+        self.primary = booted
+        self.array = current
+        self.rebuilding = None
         self.roles = {member.disk: member.role for member in selection.current}
         self.events = selection.current[0].events
         assert all(disk.rows >= self.confirmed for disk in current), "old data is back"
@@ -187,7 +195,8 @@ class Server:
         self.write_superblocks()
         self.copy()
         self.tick()
-        disk.rows, self.rebuilding = self.confirmed, None
+        disk.rows = self.confirmed
+        self.rebuilding = None
         self.write_superblocks()
 
     def store(self):

@@ -92,7 +92,8 @@ def stage(machine: BootDisk, kernel: Path, name: str, runs: Runs, sent: Iterator
     """
     with kernel.open("rb") as image:
         line = uki.command_line(image)
-    verity, version = VerityParams.from_command_line(line), disk.version_of(line)
+    verity = VerityParams.from_command_line(line)
+    version = disk.version_of(line)
     require_bootable(machine, kernel, version)
 
     def write(device: BinaryIO) -> None:
@@ -121,7 +122,8 @@ def stage(machine: BootDisk, kernel: Path, name: str, runs: Runs, sent: Iterator
     serial = max(
         (int(match[1]) for entry in entries if (match := _SERIAL.search(entry.stem))), default=0
     )
-    stem, size = f"{name}push{serial + 1:06}", kernel.stat().st_size
+    stem = f"{name}push{serial + 1:06}"
+    size = kernel.stat().st_size
     select(slots.SlotRelease(version, verity.partition, stem, size, verity.end))
     staged = machine.read_disk_state().entry(verity.partition)
     assert staged is not None
@@ -142,7 +144,8 @@ def _blocks(runs: Runs, running: BinaryIO, sent: Iterator[bytes]) -> Iterator[by
                 data = running.read(min(left, _COPY_BLOCKS * BLOCK))
             else:
                 pending = pending or memoryview(next(sent, b""))
-                data, pending = pending[:left], pending[left:]
+                data = pending[:left]
+                pending = pending[left:]
             if not data:
                 raise EOFError("the new slot is incomplete")
             left -= len(data)
@@ -157,11 +160,14 @@ def put_extensions(read: Read, version: str, digests: Mapping[str, str]) -> list
     its docker extension overwrites the one in use. The old file is kept as `docker.replaced`, so
     that `settle_extensions` can put it back if the pushed image does not boot.
     """
-    store, release, changed = ExtensionStore(ExtensionHost()), parse_version(version), []
+    store = ExtensionStore(ExtensionHost())
+    release = parse_version(version)
+    changed = []
     with store.locked():
         store.create(release)
         for name, digest in digests.items():
-            image, part = store.file(release, name), store.file(release, name, "raw.part")
+            image = store.file(release, name)
+            part = store.file(release, name, "raw.part")
             if image.exists() and files.sha256(image) == digest:
                 continue
             with part.open("wb") as file:

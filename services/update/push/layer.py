@@ -38,7 +38,8 @@ _ROOT = Path("/")
 _WORK = "run/strake/push"
 _EXTENSION = f"run/extensions/{development.EXTENSION}"
 _UNCHECKED_HASH = (1).to_bytes(4, "little")
-_POLL_S, _MAX_POLLS = 0.5, 20
+_POLL_S = 0.5
+_MAX_POLLS = 20
 _IDLE_NS = 25_000_000
 """A unit that uses less CPU time than this between two polls has finished starting."""
 
@@ -112,7 +113,8 @@ def _crashing(units: Sequence[str]) -> set[str]:
     for _ in range(_MAX_POLLS):
         for unit, shown in systemctl.show(watched, ("Result", "NRestarts", "CPUUsageNSec")).items():
             usage = shown.get("CPUUsageNSec", "")
-            before, used[unit] = used.get(unit), int(usage) if usage.isdigit() else 0
+            before = used.get(unit)
+            used[unit] = int(usage) if usage.isdigit() else 0
             was_restarted = shown.get("NRestarts", "0") != "0"
             if was_restarted or shown.get("Result", "success") != "success":
                 failed.add(unit)
@@ -139,13 +141,15 @@ def assemble(read: Read, entries: Sequence[Entry], root: Path = _ROOT) -> Path:
     Raises:
         StrakeError: a module does not compile, or /run is full.
     """
-    draft, store = root / _WORK / "draft", root / _WORK / "files"
+    draft = root / _WORK / "draft"
+    store = root / _WORK / "files"
     _remove(draft)
     store.mkdir(mode=0o700, parents=True, exist_ok=True)
     for unused in {*os.listdir(store)} - {entry["digest"] for entry in entries}:
         (store / unused).unlink()
     for entry in entries:
-        path, stored = draft / entry["path"], store / entry["digest"]
+        path = draft / entry["path"]
+        stored = store / entry["digest"]
         if entry["kind"] == "directory":
             path.mkdir()
             _set_attributes(path, entry)
@@ -201,7 +205,8 @@ def _load(draft: Path | None) -> None:
 
     The old directory is only renamed at first, because the overlay uses it until the refresh.
     """
-    extension, old = _ROOT / _EXTENSION, _ROOT / _WORK / "old"
+    extension = _ROOT / _EXTENSION
+    old = _ROOT / _WORK / "old"
     _remove(old)
     extension.parent.mkdir(exist_ok=True)
     if extension.exists():

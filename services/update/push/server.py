@@ -36,7 +36,8 @@ class Host:
     """The other end of the connection. It is also the importer of the package `services`."""
 
     def __init__(self, incoming: BinaryIO, outgoing: BinaryIO) -> None:
-        self._incoming, self._outgoing = incoming, outgoing
+        self._incoming = incoming
+        self._outgoing = outgoing
 
     def send(self, message: dict[str, Any]) -> None:
         self._outgoing.write(json.dumps(message).encode() + b"\n")
@@ -44,7 +45,8 @@ class Host:
 
     def read(self, name: str) -> Iterator[bytes]:
         """Yield what the host has under `name`. A chunk of less than the full size is the last."""
-        offset, size = 0, _CHUNK
+        offset = 0
+        size = _CHUNK
         while size == _CHUNK:
             self.send({"read": name, "offset": offset, "size": _CHUNK})
             size = json.loads(self._incoming.readline())["size"]
@@ -105,7 +107,8 @@ def main() -> None:
     The messages move to duplicates of the two descriptors. Any other code or program then reads
     /dev/null and prints to standard error, and so cannot disturb the messages.
     """
-    incoming, outgoing = os.fdopen(os.dup(0), "rb"), os.fdopen(os.dup(1), "wb")
+    incoming = os.fdopen(os.dup(0), "rb")
+    outgoing = os.fdopen(os.dup(1), "wb")
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
     os.dup2(2, 1)
     os.umask(0o022)

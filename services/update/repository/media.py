@@ -52,7 +52,8 @@ def open_through(address: str, relative: str) -> int:
         except TimeoutError:
             raise OSError(errno.EIO, "the medium does not respond") from None
         except OSError:
-            reply, descriptors = b"", []
+            reply = b""
+            descriptors = []
     if descriptors:
         return descriptors[0]
     if code := int(reply or 0):

@@ -42,7 +42,8 @@ def connect(
     config = settings.load()
     channel = config.effective_channel(status.load())
     source = sources.source(config, channel, origin, record=cache == _CACHE)
-    root, now = trust.PINNED_ROOT.read_bytes(), datetime.datetime.now(datetime.UTC)
+    root = trust.PINNED_ROOT.read_bytes()
+    now = datetime.datetime.now(datetime.UTC)
     with trust.session(cache, root, source, now) as session:
         yield session, channel
 

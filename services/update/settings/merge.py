@@ -69,7 +69,8 @@ def load(host: SettingsHost = _THIS_HOST) -> Settings:
         defaults |= update_conf.parse(host.read(name) or "")
     brand_channels = frozenset(_servers(defaults)) - {*BRANCHES}
 
-    from_units, fragments = units.read(host), zincati.read(host)
+    from_units = units.read(host)
+    fragments = zincati.read(host)
     ranked = [*_files(host, brand_channels), *from_units.overrides]
     unranked = [*from_units.variables, *_zincati_keys(fragments)]
     owner_values, contradictions = _merged(ranked, unranked)
@@ -203,7 +204,8 @@ def _merged(
     - For a proxy variable, the unranked value wins, and that is no contradiction.
     - Otherwise the ranked value wins, and a different unranked value is a contradiction.
     """
-    from_ranked, from_unranked = _last_assignments(ranked), _last_assignments(unranked)
+    from_ranked = _last_assignments(ranked)
+    from_unranked = _last_assignments(unranked)
     values = {key: value for key, (value, _) in (from_unranked | from_ranked).items()}
     contradictions = []
     for key in sorted(from_ranked.keys() & from_unranked.keys()):
@@ -340,7 +342,8 @@ def _update_server_restrictions(settings: Settings) -> Iterator[RebootRestrictio
     Each one stops updates, because a machine that is meant to obey an update server must not update
     without it.
     """
-    values, problems = settings.values, []
+    values = settings.values
+    problems = []
     if settings.update_server and not urls.is_http_url(settings.update_server):
         problems.append(("UPDATE_SERVER is not a valid URL", "use https://HOST/v1/update/"))
     # A token may have only visible ASCII characters.

@@ -217,7 +217,8 @@ def parse_keep_releases(text: str) -> int:
 def _unknown_key(name: str, key: str) -> RebootRestriction:
     """Return the restriction for an unknown key in the file `name`, with the likely right key."""
     if rebuilders.is_meant(key):
-        cause, remedy = f"{name}: the key {key} is unknown", f"did you mean {rebuilders.KEY}?"
+        cause = f"{name}: the key {key} is unknown"
+        remedy = f"did you mean {rebuilders.KEY}?"
         return RebootRestriction(cause, remedy, stops_updates=True, about_rebuilders=True)
     nearest = next(
         iter(difflib.get_close_matches(key, sorted(KEYS - {rebuilders.KEY}), n=1, cutoff=0.6)), ""

@@ -129,7 +129,8 @@ def _wariness(identity: toml.Table, document: Mapping[str, Any]) -> float | str:
 
 def _restrictions(found: Zincati) -> Iterator[RebootRestriction]:
     """Yield a restriction for each setting that turns updates off, or that cannot be obeyed."""
-    values, files = found.values, found.files
+    values = found.values
+    files = found.files
     if values.get("enabled") is False:
         yield RebootRestriction(f"{files['enabled']} sets enabled = false", stops_updates=True)
     if values.get("cincinnati", _FEDORA_SERVER).rstrip("/") != _FEDORA_SERVER:

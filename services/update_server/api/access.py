@@ -69,7 +69,8 @@ class Access:
         Raises:
             ForbiddenError: the caller has no role in the scope.
         """
-        app, group = table.c.app_id, table.c.id if table is schema.groups else table.c.group_id
+        app = table.c.app_id
+        group = table.c.id if table is schema.groups else table.c.group_id
         grants = [g for g in self.caller.grants if g.allows(Role.VIEWER, g.app_id, g.group_id)]
 
         def within(app_id: str | None, group_id: str | None) -> sa.ColumnElement[bool]:
@@ -135,7 +136,8 @@ async def authenticate(request: Request) -> Access:
     kind: tokens.Kind = "api"
     secret = tokens.presented(request.headers.get("Authorization"))
     if not secret:
-        kind, secret = "session", request.cookies.get(SESSION_COOKIE, "")
+        kind = "session"
+        secret = request.cookies.get(SESSION_COOKIE, "")
     if not secret:
         raise UnauthenticatedError(
             "this request needs a token", "send the header Authorization: Bearer TOKEN"

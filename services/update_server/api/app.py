@@ -47,8 +47,11 @@ _DESCRIPTION = (
 
 def install(app: FastAPI, server: Server, settings: ApiSettings) -> None:
     """Add `/api/v1`, `/auth` and `/metrics`, and report errors as JSON."""
-    app.title, app.version, app.description = "Update server", "1", _DESCRIPTION
-    app.state.server, app.state.api_settings = server, settings
+    app.title = "Update server"
+    app.version = "1"
+    app.description = _DESCRIPTION
+    app.state.server = server
+    app.state.api_settings = settings
     for module in MODULES:
         app.include_router(module.router)
     app.add_route("/auth/login", sessions.start_login, include_in_schema=False)

@@ -101,7 +101,9 @@ async def _claim(db: Database, hook_id: str) -> tuple[sa.Row[Any], sa.Row[Any]] 
 
 
 async def _settle(db: Database, item: sa.Row[Any], outcome: Outcome) -> None:
-    now, entry, error = time.time(), json.loads(item.body), outcome.error
+    now = time.time()
+    entry = json.loads(item.body)
+    error = outcome.error
     rejected = outcome.status in _REJECTED and item.attempts >= _MAX_REJECTIONS
     give_up = rejected or now - entry["time"] > _MAX_AGE_SECONDS
     if error:

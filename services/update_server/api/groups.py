@@ -223,7 +223,8 @@ async def _require_channel(conn: AsyncConnection, app_id: str, name: str) -> Non
 
 async def _proven(conn: AsyncConnection, group: model.Group) -> dict[str, Proof]:
     """Return the results of the group's earlier rollouts that have reached 100 %."""
-    found, proven = await latest_of(conn, group, group.earlier), {}
+    found = await latest_of(conn, group, group.earlier)
+    proven = {}
     for version in group.earlier:
         if (rollout := found.get(version)) and rollout.percent >= 100:
             tallies = sorted(rollout.variants.items())

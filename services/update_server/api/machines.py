@@ -192,7 +192,8 @@ async def list_machines(
     key = primary_key if sorted_by is machines.c.id else [sorted_by, *primary_key]
     order = [column.desc() if query.sort.startswith("-") else column for column in key]
     async with access.db.read() as conn:
-        total, narrowing = None, _narrowing(query)
+        total = None
+        narrowing = _narrowing(query)
         # For a filter such as `version=401.0.0`, the total is a sum of tallies. For one such as
         # `zone=a`, which the tallies have no column for, `page` has to count the machines.
         if not narrowing:

@@ -95,7 +95,8 @@ async def create_rollout(
 ) -> Rollout:
     """Start a rollout. It replaces the group's current one."""
     access.caller.require(Role.OPERATOR, app_id, group_id)
-    new, user = new or NewRollout(), access.caller.user
+    new = new or NewRollout()
+    user = access.caller.user
     async with access.db.write() as conn:
         group = await _group(access, conn, app_id, group_id)
         plan = new.plan or group.next_plan
@@ -120,7 +121,8 @@ async def approve_rollout(access: Authenticated, rollout_id: RolloutId) -> Rollo
 
     async def approve(conn: AsyncConnection, rollout_id: int, now: float) -> model.Rollout:
         rollout = await rollouts.approve(conn, rollout_id, access.caller.user, now)
-        initiator, caller = await _initiator(access, conn, rollout), access.caller
+        initiator = await _initiator(access, conn, rollout)
+        caller = access.caller
         same_subject = bool(caller.subject) and initiator.subject == caller.subject
         if same_subject or initiator.name.casefold() == caller.user.casefold():
             raise ConflictError(
@@ -221,7 +223,8 @@ async def _initiator(access: Access, conn: AsyncConnection, rollout: model.Rollo
     """Return the user who started a rollout, or whose change made the server start it."""
     if rollout.created_by != audit.SERVER.name:
         return audit.Actor(rollout.created_by, subject=rollout.creator_subject)
-    group, log = await _group(access, conn, rollout.app_id, rollout.group_id), schema.audit.c
+    group = await _group(access, conn, rollout.app_id, rollout.group_id)
+    log = schema.audit.c
     of_channel = log.action.in_(("channel.created", "channel.updated")) & (
         log.target == group.channel
     )

@@ -202,15 +202,20 @@ def status_of(error: StrakeError) -> int:
 
 async def error_response(request: Request, error: Exception) -> Response:
     """Return the response for a StrakeError, an HTTPException or a validation error."""
-    headers, hint = dict(_HEADERS), ""
+    headers = dict(_HEADERS)
+    hint = ""
     if isinstance(error, StrakeError):
         shown = for_callers(error)
-        status, message, hint = status_of(shown), shown.message, shown.hint
+        status = status_of(shown)
+        message = shown.message
+        hint = shown.hint
     elif isinstance(error, RequestValidationError):
-        status, message = 400, "; ".join(map(_problem, error.errors()[:5]))
+        status = 400
+        message = "; ".join(map(_problem, error.errors()[:5]))
     else:
         assert isinstance(error, HTTPException)
-        status, message = error.status_code, error.detail
+        status = error.status_code
+        message = error.detail
         headers |= error.headers or {}
         hint = "/openapi.json lists the routes" if status in (404, 405) else ""
     if status == 401:

@@ -99,13 +99,16 @@ async def finish_login(request: Request) -> Response:
     """Open a session for a browser that returns from the provider."""
     response: Response = RedirectResponse("../", 303, {"Cache-Control": "no-store"})
     try:
-        provider, query = _provider(request), request.query_params
+        provider = _provider(request)
+        query = request.query_params
         if "error" in query:
             cause = query.get("error_description") or query["error"]
             raise oidc.LoginError(f"the provider refused the login: {cause}")
-        code, attempt = query.get("code", ""), _attempt(request)
+        code = query.get("code", "")
+        attempt = _attempt(request)
         claims = await oidc.redeem(provider, attempt, code, _callback_url(request))
-        (user, grants), subject = oidc.identify(provider, claims), str(claims["sub"])
+        user, grants = oidc.identify(provider, claims)
+        subject = str(claims["sub"])
         user = await _own_name(request, user, subject)
         access = access_for(request, Caller(user, grants, subject=subject))
         await _open_session(access, request, response, "oidc")

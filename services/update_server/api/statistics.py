@@ -265,11 +265,14 @@ async def _by_cause(conn: AsyncConnection, app_id: str, query: sa.Select[Any]) -
     number of machines, a few of them as examples, and their number by flavor or architecture.
     """
     failed = query.subquery()
-    key, number = (failed.c.state, failed.c.error_code), sa.func.count(failed.c.id.distinct())
+    key = (failed.c.state, failed.c.error_code)
+    number = sa.func.count(failed.c.id.distinct())
     counts = sa.select(*key, number.label("total")).group_by(*key).order_by(number.desc(), *key)
-    causes, found = (await conn.execute(counts)).all(), []
+    causes = (await conn.execute(counts)).all()
+    found = []
     for cause in causes[:_MAX_CAUSES]:
-        state, code = cause.state, cause.error_code
+        state = cause.state
+        code = cause.error_code
         of_cause = sa.select(failed.c.id, failed.c.detail).where(
             failed.c.state == state, failed.c.error_code == code
         )

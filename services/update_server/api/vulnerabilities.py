@@ -148,7 +148,8 @@ async def get_exposure(
     query: Annotated[ExposureQuery, Query()],
 ) -> ExposureReport:
     """List the machines that still lack the fix for a vulnerability, and why they wait."""
-    advisories, name = server_of(request).advisories, vulnerability_id.strip().upper()
+    advisories = server_of(request).advisories
+    name = vulnerability_id.strip().upper()
     if not published.is_id(name):
         raise InvalidError(f"{name[:40]} is not a vulnerability's ID", "write it as CVE-2026-12345")
     async with access.db.read() as conn:
@@ -156,7 +157,8 @@ async def get_exposure(
         if (as_of := advisories.as_of) is None:
             raise NotFoundError(f"nothing is known about {name}: {_missing(advisories)}")
         rows = await _counted(conn, fleet, "group_id", "state", "reason", "target")
-        known, builds = await catalog.load(conn, model.OS_APP_ID), _builds(rows)
+        known = await catalog.load(conn, model.OS_APP_ID)
+        builds = _builds(rows)
         offers = await _offers(conn)
         question = await asyncio.to_thread(Question, advisories, known, name, builds)
         if question.known_at is None:  # `known_at` is the date of the first advisory about it.
@@ -211,7 +213,8 @@ async def _fleet(
       gets the unknown group as its reason to wait.
     - It is only in `strays`. It is listed as waiting, with the version that it reported.
     """
-    machine, stray = machines.c, schema.strays.c
+    machine = machines.c
+    stray = schema.strays.c
     same = (stray.app_id == machine.app_id) & (stray.machine_id == machine.id)
     has_no_group = stray.problem == strays.Problem.UNKNOWN_GROUP.value
     # The version becomes "", which means uncertain, in two cases:
@@ -313,7 +316,8 @@ def _tally(
     counts: Counter[Exposure] = Counter()
     reasons: Counter[str] = Counter()
     for row in rows:
-        build, progress = _build(row), UpdateStatus(model.State(row.state), row.reason, row.target)
+        build = _build(row)
+        progress = UpdateStatus(model.State(row.state), row.reason, row.target)
         answer, _condition = question.exposure(build)
         counts[answer] += row.machines
         if answer is not Exposure.FREE:
@@ -327,7 +331,8 @@ def _machine(
     question: Question, row: sa.Row[Any], offers: Mapping[str, _GroupOffer]
 ) -> ExposedMachine:
     """Describe one row of `_fleet`: the machine's exposure, and why it lacks the fix."""
-    build, state = _build(row), model.State(row.state)
+    build = _build(row)
+    state = model.State(row.state)
     text = (row.error_text if state in model.FAILURES else "") or row.reason_text
     progress = UpdateStatus(state, row.reason, row.target, text)
     offer = offers.get(row.group_id, _GroupOffer())
@@ -465,7 +470,8 @@ def _relapses(
     """Return notes on the machines that a rollout would expose to the vulnerability again."""
     found: Counter[str] = Counter()
     for row in rows:
-        offer, build = offers.get(row.group_id, _GroupOffer()), _build(row)
+        offer = offers.get(row.group_id, _GroupOffer())
+        build = _build(row)
         if not offer.version or question.exposure(build)[0] is not Exposure.FREE:
             continue
         would_move = offer.downgrade or is_newer(offer.version, build.version)

@@ -26,7 +26,8 @@ class MachineCredentials:
         if not secret:
             return None
         if time.monotonic() - self._since >= CACHE_SECONDS:
-            self._known, self._since = {}, time.monotonic()
+            self._known = {}
+            self._since = time.monotonic()
         known = self._known
         if secret not in known:
             try:

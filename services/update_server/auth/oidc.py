@@ -213,9 +213,11 @@ async def _metadata(provider: Provider) -> Claims:
             try:
                 async with await _client() as client:
                     known.metadata = await _discover(client, provider)
-                known.error, seconds = None, _METADATA_SECONDS
+                known.error = None
+                seconds = _METADATA_SECONDS
             except ProviderError as error:
-                known.error, seconds = error, _FAILURE_SECONDS
+                known.error = error
+                seconds = _FAILURE_SECONDS
             known.until = time.monotonic() + seconds
     if known.error:
         raise ProviderError(known.error.message, known.error.hint)

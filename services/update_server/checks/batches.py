@@ -34,7 +34,8 @@ class Batches:
     """The queue of reports, and the one task of this process that stores them."""
 
     def __init__(self, server: Server, admission: Admission) -> None:
-        self._server, self._admission = server, admission
+        self._server = server
+        self._admission = admission
         self._catalogs = Catalogs()
         self._waiting: list[_Waiting] = []
         self._arrived = asyncio.Event()
@@ -58,7 +59,8 @@ class Batches:
             await self._arrived.wait()
             self._arrived.clear()
             while self._waiting:
-                batch, self._waiting = self._waiting[:_MAX_BATCH], self._waiting[_MAX_BATCH:]
+                batch = self._waiting[:_MAX_BATCH]
+                self._waiting = self._waiting[_MAX_BATCH:]
                 await self._answer(batch)
 
     async def _answer(self, batch: Sequence[_Waiting]) -> None:

@@ -26,7 +26,9 @@ _XML = [(b"content-type", omaha.CONTENT_TYPE.encode())]
 
 class _HttpError(Exception):
     def __init__(self, status: HTTPStatus, text: str, **headers: str) -> None:
-        self.status, self.text, self.headers = status, text, headers
+        self.status = status
+        self.text = text
+        self.headers = headers
 
 
 class OmahaEndpoint:
@@ -35,18 +37,23 @@ class OmahaEndpoint:
     def __init__(
         self, server: Server, batches: Batches, credentials: Credentials, public_url: str = ""
     ) -> None:
-        self._statistics, self._clock = server.statistics, server.clock
-        self._batches, self._credentials = batches, credentials
+        self._statistics = server.statistics
+        self._clock = server.clock
+        self._batches = batches
+        self._credentials = credentials
         self._public_url = public_url.rstrip("/")
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Handle one request."""
         started = time.perf_counter()
         try:
-            status, headers, body = 200, _XML, await self._respond(scope, receive)
+            status = 200
+            headers = _XML
+            body = await self._respond(scope, receive)
         except _HttpError as error:
             self._statistics.refused[error.status.value] += 1
-            status, body = error.status.value, f"{error.text}\n".encode()
+            status = error.status.value
+            body = f"{error.text}\n".encode()
             fields = {
                 "content_type": "text/plain; charset=utf-8",
                 "x_content_type_options": "nosniff",
@@ -114,7 +121,8 @@ class OmahaEndpoint:
 
 
 async def _read_body(headers: Mapping[bytes, bytes], receive: Receive) -> bytes:
-    body, size = b"", int(headers.get(b"content-length", 0))
+    body = b""
+    size = int(headers.get(b"content-length", 0))
     while max(size, len(body)) <= omaha.MAX_BODY_BYTES:
         message = await receive()
         body += bytes(message.get("body", b""))

@@ -87,7 +87,8 @@ def _update_check(
     decision = answer.decision
     if decision is None:
         return None
-    package, wait = decision.package, decision.wait
+    package = decision.package
+    wait = decision.wait
     reason = omaha.Reason(wait.reason, wait.text) if wait else None
     # A client that does not name its staged version would take an offer as leave to reboot.
     if package is None or (wait and decision.staged and not app.staged_version):

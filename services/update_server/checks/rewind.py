@@ -29,7 +29,8 @@ async def rewind(db: Database, clock: Callable[[], float]) -> None:
     for row in keys:
         async with db.write() as conn:
             if found := await groups.try_lock(conn, row.app_id, row.id):
-                group, now = found[0], clock()
+                group = found[0]
+                now = clock()
                 await groups.save(conn, group, rules.rewind_group(group, now))
                 await groups.rewind_grants(conn, group, now)
                 # A group's earlier rollouts were replaced, but go on for some of its machines.
@@ -40,7 +41,9 @@ async def rewind(db: Database, clock: Callable[[], float]) -> None:
     while await _rewind_machines(db, clock()):
         pass
     async with db.write() as conn:
-        now, samples, deliveries = clock(), schema.samples, schema.deliveries
+        now = clock()
+        samples = schema.samples
+        deliveries = schema.deliveries
         # The charts' samples that are more than an hour ahead are deleted, and not moved.
         await conn.execute(samples.delete().where(samples.c.time > int(now) + _FARTHEST_DUE))
         records = schema.participants

@@ -81,7 +81,8 @@ class Ticker:
     """Call `tick` about once a second."""
 
     def __init__(self, server: Server) -> None:
-        self._db, self._clock = server.db, server.clock
+        self._db = server.db
+        self._clock = server.clock
         self._files = server.files
         self._catalogs = Catalogs()
         self._recent: dict[int, _Recent] = {}
@@ -132,7 +133,9 @@ class Ticker:
         self._awake_since = self.listening_since
         if (back := self._ticked - self._clock()) > clock.TOLERANCE:
             _log.warning("the clock has gone back by %d s", back)
-            self._rewound, self._silence_checked, self._recent = False, {}, {}
+            self._rewound = False
+            self._silence_checked = {}
+            self._recent = {}
             self._alarms_counted = {}
         self._ticked = self._clock()
         # A rollout's soak advances by the time since its stored `ticked_at`, but only ticks that
@@ -192,7 +195,8 @@ class Ticker:
             locked = await lock_group(conn, self._catalogs, key, self._clock)
             if locked is None:
                 return
-            state, now = locked.state, self._clock()
+            state = locked.state
+            now = self._clock()
             if silent_since:
                 await self._mark_silent(conn, locked, silent_since, now)
             await load_participants(conn, [locked], (), unlocked.earlier)
@@ -214,7 +218,9 @@ class Ticker:
         Their machines are counted at once if the alarms concern other versions than before, or
         if the group is small, and otherwise within `_COUNTING_SHARE` of the time.
         """
-        group, now, started = state.group, self._clock(), time.monotonic()
+        group = state.group
+        now = self._clock()
+        started = time.monotonic()
         versions: Counter[str] = Counter()
         for count in counts:
             if count.state != State.GONE:
@@ -264,10 +270,8 @@ class Ticker:
                 state.put(widening.tick(state, rollout, group_count, found, now, since))
         if current := state.rollout:
             own = (found for _, found in counted if found.rollout.id == current.id)
-            group_count, found = (
-                machine_counts.of_group(current, counts),
-                next(own, Snapshot(current)),
-            )
+            group_count = machine_counts.of_group(current, counts)
+            found = next(own, Snapshot(current))
             state.rollout = stalls.watch(state, current, group_count, found, now)
 
     async def _snapshot(self, state: GroupState, rollout: Rollout) -> Snapshot:
@@ -278,7 +282,9 @@ class Ticker:
         each of their counts is kept three times as long, and at least for `_EARLIER_INTERVAL`. A
         count is not reused once its rollout has entered another stage.
         """
-        known, now, started = self._recent.get(rollout.id), self._clock(), time.monotonic()
+        known = self._recent.get(rollout.id)
+        now = self._clock()
+        started = time.monotonic()
         if not (known and now < known.due and widening.can_use(known.snapshot, rollout)):
             async with self._db.read() as conn:
                 found = await snapshot(conn, state, rollout, now)
@@ -295,7 +301,9 @@ class Ticker:
         Return None if the group is not to be searched for silent machines now. That is so if it was
         searched a moment ago, or if the server had an outage within the group's timeout.
         """
-        now, timeout, key = self._clock(), group.policy.silence_timeout, (group.app_id, group.id)
+        now = self._clock()
+        timeout = group.policy.silence_timeout
+        key = (group.app_id, group.id)
         checked = self._silence_checked.get(key, 0)
         had_outage = now - timeout < self.listening_since
         is_due = now - checked >= min(timeout / 10, _SILENCE_INTERVAL)

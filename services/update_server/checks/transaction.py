@@ -107,7 +107,8 @@ async def lock_group(
     found = await groups.try_lock(conn, *key)
     if found is None:
         return None
-    (group, revision), now = found, clock()
+    group, revision = found
+    now = clock()
     state = GroupState(
         await catalogs.get(conn, group.app_id, revision),
         group,
@@ -193,7 +194,10 @@ class Batch:
         files: ServedFiles,
     ) -> None:
         self._files = files
-        self._conn, self._catalogs, self._admission, self._clock = conn, catalogs, admission, clock
+        self._conn = conn
+        self._catalogs = catalogs
+        self._admission = admission
+        self._clock = clock
         self._groups: dict[tuple[str, str], LockedGroup | Refusal] = {}
         self._stored: dict[tuple[str, str], MachineRecord] = {}
         """The machines as the database has them, by application and ID."""
@@ -282,7 +286,8 @@ class Batch:
         Raises:
             MoreGroupsError: a machine's group, or the one that granted its update, is not locked.
         """
-        group_ids, versions = set(), set[str | None]()
+        group_ids = set()
+        versions = set[str | None]()
         for known, report in requests:
             versions.add(report.pin)
             versions.update(event.target for event in report.events)
@@ -300,7 +305,8 @@ class Batch:
             for known, report in requests:
                 if known and known.version in group.group.earlier:
                     versions.update((known.version, report.version))
-        app_id, packages = locked[0].group.app_id, locked[0].state.catalog.packages
+        app_id = locked[0].group.app_id
+        packages = locked[0].state.catalog.packages
         if missing := {(app_id, name) for name in group_ids} - self._groups.keys():
             raise MoreGroupsError(missing)
         granted = {known.granted_for for known, _ in requests if known}
@@ -320,7 +326,8 @@ class Batch:
                 detail = f"there is no group {report.group_id}"
                 self._strays.setdefault(strays.Problem.UNKNOWN_GROUP, []).append((report, detail))
             return locked
-        state, key = locked.state, (report.app_id, report.machine_id)
+        state = locked.state
+        key = (report.app_id, report.machine_id)
         known = self._machines.get(key) or self._stored.get(key)
         # A request that names another group than before moves the machine. It needs the credential
         # of the old group too, or anyone who knows a machine's ID could take it out of that group.
@@ -366,5 +373,6 @@ def _may_act(submission: Submission, state: GroupState | None) -> bool:
     """Return whether a request has the credential that a group requires, if it requires one."""
     if state is None or not state.group.require_credential:
         return True
-    caller, group = submission.credential, state.group
+    caller = submission.credential
+    group = state.group
     return caller is not None and caller.has(Role.MACHINE, group.app_id, group.id)

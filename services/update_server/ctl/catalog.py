@@ -68,7 +68,8 @@ def _update_channel(call: Call) -> None:
 
 
 def _delete_channel(call: Call) -> None:
-    name, app = call["channel"], call["app-id"]
+    name = call["channel"]
+    app = call["app-id"]
     call.client.send("DELETE", call.in_app("channels", name))
     call.report({"app_id": app, "name": name}, f"deleted channel: {name}, for application: {app}")
 

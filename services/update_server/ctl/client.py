@@ -47,7 +47,8 @@ class Client:
     def __init__(self, flags: Mapping[str, Any]) -> None:
         """Take the global flags. Raises UsageError."""
         self.url: str = flags["server"].rstrip("/")
-        self._key, self._debug = flags["key"].strip(), flags["debug"]
+        self._key = flags["key"].strip()
+        self._debug = flags["debug"]
         self._unchecked_user: str = flags["user"]
         try:
             parts = urlsplit(self.url)
@@ -121,7 +122,8 @@ class Client:
     def _refusal(self, response: Response) -> ApiError:
         try:
             document = json.loads(response.read_start(_MAX_ERROR_BYTES))
-            message, hint = str(document["message"]), str(document.get("hint", ""))
+            message = str(document["message"])
+            hint = str(document.get("hint", ""))
         except (ValueError, KeyError, TypeError, HttpError):
             moved = response.headers.get("Location")
             message = f"{self.url} returned HTTP {response.status} {response.reason}"

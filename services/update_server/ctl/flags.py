@@ -76,7 +76,8 @@ def parse(
     argv: Sequence[str], commands: Mapping[str, Command], environment: Mapping[str, str]
 ) -> tuple[Command, dict[str, Any], list[str]]:
     """Return the command, the values of all its flags, and its arguments. Raises UsageError."""
-    command, rest = ROOT, list(argv)
+    command = ROOT
+    rest = list(argv)
     variables = {name: text.strip() for name, text in environment.items()}
     try:
         while (found := _subcommand(command, rest, commands)) is not None:

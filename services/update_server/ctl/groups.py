@@ -189,7 +189,8 @@ def _update(call: Call) -> None:
         note_interval(group)
     if call["require-credential"]:
         _note_open_groups(call, group)
-    plan, rollout = group["policy"]["plan"], group["rollout"]
+    plan = group["policy"]["plan"]
+    rollout = group["rollout"]
     if plan and "plan" in changes.get("policy", ()):
         note(f"the plan is now: {plans.describe(plan)}")
         if rollout and rollout["plan"] != plan and rollout["state"] != "cancelled":

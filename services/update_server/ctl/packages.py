@@ -42,7 +42,8 @@ _CHUNK_BYTES = 1 << 20
 
 
 def _list(call: Call) -> None:
-    found, columns = call.items(call.in_app("packages")), _COLUMNS
+    found = call.items(call.in_app("packages"))
+    columns = _COLUMNS
     if any(package["offers"] for package in found):
         columns = {**columns, "Signed For": _signed_for}
     if any(len(_architectures(package)) > 1 for package in found):
@@ -93,7 +94,8 @@ def _measure(
     chunks: Iterable[bytes], copy: BinaryIO | None = None, limit: int = 0
 ) -> dict[str, Any]:
     """Return a stream's size and hashes. It is read to its end, or to just beyond `limit`."""
-    hashes, size = {name: hashlib.new(name) for name in ("sha1", "sha256")}, 0
+    hashes = {name: hashlib.new(name) for name in ("sha1", "sha256")}
+    size = 0
     for chunk in chunks:
         size += len(chunk)
         for digest in hashes.values():
@@ -122,7 +124,8 @@ def _file_name(app_id: str, package: Record, suffix: str = "") -> str:
 
 def _each(call: Call, work: Iterable[tuple[str, Callable[[], Record]]]) -> None:
     """Do all the work, print the packages, and fail at the end if any part has failed."""
-    done, failed = [], []
+    done = []
+    failed = []
     for name, step in work:
         try:
             done.append(step())

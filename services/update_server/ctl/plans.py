@@ -113,7 +113,8 @@ def _restaged(old: list[_Stage], new: list[_Stage], each: _Stage) -> list[_Stage
 
 def _place_canaries(call: Call, plan: dict[str, Any], each: _Stage) -> None:
     """Give the canaries a first stage of their own, or remove that stage with them."""
-    given, stages = call["canaries"], plan["stages"]
+    given = call["canaries"]
+    stages = plan["stages"]
     if given is not None:
         plan["canaries"] = [] if given is CLEAR else list(given)
     if plan.get("canaries") and plan["ramp"]:

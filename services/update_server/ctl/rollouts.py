@@ -95,7 +95,8 @@ def summary(rollout: Record) -> list[str]:
 
 
 def _find(call: Call) -> Record:
-    has_id, has_group = call["id"] is not None, bool(call["group-id"])
+    has_id = call["id"] is not None
+    has_group = bool(call["group-id"])
     if has_id == has_group:
         raise UsageError("give either --group-id or --id", command="updateservicectl rollout -h")
     route = call.in_group("rollout") if call["group-id"] else path("rollouts", call["id"])

@@ -70,7 +70,8 @@ async def _parameters(request: Request) -> tuple[str, str]:
             if len(body) > MAX_BODY_BYTES:
                 raise _RefusedError(413, "invalid_body", "the body is larger than 64 KiB")
         parameters = json.loads(body)["client_params"]
-        group, client = parameters["group"], parameters["id"]
+        group = parameters["group"]
+        client = parameters["id"]
     except (ValueError, KeyError, TypeError, RecursionError, ClientDisconnect) as error:
         expected = '{"client_params": {"id": "...", "group": "..."}}'
         raise _RefusedError(400, "invalid_body", f"the body must be {expected}") from error

@@ -96,7 +96,8 @@ class Locks:
         """
         _require_name(group)
         async with self.db.write() as conn:
-            slots, now = await _lock(conn, group), self.clock()
+            slots = await _lock(conn, group)
+            now = self.clock()
             in_group = _clients.group_name == group
             gave_up = ~_clients.holding & (_clients.seen < now - WAITING_S)
             await conn.execute(lock_clients.delete().where(in_group, gave_up))

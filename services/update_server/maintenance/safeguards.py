@@ -164,7 +164,9 @@ async def _unknown_since_backup(conn: AsyncConnection, now: float) -> list[str]:
 async def _keep_revocations(conn: AsyncConnection, replaced: Replaced) -> list[str]:
     """Delete the backup's tokens and webhooks that were revoked or deleted after it."""
     await revoke(conn, replaced.revoked)
-    tokens, hooks, revoked = schema.tokens, schema.webhooks, schema.revocations.select()
+    tokens = schema.tokens
+    hooks = schema.webhooks
+    revoked = schema.revocations.select()
     found = await conn.execute(tokens.delete().where(tokens.c.id.in_(revoked)).returning(tokens))
     lines = _listed("these tokens stay revoked", map(_token, found))
     deleted: Iterable[str] = await conn.scalars(
@@ -194,7 +196,10 @@ async def _keep_halts(conn: AsyncConnection, replaced: Replaced, now: float) -> 
     channels: set[str] = set(
         await conn.scalars(sa.select(schema.channels.c.name).filter_by(app_id=OS_APP_ID))
     )
-    kept, paused, added, lost = [], [], [], []
+    kept = []
+    paused = []
+    added = []
+    lost = []
     for later in replaced.groups:
         key = later.app_id, later.id
         is_held = later.halts or later.paused_at

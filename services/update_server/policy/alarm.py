@@ -22,7 +22,8 @@ _MAX_VERSIONS = 50
 
 def _fault(state: GroupState, version: str) -> tuple[AlarmCause, str] | None:
     """Return why no machine should run a version, or None."""
-    catalog, source = state.catalog, state.catalog.source(state.group.channel)
+    catalog = state.catalog
+    source = state.catalog.source(state.group.channel)
     why = catalog.offer(source, version).withdrawn if version in catalog.packages else None
     if why is not None:
         return AlarmCause.WITHDRAWN, f"{version} was withdrawn ({why})"
@@ -33,7 +34,8 @@ def _fault(state: GroupState, version: str) -> tuple[AlarmCause, str] | None:
 
 def _newest(state: GroupState) -> str:
     """Return the newest version that the group's machines should get, or ""."""
-    group, catalog = state.group, state.catalog
+    group = state.group
+    catalog = state.catalog
     versions = {catalog.head(group.channel, group.policy.max_version), *group.earlier}
     versions.add(state.rollout.version if state.rollout else None)
     allowed = (v for v in versions if v and not _fault(state, v) and not max_version_wait(group, v))
@@ -42,7 +44,8 @@ def _newest(state: GroupState) -> str:
 
 def outdated_since(state: GroupState, versions: Counter[str], now: float) -> dict[str, float]:
     """Return the new value of `Group.outdated_since`, from the group's counts by version."""
-    newest, known = _newest(state), state.group.outdated_since
+    newest = _newest(state)
+    known = state.group.outdated_since
     outdated = [v for v, _ in versions.most_common() if newest and is_newer(newest, v)]
     return {version: min(known.get(version, now), now) for version in outdated[:_MAX_VERSIONS]}
 

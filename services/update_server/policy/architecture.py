@@ -107,7 +107,8 @@ def package(catalog: Catalog, source: str, version: str, architecture: str, boar
     board's flavor, the package names no file. The version is still offered, because the board names
     only the running flavor, and the machine may be set to switch to a flavor that the version has.
     """
-    found, offer = catalog.packages[version], catalog.offer(source, version)
+    found = catalog.packages[version]
+    offer = catalog.offer(source, version)
     if not catalog.application.signed:
         return found
     if architecture != _DEFAULT:

@@ -51,7 +51,8 @@ class Change:
     def enter(self, state: State) -> None:
         """Set the machine's state."""
         if self.machine.state is not state:
-            self.machine.state, self.machine.changed_at = state, self.now
+            self.machine.state = state
+            self.machine.changed_at = self.now
 
     def explain(self, wait: Wait | None) -> None:
         """Set or clear the machine's reason."""

@@ -18,7 +18,8 @@ _HOUR = 3600
 
 def observe(machine: MachineRecord, report: Report, now: float) -> str:
     """Note a request's boot and alias in a machine's record. Return a sign of clones, or ""."""
-    boot, alias = report.boot_id or machine.boot_id, report.alias or machine.alias
+    boot = report.boot_id or machine.boot_id
+    alias = report.alias or machine.alias
     if (boot, alias) == (machine.boot_id, machine.alias):
         return ""
     earlier: list[tuple[str, str, float]] = json.loads(machine.boots or "[]")

@@ -112,7 +112,8 @@ def _goes_on(state: GroupState, machine: MachineRecord, version: str) -> bool:
 
 def fallbacks(state: GroupState, running: str) -> list[str]:
     """Return the versions for a machine that cannot have the rollout's, the best one first."""
-    group, rollout = state.group, state.rollout
+    group = state.group
+    rollout = state.rollout
     if rollout is None:
         return []
     found = [
@@ -150,7 +151,8 @@ def _decide_pinned(
       its architecture, need an unusable barrier (`FLOOR`), or have been rolled back on it.
     - Otherwise the reason is `PINNED`.
     """
-    pin, catalog = report.pin, state.catalog
+    pin = report.pin
+    catalog = state.catalog
     pinned = Wait(Reason.PINNED, f"the machine is pinned to {pin}")
     if catalog.runs(machine.version, pin):
         return Decision(wait=pinned)
@@ -248,7 +250,9 @@ def poll_interval(group: Group, machine: MachineRecord, decision: Decision, now:
 
 def _rollout_version(state: GroupState, machine: MachineRecord, now: float) -> str | Wait:
     """Return the version of the group's rollout if the machine needs it, or else why not."""
-    group, rollout, running = state.group, state.rollout, machine.version
+    group = state.group
+    rollout = state.rollout
+    running = machine.version
     if rollout and needs(rollout, running):
         return rollout.version
     newest = state.catalog.head(group.channel)

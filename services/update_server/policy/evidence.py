@@ -88,12 +88,15 @@ def _weigh(plan: Plan, stage_state: VariantStage, parts: Parts) -> Evidence:
     `taken` is the number of machines that have updated or are updating, and `able` adds those that
     still could.
     """
-    stage, is_for_canaries = stages.settings(plan, stage_state.stage), stage_state.percent == 0
+    stage = stages.settings(plan, stage_state.stage)
+    is_for_canaries = stage_state.percent == 0
     share = parts.only(lambda count: count.in_share)
-    size, taken = share.count(*NOT_EXEMPT), parts.count(*HAS_PLACE)
+    size = share.count(*NOT_EXEMPT)
+    taken = parts.count(*HAS_PLACE)
     able = taken + parts.count(Part.EXPECTED) + (0 if is_for_canaries else parts.count(Part.SPARE))
     wanted = max(math.ceil(size * stage.success_percent / 100), 1)
-    missing, rolled_back = parts.count(Part.MISSING), parts.count(Part.ROLLED_BACK)
+    missing = parts.count(Part.MISSING)
+    rolled_back = parts.count(Part.ROLLED_BACK)
     # A ramp has no `success_percent` of its own, and tolerates a tenth of its share.
     tolerated = size // 10 if plan.ramp else max(size - wanted, 0)
     irreplaceable = rolled_back + (share.count(Part.MISSING) if is_for_canaries else 0)
@@ -135,7 +138,8 @@ def _free_places(
         stalled_for: the seconds since the group last moved, perhaps in an earlier rollout.
     """
     share = parts.only(lambda count: count.in_share)
-    size, taken = share.count(*NOT_EXEMPT), parts.count(*HAS_PLACE)
+    size = share.count(*NOT_EXEMPT)
+    taken = parts.count(*HAS_PLACE)
     has_outsiders = taken > share.count(*HAS_PLACE)
     if _replaces_deferring_machine(stage_state, parts, waited=waited, stalled_for=stalled_for):
         # Only one place is freed, however many machines put off their reboot, because they may all

@@ -88,7 +88,9 @@ class Question:
     def __init__(
         self, advisories: Advisories, catalog: Catalog, name: str, builds: Iterable[Build]
     ) -> None:
-        self._advisories, self._catalog, self._name = advisories, catalog, name
+        self._advisories = advisories
+        self._catalog = catalog
+        self._name = name
         heads = (Build(catalog.head(channel) or "") for channel in catalog.channels)
         found = assessments(advisories, {*builds, *heads})
         if not any(each.mentions(name) for each in found):
@@ -145,7 +147,8 @@ class Question:
         """
         if progress.reason == Reason.UNKNOWN_GROUP:
             return Delay(progress.reason, f"it gets no updates: {progress.text}", None)
-        source, head = self._catalog.source(channel), self._catalog.head(channel) or ""
+        source = self._catalog.source(channel)
+        head = self._catalog.head(channel) or ""
         fix = self.fixed_in(build, source)
         if progress.state is State.GONE:
             return Delay(State.GONE, "it is gone, and ran this version when it was last seen", fix)
@@ -153,7 +156,8 @@ class Question:
             return Delay("next-check", "it had the fix when the backup was made", None)
         if fix is None:
             return Delay("no-fix", f"no later release in {source} is known to have the fix", None)
-        state, target = progress.state, progress.target
+        state = progress.state
+        target = progress.target
         if state in FAILURES:
             cause = f": {progress.text}" if progress.text else ""
             return Delay(state, f"its update to {target} ended as {state}{cause}", fix)

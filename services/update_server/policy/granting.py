@@ -26,7 +26,8 @@ _AFTER_FAILURE = {Reason.FAILED: State.FAILED, Reason.ROLLED_BACK: State.ROLLED_
 
 def apply_decision(state: GroupState, change: Change, decision: Decision, report: Report) -> None:
     """Give the machine the state and the reason to wait that follow from its check."""
-    machine, wait = change.machine, decision.wait
+    machine = change.machine
+    wait = decision.wait
     if decision.package:
         # A machine that has put off its reboot for too long is held, and frees its slot for others.
         yields = decision.staged and yields_slot(state.group, machine, report, change.now)
@@ -72,11 +73,13 @@ def _grant(state: GroupState, change: Change, decision: Decision, version: str) 
         return replace(tally.heard_from(record), member=True)
 
     outcomes.count(state, change, decision.goal, take_part)
-    machine.granted_by, machine.granted_for = state.group.id, decision.goal
+    machine.granted_by = state.group.id
+    machine.granted_for = decision.goal
     if decision.staged and machine.installed_in is None:
         machine.installed_in = machine.boot_id
     if not is_renewal:
-        machine.target, machine.cleared = version, False
+        machine.target = version
+        machine.cleared = False
         machine.installed_in = machine.boot_id if decision.staged else None
         if not decision.staged:
             state.usage.downloads += 1

@@ -63,12 +63,15 @@ def wait(group: Group, wanted: str, next_version: str, since: float | None = Non
         halt = group.halts.get(version)
         if halt is None or (since is not None and halt.time <= since):
             continue
-        reason, what = Reason.STOPPED, f"has stopped: {halt.note}"
+        reason = Reason.STOPPED
+        what = f"has stopped: {halt.note}"
         if halt.cancelled:
             cause = f" by the downgrade to {halt.back_to}" if halt.back_to else ""
-            reason, what = Reason.CANCELLED, f"was cancelled{cause}"
+            reason = Reason.CANCELLED
+            what = f"was cancelled{cause}"
         elif halt.paused:
-            reason, what = Reason.PAUSED, "was paused"
+            reason = Reason.PAUSED
+            what = "was paused"
         if version != wanted:
             return Wait(
                 Reason.FLOOR,

@@ -105,7 +105,8 @@ def fall_silent(state: GroupState, known: MachineRecord, now: float, silence: fl
     change = Change(MachineRecord(*known.values()), now, origin=state)
     length = format_age(silence or state.group.policy.silence_timeout, prose=True)
     text = f"no contact for {length} in the state {known.state}"
-    change.machine.error_code, change.machine.error_text = None, text
+    change.machine.error_code = None
+    change.machine.error_text = text
     event = change.log(Event(EventKind.SILENT, target=known.target, detail=text))
     change.enter(State.SILENT)
     change.explain(None)
@@ -130,7 +131,9 @@ def _arrive(known: MachineRecord | None, report: Report, now: float) -> Change:
         # The old group's operators set these, and they have no rights in the new group.
         machine.ordered_version = machine.ordered_at = None
         machine.interval = machine.assigned_zone = None
-        machine.group_id, machine.labels, machine.zone = report.group_id, "", ""
+        machine.group_id = report.group_id
+        machine.labels = ""
+        machine.zone = ""
         machine.cleared = False
         machine.left_version = ""
         change.log(Event(EventKind.MOVED, detail=f"moved to group {report.group_id}"))
@@ -143,7 +146,8 @@ def _arrive(known: MachineRecord | None, report: Report, now: float) -> Change:
     if sign := clones.observe(machine, report, now):
         if machine.shared_at is None:
             change.alarms.append(change.log(Event(EventKind.SHARED_ID, detail=sign)))
-        machine.shared_at, change.clones = now, sign
+        machine.shared_at = now
+        change.clones = sign
     machine.last_seen = now
     machine.address = report.address
     # Requests with only an event often leave out these attributes.
@@ -161,9 +165,11 @@ def _arrive(known: MachineRecord | None, report: Report, now: float) -> Change:
 
 def _limit_timeline(change: Change) -> None:
     """Drop the new events that exceed the machine's hourly limit. Alarms are always kept."""
-    machine, kept = change.machine, []
+    machine = change.machine
+    kept = []
     if not 0 <= change.now - machine.logged_since < _HOUR:
-        machine.logged, machine.logged_since = 0, change.now
+        machine.logged = 0
+        machine.logged_since = change.now
     for event in change.events:
         limit = MAX_LOGGED // 2 if event.kind in _IDLE_TALK else MAX_LOGGED
         if machine.logged < limit or event in change.alarms:

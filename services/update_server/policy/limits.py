@@ -44,7 +44,8 @@ def slot_wait(policy: Policy, usage: Usage, zone: str) -> Wait | None:
         most = counted(policy.max_concurrent, "machine")
         return Wait(Reason.MAX_CONCURRENT, f"the limit of {most} updating at once is reached")
     if policy.max_per_zone is not None and usage.busy[zone] >= policy.max_per_zone:
-        most, where = counted(policy.max_per_zone, "machine"), _zone_name(zone)
+        most = counted(policy.max_per_zone, "machine")
+        where = _zone_name(zone)
         return Wait(
             Reason.MAX_PER_ZONE, f"the limit of {most} updating at once in zone {where} is reached"
         )
@@ -52,7 +53,8 @@ def slot_wait(policy: Policy, usage: Usage, zone: str) -> Wait | None:
     if policy.max_zones is not None and usage.busy[zone] <= 0:
         active = sorted(name for name, machines in usage.busy.items() if machines > 0)
         if len(active) >= policy.max_zones:
-            most, names = counted(policy.max_zones, "zone"), ", ".join(map(_zone_name, active[:5]))
+            most = counted(policy.max_zones, "zone")
+            names = ", ".join(map(_zone_name, active[:5]))
             return Wait(Reason.MAX_ZONES, f"only {most} may update at once, and now it is {names}")
     return None
 

@@ -26,7 +26,9 @@ class Obstacle(NamedTuple):
 
 def suspension(state: GroupState, rollout: Rollout) -> Obstacle | None:
     """Return why the group must not give out the version at all, or None."""
-    group, catalog, version = state.group, state.catalog, rollout.version
+    group = state.group
+    catalog = state.catalog
+    version = rollout.version
     if group.paused_at is not None:
         return Obstacle("updates are paused for the group", "run `group unpause`")
     if wait := catalog.refusal(catalog.source(group.channel), version):
@@ -53,7 +55,9 @@ def missing_files(
     obstacle only if `variants` includes arm64. If the files of all variants are missing, it always
     is. Unsigned packages are not in the repository, and so never lack files.
     """
-    catalog, files, version = state.catalog, state.files, rollout.version
+    catalog = state.catalog
+    files = state.files
+    version = rollout.version
     source = catalog.source(state.group.channel)
     if not catalog.application.signed:
         return None
@@ -78,7 +82,8 @@ def restriction(state: GroupState, rollout: Rollout, percent: float) -> Obstacle
 
     The result is None if nothing is in the way. Call this only for a version without `suspension`.
     """
-    policy, catalog = state.group.policy, state.catalog
+    policy = state.group.policy
+    catalog = state.catalog
     if policy.percent < percent or not policy.percent:
         return Obstacle(
             f"the group limits updates to {policy.percent:g}% of machines",

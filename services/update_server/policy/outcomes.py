@@ -23,7 +23,8 @@ def complete(change: Change, previous: str) -> None:
     """Record that the machine runs its target. The rollout has a success if that is the goal."""
     machine = change.machine
     if change.origin:
-        arrived, shared = machine.target == machine.granted_for, machine.shared_at is not None
+        arrived = machine.target == machine.granted_for
+        shared = machine.shared_at is not None
 
         def succeed(record: Participant) -> Participant:
             record = tally.heard_from(record)
@@ -35,13 +36,17 @@ def complete(change: Change, previous: str) -> None:
     change.log(Event(EventKind.COMPLETE, target=machine.target, detail=detail))
     change.enter(State.COMPLETE)
     change.explain(None)
-    machine.failed_version, machine.error_code, machine.error_text = "", None, ""
+    machine.failed_version = ""
+    machine.error_code = None
+    machine.error_text = ""
     machine.installed_in = None
 
 
 def fail(state: GroupState, change: Change, event: Event, outcome: State) -> None:
     """Record an error or a rollback, and count it in each group that hands out the version."""
-    machine, version, rollout = change.machine, event.target, state.rollout
+    machine = change.machine
+    version = event.target
+    rollout = state.rollout
     was_granted = bool(machine.granted_by) and version == machine.target
     # Pairs of a group and a goal: the failure counts in that group's rollout of that goal.
     counts_for: list[tuple[GroupState, str]] = []
@@ -61,8 +66,10 @@ def fail(state: GroupState, change: Change, event: Event, outcome: State) -> Non
     was_error = not has_rolled_back(machine, last_failed)
     is_unresolved = was_error and is_newer(last_failed, machine.version)
     machine.target = machine.failed_version = version
-    machine.failed_at, machine.installed_in = change.now, None
-    machine.error_code, machine.error_text = event.error_code, event.detail
+    machine.failed_at = change.now
+    machine.installed_in = None
+    machine.error_code = event.error_code
+    machine.error_text = event.detail
     machine.ordered_version = machine.ordered_at = None
     change.enter(outcome)
     change.explain(None)
@@ -92,7 +99,8 @@ def count_failure(
     A record's `strike` is the machine's worst failure since the rollout's last reset.
     `failed_before` says that the machine has not updated since an error with another release.
     """
-    record, rollout = state.participants.get((goal, change.machine.id)), state.rollout_of(goal)
+    record = state.participants.get((goal, change.machine.id))
+    rollout = state.rollout_of(goal)
     old_strike = tally.in_this_round(record, rollout).strike if record else ""
     # A stage admits only so many machines, and one that retries after an error takes such a place.
     # If it fails again, its place becomes free for another machine.
@@ -118,8 +126,11 @@ def count(
     `update` returns the new record. `rolled_back` is the version that the machine has just rolled
     back, if any: the goal or one of its barriers. That can stop the rollout, and halt the version.
     """
-    group, machine_id, now = state.group, change.machine.id, change.now
-    rollout, old = state.rollout_of(goal), state.participants.get((goal, machine_id))
+    group = state.group
+    machine_id = change.machine.id
+    now = change.now
+    rollout = state.rollout_of(goal)
+    old = state.participants.get((goal, machine_id))
     variant = architecture.counted_as(change.machine.variant)
     record = old or Participant(group.app_id, group.id, goal, machine_id, variant=variant)
     new = update(tally.in_this_round(record, rollout))

@@ -30,8 +30,10 @@ def pace(
     The limit per period applies to downloads and to reboots separately. A machine that already has
     a slot, or whose reboot has been counted, does not wait for the same limit again.
     """
-    policy, usage = state.group.policy, state.usage
-    is_granted, staged = machine.target == version, is_staged(machine, report, version)
+    policy = state.group.policy
+    usage = state.usage
+    is_granted = machine.target == version
+    staged = is_staged(machine, report, version)
     has_slot = is_granted and machine.state in BUSY
     # `machine.cleared` says that the server has allowed its reboot, and has counted that reboot.
     is_reboot_counted = is_granted and machine.cleared and (has_slot or staged)

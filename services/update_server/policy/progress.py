@@ -269,7 +269,8 @@ def _activity(state: GroupState, rollout: Rollout, group_count: GroupCount, now:
 
 def _of_variant(rollout: Rollout, variant: str) -> str:
     """Describe the stage or the ramp of one variant."""
-    stage_state, found = stages.of_variant(rollout, variant), rollout.evidence[variant]
+    stage_state = stages.of_variant(rollout, variant)
+    found = rollout.evidence[variant]
     noun = _noun(rollout, variant)
     if rollout.plan.ramp:
         text = f"the ramp has reached {stage_state.percent:g}% of {noun}s"
@@ -392,9 +393,11 @@ def _seconds_left(
     machines need to update. A limit per period sets a minimum: at 10 machines per hour, the last of
     25 machines starts after two hours.
     """
-    policy, plan = state.group.policy, rollout.plan
+    policy = state.group.policy
+    plan = rollout.plan
     if plan.ramp and rollout.percent < 100:
-        waiting, updating = plan.ramp.duration - rollout.elapsed, 0.0
+        waiting = plan.ramp.duration - rollout.elapsed
+        updating = 0.0
     else:
         soaks = [stage.soak for stage in plan.stages[rollout.stage : -1]]
         waiting = sum(soaks) - (rollout.elapsed if soaks else 0)
@@ -412,7 +415,8 @@ def _seconds_to_update(
 
     Until a machine has updated, a stage is assumed to take one check interval.
     """
-    policy, plan = state.group.policy, rollout.plan
+    policy = state.group.policy
+    plan = rollout.plan
     previous_percent = plan.stages[rollout.stage - 1].percent if rollout.stage else 0
     # The share includes the machines of the earlier stages. With 50 machines at 50 %, after a stage
     # of 10 %, about 10 had updated before it began. Those set no pace, nor do any that never left.

@@ -166,7 +166,9 @@ def files_wait(
 
 def futile_order(state: GroupState, machine: MachineRecord, report: Report) -> str:
     """Return why a machine's order can no longer be carried out, or ""."""
-    version, catalog, group = machine.ordered_version or "", state.catalog, state.group
+    version = machine.ordered_version or ""
+    catalog = state.catalog
+    group = state.group
     source = catalog.source(group.channel)
     wait = (
         catalog.refusal(source, version)

@@ -40,7 +40,8 @@ def retire(
     `earlier` has the rollouts that were replaced before, by version.
     """
     group = rollouts.remember(group, rollout, now, current=False)
-    version, versions = rollout.version, set(group.earlier)
+    version = rollout.version
+    versions = set(group.earlier)
     if rollout.state in rollouts.SERVING:
         if rollout.plan.downgrade and rollout.percent >= 100:
             # Machines that still run a version which the downgrade left must go on being sent back.
@@ -128,13 +129,15 @@ def choose(
         group = halts.lift(group, rollout.version)
     if not rollout.plan.downgrade:
         return group
-    source, left_behind = catalog.source(group.channel), {}
+    source = catalog.source(group.channel)
+    left_behind = {}
     # The newest version that the group has reached: in its channel, or by the previous rollout.
     newest = max(group.followed or "", previous.version if previous else "", key=version_key)
     for version, package in catalog.packages.items():
         # In an application without signed metadata, every version counts as part of the channel.
         in_channel = source in package.offers or not catalog.application.signed
-        halt, withdrawn = group.halts.get(version), catalog.offer(source, version).withdrawn
+        halt = group.halts.get(version)
+        withdrawn = catalog.offer(source, version).withdrawn
         is_left = halt or withdrawn is not None or version in had or not is_newer(version, newest)
         if in_channel and is_left and is_newer(version, rollout.version):
             if halt is None or halt.paused:

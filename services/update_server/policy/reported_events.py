@@ -28,7 +28,8 @@ def apply(state: GroupState, change: Change, event: Event) -> None:
     A rollback is applied even if the update had completed, or was of another known version than
     `target`. A repeated report of the same rollback is only logged.
     """
-    machine, kind = change.machine, event.kind
+    machine = change.machine
+    kind = event.kind
     is_about_target = not event.target or state.catalog.runs(event.target, machine.target)
     version = machine.target if is_about_target else event.target
     under_way = is_about_target and machine.state in UNDER_WAY
@@ -61,7 +62,8 @@ def _apply_progress(change: Change, event: Event, *, installed: bool) -> None:
 
     A `HELD` machine that reports a download or an installation stays held.
     """
-    machine, kind = change.machine, event.kind
+    machine = change.machine
+    kind = event.kind
     if kind is EventKind.DECLINED:
         change.enter(State.WAITING)
         # If the server has given the machine a reason to wait, the machine only obeys that.
@@ -78,7 +80,8 @@ def _apply_progress(change: Change, event: Event, *, installed: bool) -> None:
 
 def _awaits_outcome(change: Change) -> bool:
     """Return whether the machine's last grant has neither succeeded nor failed."""
-    machine, origin = change.machine, change.origin
+    machine = change.machine
+    origin = change.origin
     record = origin.participants.get((machine.granted_for, machine.id)) if origin else None
     if origin is None or record is None or origin.catalog.runs(machine.version, machine.target):
         return False

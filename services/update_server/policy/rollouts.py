@@ -250,7 +250,8 @@ def _waive(rollout: Rollout) -> Rollout:
 
 def _has_live_update(rollout: Rollout, variant: str) -> bool:
     """Return whether some machine of a variant has updated, and still checks in."""
-    found, tally = rollout.evidence.get(variant, Evidence()), rollout.variants.get(variant)
+    found = rollout.evidence.get(variant, Evidence())
+    tally = rollout.variants.get(variant)
     # `found` is counted periodically, and may not have the first success yet. `tally` is always
     # current, but includes the machines that have gone missing since (`lost`). Of the updated
     # machines, `overdue` have missed their last check.
@@ -345,5 +346,6 @@ def _require(rollout: Rollout, done: str, states: Iterable[RolloutState]) -> Non
 
 def needs(rollout: Rollout, running: str) -> bool:
     """Return whether a rollout would change the version of a machine that runs `running`."""
-    running_key, rollout_key = version_key(running), version_key(rollout.version)
+    running_key = version_key(running)
+    rollout_key = version_key(rollout.version)
     return running_key < rollout_key or (rollout.plan.downgrade and running_key > rollout_key)

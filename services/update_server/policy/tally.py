@@ -66,7 +66,8 @@ def heard_from(participant: Participant) -> Participant:
 
 def recount(rollout: Rollout, old: Participant | None, new: Participant) -> Rollout:
     """Return a rollout whose counts have one machine's new record in place of its old one."""
-    before, after = _counts(old and in_this_round(old, rollout)), _counts(new)
+    before = _counts(old and in_this_round(old, rollout))
+    after = _counts(new)
     changes = {name: after[name] - before[name] for name in after}
     # `brake_granted` is the number of machines that take part in this round. A reset takes out
     # those whose update has ended. So if web-1 failed before the reset and tries again now, it must

@@ -68,7 +68,9 @@ from services.update_server.policy.rollouts import needs
 
 MONDAY_NOON = 1_798_459_200.0
 """2026-12-28 12:00 UTC."""
-OLD, NEW, NEWEST = "1.0.0", "2.0.0", "3.0.0"
+OLD = "1.0.0"
+NEW = "2.0.0"
+NEWEST = "3.0.0"
 
 
 class World:
@@ -110,7 +112,8 @@ class World:
 
     def start(self, version: str, plan: Plan | None = None) -> None:
         """Start a rollout, as an operator does."""
-        state, previous = self.state, self.state.rollout
+        state = self.state
+        previous = self.state.rollout
         plan = plan or state.group.next_plan
         self._replace(rollouts.new(state.group, version, plan, "author", self.now))
         had = {*state.earlier, *(machine.version for machine in self.machines.values())}
@@ -148,7 +151,8 @@ class World:
 
     def steer(self, action: str, *, retry: bool = True) -> None:
         """Apply an operator's action, which is the name of a function in `rollouts`."""
-        old, options = self.rollout, {"retry": retry} if action == "reset" else {}
+        old = self.rollout
+        options = {"retry": retry} if action == "reset" else {}
         self.rollout = getattr(rollouts, action)(old, self.now, **options)
         self.state.group = replacement.steered(self.state.group, old, self.rollout)
 
@@ -212,7 +216,8 @@ class World:
         decision = self.send(machine, version, check=True, **facts).decision
         assert decision
         self.last = decision
-        package, wait = decision.package, decision.wait
+        package = decision.package
+        wait = decision.wait
         assert package or (wait and wait.text), "every refusal has a sentence"
         return " ".join([*([package.version] if package else []), *([wait.reason] if wait else [])])
 

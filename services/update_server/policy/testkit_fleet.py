@@ -87,7 +87,8 @@ class Fleet:
     """
 
     def __init__(self, hosts: list[Host], plan: Plan, step: int = HOUR, **policy: Any) -> None:
-        self.hosts, self.step = hosts, step
+        self.hosts = hosts
+        self.step = step
         self.world = World(plan, interval=step, silence_timeout=max(step, HOUR), **policy)
         self.published: dict[str, float] = {}
         self.deadly: set[str] = set()
@@ -221,7 +222,9 @@ def _inject_mishap(fleet: Fleet, mishap: str, host: Host) -> None:
 def live_through(seed: int, counts: Counter[str]) -> None:
     """Run one seeded fleet. `counts` gains what happened, and the rules that were applied."""
     rng = random.Random(seed)
-    habit, mishap, plan = rng.choice(list(_HABITS)), rng.choice(_MISHAPS), rng.choice(_PLANS)
+    habit = rng.choice(list(_HABITS))
+    mishap = rng.choice(_MISHAPS)
+    plan = rng.choice(_PLANS)
     behavior, policy = _HABITS[habit]
     hosts = [Host(f"m{number}", **behavior) for number in range(rng.choice((3, 6, 8)))]
     fleet = Fleet(hosts, plan, 2 * HOUR, **policy)

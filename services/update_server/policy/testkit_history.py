@@ -232,7 +232,8 @@ class History:
 
     def reinstall(self) -> bool:
         """Bring a machine to the rollout's version by hand, without a grant."""
-        host, version = self._living_host(), self.world.rollout.version
+        host = self._living_host()
+        version = self.world.rollout.version
         if host is None or host.version >= version or host.troubled:
             return False
         host.version = version
@@ -380,7 +381,8 @@ class History:
         return True
 
     def order(self) -> bool:
-        host, version = self._living_host(), self.world.rollout.version
+        host = self._living_host()
+        version = self.world.rollout.version
         if host is None or host.version >= version or self.floors[version]:
             return False
         self._send(host)
@@ -638,7 +640,8 @@ class History:
         """Let some time pass, and check that the rollout has widened only if it was allowed to."""
         before = self.world.rollout
         self.world.wait(_TICK, _TICK)
-        plan, version = before.plan, before.version
+        plan = before.plan
+        version = before.version
         widened = self.world.rollout.percent > before.percent
         if plan.ramp and (self.closed or self.moved or (version, "default") in self.missing):
             self.expect("idle time", not widened)

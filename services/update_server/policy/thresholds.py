@@ -26,7 +26,8 @@ def excess(rollout: Rollout) -> str:
     are left out. A variant with three or more rollbacks is also compared on its own: 3 of 3 arm64
     updates exceed a threshold of 5 %, even if 1000 other updates have succeeded.
     """
-    plan, rollbacks = rollout.plan, rollout.brake_rolled_back
+    plan = rollout.plan
+    rollbacks = rollout.brake_rolled_back
     if not rollbacks:
         return ""
     if has_default_rules(plan):

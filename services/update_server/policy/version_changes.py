@@ -29,8 +29,11 @@ A later return counts as a reinstallation, unless the client reports a rollback.
 
 def apply(state: GroupState, change: Change, report: Report, last_seen: float) -> None:
     """Apply a change of the machine's version: a completed update, a rollback, or neither."""
-    machine, catalog, version = change.machine, state.catalog, report.version
-    previous, previous_since = machine.version, machine.updated_at
+    machine = change.machine
+    catalog = state.catalog
+    version = report.version
+    previous = machine.version
+    previous_since = machine.updated_at
     machine.version = version
     # 1.2.3 and 1.2.3+build5 can be two spellings of one version, which is no update.
     is_only_respelled = catalog.runs(previous, version) or catalog.runs(version, previous)
@@ -92,7 +95,8 @@ def _settle_order(state: GroupState, change: Change, previous: str) -> None:
     This also sets `left_version` after an order back, until the machine has that version again.
     """
     machine = change.machine
-    version, ordered = machine.version, machine.ordered_version
+    version = machine.version
+    ordered = machine.ordered_version
     if not is_newer(machine.left_version, version):
         machine.left_version = ""
     if not ordered:
@@ -114,7 +118,8 @@ def _abandoned(state: GroupState, machine: MachineRecord, previous: str) -> str 
     is the version that the machine was last granted, if the machine ran that and now runs an older
     one.
     """
-    catalog, rollout = state.catalog, state.rollout
+    catalog = state.catalog
+    rollout = state.rollout
     if not is_version(machine.version) or catalog.runs(machine.version, previous):
         return None
     if rollout and catalog.runs(previous, rollout.version):

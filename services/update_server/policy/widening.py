@@ -66,7 +66,8 @@ def tick(
         # A snapshot that is not complete has only the failed machines, and allows no verdict.
         if snapshot.is_complete and stage_state.percent < 100 and variant in machines:
             verdicts[variant] = evidence.judge(rollout, stage_state, machines[variant], now)
-    members, updated = group_count.members, group_count.updated
+    members = group_count.members
+    updated = group_count.updated
     if rollout.percent < 100:
         members = sum(verdict.evidence.members for verdict in verdicts.values())
         updated = sum(verdict.running for verdict in verdicts.values())
@@ -163,7 +164,8 @@ def _widen(
     """Give each variant the free places of its verdict, and let its stage or ramp go on."""
     by_variant = dict(rollout.by_variant)
     for variant, verdict in verdicts.items():
-        stage_state, stage_evidence = by_variant[variant], verdict.evidence
+        stage_state = by_variant[variant]
+        stage_evidence = verdict.evidence
         # A *suspended* stage cannot pass, for example because the variant's files are missing. A
         # stage is *idle* if it is suspended, or if the group keeps its machines from updating, for
         # example by holding their reboots. The machines are then not to blame for the delay, so
@@ -240,7 +242,8 @@ def _soak(
     """Let the soak time run while enough machines have updated, and then enter the next stage."""
     if found.updated < found.needed:
         return stage_state
-    stage, before = rollout.plan.stages[stage_state.stage], rollout.evidence.get(variant)
+    stage = rollout.plan.stages[stage_state.stage]
+    before = rollout.evidence.get(variant)
     # The seconds since the last tick count only if enough machines had updated at that tick too.
     if before and before.updated >= before.needed:
         stage_state = replace(stage_state, elapsed=min(stage_state.elapsed + seconds, stage.soak))

@@ -19,15 +19,18 @@ def read(session: trust.Session, channels: Iterable[str], previous: Advisories) 
     """
     known = {each.sha256: each for found in previous.lists.values() for each in found.values()}
     lists: dict[str, dict[str, PackedList]] = {}
-    problem, total = "", 0
+    problem = ""
+    total = 0
     for channel in channels:
         try:
             targets = list(session.supplement(channel, VULNERABILITIES).values())
         except trust.TrustError as error:
-            problem, targets = f"the advisories of {channel} cannot be read: {error.message}", []
+            problem = f"the advisories of {channel} cannot be read: {error.message}"
+            targets = []
         for target in targets:
             fields = custom_fields(target.custom)
-            version, flavor = str(fields.get("version")), str(fields.get("flavor"))
+            version = str(fields.get("version"))
+            flavor = str(fields.get("flavor"))
             try:
                 as_of = parse_time(fields.get("as_of")).timestamp()
                 if (other := lists.get(version, {}).get(flavor)) and other.as_of >= as_of:

@@ -48,7 +48,10 @@ class ReleaseImporter:
     """Reads the repository once a minute, and a directory also as soon as it has changed."""
 
     def __init__(self, server: Server, location: Location, root: Path | None, cache: Path) -> None:
-        self._server, self._location, self._root, self._cache = server, location, root, cache
+        self._server = server
+        self._location = location
+        self._root = root
+        self._cache = cache
         self._lock = asyncio.Lock()
         self._read_at = 0.0
         self._timestamp = b""
@@ -78,7 +81,8 @@ class ReleaseImporter:
         error is raised instead.
         """
         async with self._lock:
-            now, timestamp = self._server.clock(), self._location.fingerprint()
+            now = self._server.clock()
+            timestamp = self._location.fingerprint()
             interval = _RETRY if await self._is_behind() else self._interval
             if timestamp == self._timestamp and 0 <= now - self._read_at < interval:
                 return
@@ -92,23 +96,24 @@ class ReleaseImporter:
                 await self._report(error)
             else:
                 await self._accept(contents, now)
-            self._read_at, self._timestamp = now, timestamp
+            self._read_at = now
+            self._timestamp = timestamp
 
     async def _accept(self, contents: reader.Contents, now: float) -> None:
         """Store a successful reading, serve its files, and log what is missing."""
-        known, files = await self._stored_packages(), self._server.files
+        known = await self._stored_packages()
+        files = self._server.files
         contents = await asyncio.to_thread(reader.completed, self._location, contents, known)
-        self._contents, files.served = contents, contents.served
+        self._contents = contents
+        files.served = contents.served
         async with self._server.db.write() as conn:
             await _store(conn, contents, now)
         warnings = list(contents.left_out)
         files.problem = files.outage = ""
         files.moved = False
         advisories = self._server.advisories
-        advisories.lists, advisories.problem = (
-            contents.advisories.lists,
-            contents.advisories.problem,
-        )
+        advisories.lists = contents.advisories.lists
+        advisories.problem = contents.advisories.problem
         warnings += [advisories.problem] if advisories.problem else []
         if contents.missing:
             names = sorted({version for _, version in contents.missing}, key=version_key)
@@ -151,8 +156,10 @@ class ReleaseImporter:
         """Log a failed reading, and stop offering updates from this replica."""
         self._warn(f"cannot read the repository: {error}")
         self._server.advisories.problem = "the server cannot read the repository now"
-        files, expired = self._server.files, isinstance(error, trust.ExpiredError)
-        files.served, self._interval = frozenset(), _INTERVAL if expired else _RETRY
+        files = self._server.files
+        expired = isinstance(error, trust.ExpiredError)
+        files.served = frozenset()
+        self._interval = _INTERVAL if expired else _RETRY
         # Only an unreadable local directory fails the health check. If a URL is down, or the
         # metadata has expired, the other replicas have the same problem.
         is_local_fault = self._location.directory is not None and not expired
@@ -209,7 +216,8 @@ async def _store_packages(
     """Replace the packages that differ, and audit that. Return whether any did."""
     changed = False
     for version in sorted({*known.packages, *contents.packages}):
-        old, new = known.packages.get(version), contents.packages.get(version)
+        old = known.packages.get(version)
+        new = contents.packages.get(version)
         if new and not new.name:
             # The release is withdrawn from all channels, so the repository no longer has its file's
             # name or digests. The stored package keeps those, and only its offers are updated.
@@ -222,7 +230,8 @@ async def _store_packages(
         )
         if new:
             await conn.execute(packages.insert().values(rows.dump(new)))
-        before, after = _offered_in(old), _offered_in(new)
+        before = _offered_in(old)
+        after = _offered_in(new)
         for verb, names in (("added", after - before), ("withdrawn", before - after)):
             if names:
                 await audit.record(

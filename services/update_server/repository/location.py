@@ -40,7 +40,8 @@ class Location:
 
     def __init__(self, place: str, max_age: float | None = None) -> None:
         """`max_age` is the age up to which expired metadata is accepted. Raises InvalidError."""
-        self._place, self._is_http = place, place.startswith(("http://", "https://"))
+        self._place = place
+        self._is_http = place.startswith(("http://", "https://"))
         self.directory = None if trust.is_url(place) else Path(place)
         if (self.directory and "://" in place) or (self._is_http and not _is_valid(place)):
             raise InvalidError(

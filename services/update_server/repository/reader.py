@@ -90,7 +90,8 @@ def read(
     digest = hashlib.sha256(root).hexdigest()
     moment = datetime.datetime.fromtimestamp(now, datetime.UTC)
     with trust.session(cache / digest[:16], root, source, moment) as session:
-        channels, left_out = [], []
+        channels = []
+        left_out = []
         for name in filter(source.has_channel, session.channel_names()):
             try:
                 channels.append(session.channel(name))
@@ -106,7 +107,8 @@ def read(
             barriers = {offer.barrier for offer in offers}
             for rank, offer in enumerate(offers):
                 version = str(offer.version)
-                key, package = (channel.name, version), packages[version]
+                key = (channel.name, version)
+                package = packages[version]
                 if package.offers[channel.name].pruned:
                     continue
                 # `rank` is 0 for the channel's newest release.
@@ -123,7 +125,8 @@ def read(
                     old = previous.packages[version] if previous and was_served else None
                     notes = _notes(session, channel.name, package, old, unchanged=unchanged)
                     packages[version] = replace(package, release_notes=notes)
-        names, snapshot = tuple(channel.name for channel in channels), session.snapshot.version
+        names = tuple(channel.name for channel in channels)
+        snapshot = session.snapshot.version
         lists = advisories.read(session, names, previous.advisories if previous else Advisories())
     location.changed()
     return Contents(
@@ -154,9 +157,12 @@ def completed(location: Location, contents: Contents, known: Mapping[str, Packag
         listed = [version for version, package in packages.items() if channel in package.offers]
         newest.update(sorted(listed, key=version_key)[-_HASHED_RELEASES:])
     for version, package in contents.packages.items():
-        old, sha1, notes = known.get(version), "", package.release_notes
+        old = known.get(version)
+        sha1 = ""
+        notes = package.release_notes
         if old and old.sha256 == package.sha256:
-            sha1, notes = old.sha1, notes or old.release_notes
+            sha1 = old.sha1
+            notes = notes or old.release_notes
         if not sha1 and version in newest and package.name:
             sha1 = _sha1(location.source(), package)
         packages[version] = replace(package, sha1=sha1, release_notes=notes)
@@ -165,7 +171,8 @@ def completed(location: Location, contents: Contents, known: Mapping[str, Packag
 
 def _sha1(source: trust.Source, package: Package) -> str:
     """Return the SHA-1 of a package's file in base64, or "" if the file is not all there yet."""
-    digest, size = hashlib.new("sha1"), 0
+    digest = hashlib.new("sha1")
+    size = 0
     # A mirror may get the file later than the metadata.
     with contextlib.suppress(DownloadError, trust.TrustError):
         for chunk in source.fetcher.fetch(source.base + package.url + package.name):
@@ -276,7 +283,8 @@ def _packages(session: trust.Session, channels: list[trust.Channel]) -> dict[str
             version = str(withdrawal.version)
             offers.setdefault(version, {})[channel.name] = Offer(0, withdrawn=withdrawal.why)
         for offer in channel.offers:
-            version, floor = str(offer.version), str(offer.barrier) if offer.barrier else None
+            version = str(offer.version)
+            floor = str(offer.barrier) if offer.barrier else None
             others = {
                 files.architecture.name: _slot_file(files.slot) for files in offer.architectures
             }

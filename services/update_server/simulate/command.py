@@ -22,7 +22,8 @@ _MAX_SECONDS = 1e9
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the flags, except for `--json`. The first eleven are those of CoreOS's command."""
-    add, seconds = parser.add_argument, _number(float, 0, _MAX_SECONDS)
+    add = parser.add_argument
+    seconds = _number(float, 0, _MAX_SECONDS)
     add("--app-id", default=omaha.OS_APP_ID, help="the application (default: the OS)")
     add("--group-id", required=True, help="the group that the machines name as their track")
     add(

@@ -67,7 +67,8 @@ class Fleet:
         self.events: Counter[str] = Counter()
         self.retries: Counter[str] = Counter()
         self._client = _Client(target)
-        self._on_event, self._on_trouble = on_event, on_trouble
+        self._on_event = on_event
+        self._on_trouble = on_trouble
 
     async def run(self, duration_s: float | None = None) -> None:
         """Run for `duration_s` seconds, or until cancelled.
@@ -86,10 +87,12 @@ class Fleet:
             self._client.close()
 
     async def _play(self, machine: SimulatedMachine) -> None:
-        life, answer = machine.live(), None
+        life = machine.live()
+        answer = None
         with suppress(StopIteration):
             while True:
-                step, answer = life.send(answer), None
+                step = life.send(answer)
+                answer = None
                 if isinstance(step, omaha.AppRequest):
                     answer = await self._deliver(machine, step)
                 else:
@@ -126,7 +129,8 @@ class _Client:
         if not url.hostname:
             raise SimulationError(f"{target.url} is not an HTTP or HTTPS URL")
         self.has_connected = False
-        self._host, self._on_demand = url.hostname, target.on_demand
+        self._host = url.hostname
+        self._on_demand = target.on_demand
         self._tls = (target.tls or client_context()) if url.scheme == "https" else None
         base = quote(url.path.rstrip("/").removesuffix(omaha.UPDATE_PATH), "/%")
         self._path = f"{base}{omaha.UPDATE_PATH}/"
@@ -196,7 +200,8 @@ def _check_status(response: http1.Response) -> None:
         if response.status == HTTPStatus.OK:
             return
         raise SimulationError(message, "check that the URL is that of an update server")
-    error, pause = _TransientError(message), response.headers.get("retry-after", "")
+    error = _TransientError(message)
+    pause = response.headers.get("retry-after", "")
     if pause.isdecimal():
         error.retry_s = min(max(int(pause), 1), _MAX_RETRY_S)
     raise error

@@ -105,7 +105,8 @@ class SimulatedMachine:
             yield self._report(EventKind.ERROR, version, message, code)
             return
         yield self._report(EventKind.DOWNLOADED, version)
-        self.staged, self._used_order = version, offer.order
+        self.staged = version
+        self._used_order = offer.order
         self.failed.discard(version)
         yield self._report(EventKind.INSTALLED, version)
         for _ in range(self._behavior.pings):
@@ -114,7 +115,9 @@ class SimulatedMachine:
 
     def _reboot(self) -> Life:
         yield self._pause() / 2
-        previous, version, self.staged = self.version, self.staged, ""
+        previous = self.version
+        version = self.staged
+        self.staged = ""
         self._boot_id = str(uuid.uuid4())
         if version in self._behavior.bad_versions:
             self.failed.add(version)

@@ -60,7 +60,8 @@ async def copy(source: Database, target: AsyncConnection, say: Callable[[str], N
 async def _copy_table(
     source: AsyncConnection, target: AsyncConnection, table: sa.TableClause
 ) -> int:
-    query, count = sa.select(table), 0
+    query = sa.select(table)
+    count = 0
     if "parent_id" in table.c:  # A session refers to its token.
         query = query.order_by(table.c.parent_id.is_not(None))
     async with source.stream(query) as result:

@@ -20,7 +20,8 @@ from services.update_server.store.database import insert
 from services.update_server.store.prepared import Prepared
 from services.update_server.store.schema import applications, grants, groups, tallies
 
-_APP, _GROUP = sa.bindparam("app", type_=sa.Text), sa.bindparam("group", type_=sa.Text)
+_APP = sa.bindparam("app", type_=sa.Text)
+_GROUP = sa.bindparam("group", type_=sa.Text)
 
 _log = logging.getLogger(__name__)
 

@@ -133,7 +133,8 @@ async def save(
     conn: AsyncConnection, changes: Iterable[tuple[MachineRecord | None, MachineRecord]]
 ) -> None:
     """Write machines. A pair is the locked record (None for a new machine) and its successor."""
-    added, updated = [], []
+    added = []
+    updated = []
     seen: dict[tuple[str, float], list[str]] = {}
     difference: Counter[_Tally] = Counter()
     for old, new in changes:

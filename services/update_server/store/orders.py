@@ -25,7 +25,8 @@ async def order(
     """
     machine = await _lock(conn, app_id, machine_id)
     group = await groups.get(conn, app_id, machine.group_id)
-    releases, rollout = await catalog.load(conn, app_id), await rollouts.current(conn, group)
+    releases = await catalog.load(conn, app_id)
+    rollout = await rollouts.current(conn, group)
     version = version or (
         rollout.version if rollout else releases.head(group.channel, group.policy.max_version)
     )

@@ -84,7 +84,9 @@ async def delete_old(conn: AsyncConnection, before: float, most: int) -> int:
       a machine that updated and then vanished.
     - It is a `member` that has failed, and has not succeeded since.
     """
-    columns, known, latest = _table.c, schema.machines.c, schema.rollouts.c
+    columns = _table.c
+    known = schema.machines.c
+    latest = schema.rollouts.c
     has_machine = sa.exists().where(known.app_id == columns.app_id, known.id == columns.machine_id)
     is_current = sa.exists().where(
         latest.id.in_(sa.select(schema.groups.c.rollout_id)),

@@ -93,7 +93,8 @@ def parse(url: str) -> Address:
             "percent-encode the special characters of a password, or put it into $PGPASSWORD",
         )
     query = {key: unquote(value) for key, _, value in pairs}
-    hosts, database = match["hosts"], match["name"] or ""
+    hosts = match["hosts"]
+    database = match["name"] or ""
     name = f"postgresql://{hosts or query.get('host', '')}/{database or query.get('dbname', '')}"
     _refuse_unsupported(query)
     if "hostaddr" in query:

@@ -72,7 +72,9 @@ class Rows:
     def __init__(
         self, table: sa.Table, columns: Sequence[str], *, replace: Sequence[str] = ()
     ) -> None:
-        self._table, self._columns, self._replace = table, columns, replace
+        self._table = table
+        self._columns = columns
+        self._replace = replace
         self._statement = Prepared(self._build)
 
     async def write(self, conn: AsyncConnection, rows: Sequence[Sequence[Any]]) -> None:
@@ -85,7 +87,8 @@ class Rows:
             await self._statement.rows(conn, **{f"all_{name}": array for name, array in arrays})
 
     def _build(self, conn: AsyncConnection) -> Any:
-        table, names = self._table, self._columns
+        table = self._table
+        names = self._columns
         statement: Any
         if conn.dialect.name == "sqlite":
             statement = sqlite.insert(table).values({name: sa.bindparam(name) for name in names})

@@ -189,7 +189,8 @@ def throughput_row(
     cpu = [median(s.cpu_us for s in samples) for samples in results]
     note = f"{ours:.0f}/s against {baseline:.0f}/s, CPU {cpu[0]:.0f} µs against {cpu[1]:.0f} µs"
     size = f"{counted(members, 'node')}{', TLS' if settings.tls else ''}"
-    cost, display = 100 * baseline / ours, replace(_AS_FAST, name=f"{size}: {case.label}")
+    cost = 100 * baseline / ours
+    display = replace(_AS_FAST, name=f"{size}: {case.label}")
     pairs = zip(*results, strict=True)
     repeats = tuple(100 * their.per_second / our.per_second for our, their in pairs)
     return Row(f"{size}: {case.name}", cost, "%", limit, note, 2, target, display, repeats)

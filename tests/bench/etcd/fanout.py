@@ -88,7 +88,8 @@ def fan_out(endpoint: str, watches: int, puts: int, pids: Iterable[int]) -> Samp
     watchers = [_watch(endpoint, per_connection, revision) for _ in range(_CONNECTIONS)]
     try:
         _wait(watchers, b"begin", watches)
-        before, started = sum(map(cpu_seconds, processes)), time.monotonic()
+        before = sum(map(cpu_seconds, processes))
+        started = time.monotonic()
         with ThreadPoolExecutor(1) as pool:
             markers = [*[b"between"] * (puts - 1), b"the end"]
             writer = pool.submit(asyncio.run, _put(endpoint, markers))

@@ -145,7 +145,8 @@ def _h2load(
 def _run_h2load(h2load: Sequence[str], arguments: Sequence[str], seconds: int) -> tuple[float, int]:
     """Run h2load once, and return the request rate and the number of successful requests."""
     text = run([*h2load, f"--duration={seconds}", *arguments], timeout=seconds + 120).text
-    rate, done = _FINISHED.search(text), _DONE.search(text)
+    rate = _FINISHED.search(text)
+    done = _DONE.search(text)
     if rate is None or done is None or int(done[1]) == 0 or int(done[2]) + int(done[3]):
         raise LoadError(f"requests to {arguments[-1]} failed", text[-300:])
     return float(rate[1]), int(done[1])

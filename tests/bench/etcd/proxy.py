@@ -43,7 +43,8 @@ def rows(
     """Measure both proxies. `programs` is ours, then the baseline."""
     shutil.rmtree(work, ignore_errors=True)
     progress(f"{WATCHERS} watchers through grpc-proxy")
-    ours, other = measure(programs[0], work / programs[0].name, WATCHERS), programs[1].name
+    ours = measure(programs[0], work / programs[0].name, WATCHERS)
+    other = programs[1].name
     try:
         theirs = measure(programs[1], work / other, WATCHERS)
         notes = [f"{other}: {value:.4g}" for value in theirs]
@@ -66,7 +67,8 @@ def measure(program: Program, work: Path, watchers: int) -> Result:
         with _proxy(program, store) as proxy, ThreadPoolExecutor(1) as pool:
             own = _watchers(store)  # upstream's proxy watches a key to notice a lost leader
             load = pool.submit(fan_out, proxy.endpoint, watchers, _PUTS, [proxy.pid])
-            counts, memory = [], 0
+            counts = []
+            memory = 0
             while not load.done():
                 counts.append(_watchers(store) - own)
                 memory = max(memory, resident_bytes(proxy.pid))

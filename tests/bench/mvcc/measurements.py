@@ -114,7 +114,8 @@ class StoreBenchmark:
 
     def bench_reads(self) -> Iterator[Measurement]:
         """Measure current and historical reads."""
-        store, at = self.store, self.store.revision
+        store = self.store
+        at = self.store.revision
         yield time_per_call("get one key", store.get, self.random_keys(10))
         yield time_per_call(
             "range of one key", lambda key: store.range(RangeQuery(key)), self.random_keys(10)

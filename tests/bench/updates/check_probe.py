@@ -29,7 +29,8 @@ class _CountingFetcher(trust.HttpFetcher):
 
 def main(url: str, root: str, cache: str, version: str) -> None:
     """Print the downloaded bytes and the CPU seconds as JSON."""
-    fetcher, running = _CountingFetcher(), parse_version(version)
+    fetcher = _CountingFetcher()
+    running = parse_version(version)
     source = trust.Source.at(url, fetcher)
     with trust.session(Path(cache), Path(root).read_bytes(), source, utc_now()) as session:
         offer = choose(session.channel("alpha", running), ReleaseCriteria(running)).offer

@@ -15,7 +15,9 @@ from tests.harness.releases.serving import serve_repository
 from tools.buildsystem.interpreter import same_python
 from tools.workspace import repo_root
 
-UPDATE_KB, NO_UPDATE_KB, NO_UPDATE_MS = 50.0, 20.0, 1000.0
+UPDATE_KB = 50.0
+NO_UPDATE_KB = 20.0
+NO_UPDATE_MS = 1000.0
 _ROUNDS = 5
 
 

@@ -126,7 +126,8 @@ def size_rows(
     results = [Row("UKI", uki / _KB, "kB"), Row("root slot", slot / _KB, "kB")]
     if packages:
         # In the name of any benchmark's row, "beside X" means "relative to X".
-        share, note = 100 * (uki + slot) / packages, f"{packages / 1e6:.1f} MB"
+        share = 100 * (uki + slot) / packages
+        note = f"{packages / 1e6:.1f} MB"
         name = "delta, beside the changed packages"
         results.append(Row(name, share, "%", note=note, target=PACKAGES_TARGET))
     log("write the root slot from the delta")
@@ -250,11 +251,14 @@ def _measure_apply(
 ) -> list[Row]:
     """Time delta and full writes in alternation, because disk speed varies over time."""
     os.sync()  # keep the other tools' writeback out of the timings
-    applied, written, target = [], [], work / "made"
+    applied = []
+    written = []
+    target = work / "made"
     for _ in range(ROUNDS):
         applied.append(_probe(root, "delta", old.slot, root, old.uki, work / "delta", target))
         written.append(_probe(root, "full", new.slot, new.uki, target))
-    applies, writes = [ms for ms, _ in applied], [ms for ms, _ in written]
+    applies = [ms for ms, _ in applied]
+    writes = [ms for ms, _ in written]
     applying, writing = map(statistics.median, (applies, writes))
     limit = round(time_ratio * writing) if time_ratio else None
     ratio_note = (

@@ -16,7 +16,8 @@ from http import HTTPStatus
 from http.client import HTTPConnection
 from pathlib import Path
 
-_WARM_UP, _WRITES = 200, 1000
+_WARM_UP = 200
+_WRITES = 1000
 _PAUSE_S = 0.01
 _PUT = json.dumps({"key": "a2V5", "value": base64.b64encode(bytes(256)).decode()}).encode()
 _UPDATE = (

@@ -35,7 +35,9 @@ _SLICES = {
     "unthrottled": ("system.slice", None),
 }
 """The slices to measure in, with their time limits. Only update.slice, the agent's, has one."""
-_SLOT, _UKI, _DELTA = "/dev/disk/by-partlabel/ROOT-", "/var/tmp/uki", "/var/tmp/delta"
+_SLOT = "/dev/disk/by-partlabel/ROOT-"
+_UKI = "/var/tmp/uki"
+_DELTA = "/var/tmp/delta"
 _ROUNDS = 3
 
 
@@ -56,7 +58,8 @@ def updating(
     old: Path, new: Path, keys: KeyDirectory, root: bytes, programs: Programs, work: Path
 ) -> list[Row]:
     """Update a VM from one image to another while writing to its etcd."""
-    before, after = BootableRelease.load(old), BootableRelease.load(new)
+    before = BootableRelease.load(old)
+    after = BootableRelease.load(new)
     if after.version <= before.version:
         after = after.derive(work, adjacent_versions(before.version)[0])
     repository = publish([before, after], keys, work)
@@ -97,7 +100,8 @@ def _update_under_etcd_load(situation: UpdateSetup) -> Any:
 
 def _measure_apply(machine: VirtualMachine, setting: str) -> list[Row]:
     """Time full and delta writes of the inactive slot, under the agent's memory limit."""
-    script, (unit, time_ratio) = inspect.getsource(apply_probe).encode(), _SLICES[setting]
+    script = inspect.getsource(apply_probe).encode()
+    unit, time_ratio = _SLICES[setting]
 
     def seconds(mode: str) -> float:
         command = f"{_AS_AGENT} --slice={unit} python3 - {mode} {_SLOT}B"

@@ -50,7 +50,8 @@ def rows(
     """Time the update from `old` to `new`, in alternation with one download of as many bytes."""
     machine = _running(old, work / "machine")
     repository = publish([new], keys, work, deltas=False)
-    updates, plain = [], []
+    updates = []
+    plain = []
     with (
         serve_repository(repository.store.directory, root) as server,
         slow_link(server.server_port) as url,
@@ -62,7 +63,8 @@ def rows(
             updates.append(_update(machine, session, offer, work))
             plain.append(_plain_seconds(session, offer, updates[-1].size))
     link = f"{8 * BYTES_PER_S / 1e6:.0f} Mbit/s, {1e3 * ROUND_TRIP_S:.0f} ms round trip"
-    name, seconds = f"{change} without a delta", [update.seconds for update in updates]
+    name = f"{change} without a delta"
+    seconds = [update.seconds for update in updates]
     pause = max(update.pause for update in updates)
     return [
         Row(f"{name}: download", updates[0].size / 1e6, "MB"),
@@ -73,7 +75,8 @@ def rows(
 
 def _running(release: BootableRelease, directory: Path) -> BootDisk:
     """Return the disk of a machine that runs the release, and whose other slot is empty."""
-    line, slot = command_line(io.BytesIO(release.uki)), release.slot.read_bytes()
+    line = command_line(io.BytesIO(release.uki))
+    slot = release.slot.read_bytes()
     installed = SmallRelease(str(release.version), slot, release.uki, line, release.partition)
     return SmallMachine(directory, installed).machine
 

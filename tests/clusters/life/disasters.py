@@ -24,7 +24,8 @@ _FILE = "/root/cluster.backup"
 
 def lose_majority(site: Site) -> None:
     """One member survives. New machines at the others' addresses wait until it has recovered."""
-    config, (survivor, *lost) = site.member_config(), site.shuffled_members()
+    config = site.member_config()
+    survivor, *lost = site.shuffled_members()
     fail(survivor, "fleetctl member recover", reason="has its quorum")
     must_survive = rules.stored(survivor)
     # The new machines get the config with which the cluster was created, if that is still valid:

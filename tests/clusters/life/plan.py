@@ -4,7 +4,8 @@ import random
 from collections.abc import Iterable
 from typing import NamedTuple
 
-MAX_MEMBERS, MAX_WORKERS = 4, 2
+MAX_MEMBERS = 4
+MAX_WORKERS = 2
 
 
 class Size(NamedTuple):
@@ -67,7 +68,9 @@ def impossible(members: int, names: Iterable[str]) -> str | None:
 
 def draw(seed: int, members: int, count: int) -> list[str]:
     """Return `count` steps. Those that have occurred are less likely to occur again."""
-    generator, size, names = random.Random(seed), Size(members), list[str]()
+    generator = random.Random(seed)
+    size = Size(members)
+    names = list[str]()
     for _ in range(count):
         possible = {name: new for name in STEPS if (new := after(size, name))}
         weights = [1 / (1 + 3 * names.count(name)) for name in possible]

@@ -5,7 +5,8 @@ from tests.clusters.secure.provisioned import GRANTED_PREFIX
 
 KEYS = f"{GRANTED_PREFIX}written/"
 ACKNOWLEDGED = "/var/tmp/acknowledged"
-BACKUP_PORT, BACKUP_DIRECTORY = 8080, "/var/tmp/backups"
+BACKUP_PORT = 8080
+BACKUP_DIRECTORY = "/var/tmp/backups"
 
 WRITER = f"""
 import base64, http.client, itertools, json, random, ssl, time

@@ -61,7 +61,8 @@ class Site:
     """
 
     def __init__(self, lab: Lab, members: int, seed: int) -> None:
-        self.lab, self.random = lab, random.Random(seed)
+        self.lab = lab
+        self.random = random.Random(seed)
         self._names = (f"m{number}" for number in itertools.count(1))
         self._addresses = (f"10.77.0.{number}" for number in itertools.count(200))
         self.units: dict[str, str] = {}

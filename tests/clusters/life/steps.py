@@ -149,7 +149,8 @@ def wipe_etcd(site: Site) -> None:
 
 
 def replace_disk(site: Site) -> None:
-    config, old = site.member_config(), site.random.choice(site.members)
+    config = site.member_config()
+    old = site.random.choice(site.members)
     site.power_off(old)
     site.members.append(site.boot_at(old, config))
     await_joined(site.members[-1])

@@ -36,7 +36,8 @@ done
 
 def stranger(cluster: SecureCluster) -> None:
     """A client without a certificate, or with one that it made itself, gets nothing."""
-    outsider, member = cluster.workstation, cluster.members[0].address
+    outsider = cluster.workstation
+    member = cluster.members[0].address
     new_key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
     succeed(outsider, f"openssl req -x509 {new_key} -subj /CN=root -keyout /tmp/k -out /tmp/c")
     for tls, reason in (("-k", ""), ("-k --cert /tmp/c --key /tmp/k", "|unknown ca")):
@@ -127,7 +128,8 @@ def revoked_token(cluster: SecureCluster) -> str:
 
 def eviction(cluster: SecureCluster) -> None:
     """An evicted worker's certificate opens neither etcd nor fleet's API."""
-    machine, member = cluster.workers[-1], cluster.members[0].address
+    machine = cluster.workers[-1]
+    member = cluster.members[0].address
     requests = (
         f"{_CURL} {_MACHINE_TLS} https://{member}:49153/fleet/v1/machines",
         f"{_ETCDCTL} get {GRANTED_PREFIX}own",
@@ -150,7 +152,8 @@ def renewal(cluster: SecureCluster, lifetime: int) -> Iterator[Row]:
     for machine in cluster.machines:
         succeed(machine, command)
     time.sleep(1.25 * lifetime)
-    log, unchanged = "", 0
+    log = ""
+    unchanged = 0
     for machine, serial in zip(cluster.machines, serials, strict=True):
         log += retry(machine, "touch /run/stop; ! systemctl -q is-active writer && cat /run/out")
         unchanged += succeed(machine, _SERIAL) == serial

@@ -69,7 +69,8 @@ def _secure(lab: Lab, directory: Path, log: Callable[[str], object], heartbeat_m
     ttl = max(cluster.TTL_S, heartbeat_ms // 5)
     config = cluster.fleet_config(count, ttl, members=_MEMBERS, heartbeat_ms=heartbeat_ms)
     systems = cluster.start(lab, count, config, log).systems
-    first, worker = systems[0], systems[-1]
+    first = systems[0]
+    worker = systems[-1]
     cluster.share_ssh_key(systems)
     cluster.wait_for_fleet(systems)
     _deliver_credentials(directory, systems[:_MEMBERS], first)
@@ -106,7 +107,8 @@ def _secure(lab: Lab, directory: Path, log: Callable[[str], object], heartbeat_m
 def _deliver_credentials(directory: Path, members: Sequence[System], target: System) -> None:
     """Create the files that `./strake cluster init prod` would, in /root/prod on `target`."""
     addresses = tuple(system.address for system in members)
-    plan, now = creation.Plan(directory / "prod", addresses, grants=("/app/",)), time.time()
+    plan = creation.Plan(directory / "prod", addresses, grants=("/app/",))
+    now = time.time()
     creation.write(plan.directory, creation.render(plan, new_ca("prod", now), now)[0])
     with tarfile.open(fileobj=(archive := io.BytesIO()), mode="w") as tar:
         tar.add(plan.directory, "prod")
@@ -114,7 +116,8 @@ def _deliver_credentials(directory: Path, members: Sequence[System], target: Sys
 
 
 def _start_workload(systems: Sequence[System]) -> None:
-    first, worker = systems[0], systems[-1]
+    first = systems[0]
+    worker = systems[-1]
     first.run("cat >/run/steady@.service", stdin=_UNIT)
     units = " ".join(f"/run/steady@{number + 1}" for number in range(len(systems)))
     output(first, f"fleetctl start {units}")

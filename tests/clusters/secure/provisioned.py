@@ -82,7 +82,8 @@ def start(
     )
     now = time.time()
     files, _ = creation.render(plan, new_ca(plan.name, now), now)
-    hosts, fleet = names(members + workers), f"  fleet: {{agent-ttl: {agent_ttl}s}}\n"
+    hosts = names(members + workers)
+    fleet = f"  fleet: {{agent-ttl: {agent_ttl}s}}\n"
     member_config = files[plan.member_file] + fleet + _SLOW_ETCD
     worker_config = files[plan.worker_file] + fleet
     cluster = SecureCluster(

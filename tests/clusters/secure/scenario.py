@@ -9,7 +9,8 @@ _CERTIFICATE_LIFETIME_S = 120
 def run(context: Context, backend: str, *, vm: bool) -> None:
     """Run the scenario. `backend` is that of the container network."""
     is_slow = context.uses_vms(vm=vm)
-    log, lifetime = context.log, _CERTIFICATE_LIFETIME_S * (10 if is_slow else 1)
+    log = context.log
+    lifetime = _CERTIFICATE_LIFETIME_S * (10 if is_slow else 1)
     with context.lab(vm=vm) as lab:
         cluster = provisioned.start(
             lab,

@@ -51,7 +51,8 @@ class Member:
         """Apply committed entries. The state machine is the concatenation of their data."""
         for entry in entries:
             last = self.history[-1]
-            update, state = entry.data, last.conf_state
+            update = entry.data
+            state = last.conf_state
             if entry.type is not EntryType.NORMAL:
                 update, state = self._apply_change(entry)
             snap = Snapshot(last.data + update, state, entry.index, entry.term)
@@ -104,7 +105,8 @@ class Cluster:
     def process_ready(self, node_id: int) -> None:
         """Process the member's next `Ready`. May raise RaftError."""
         member = self.member(node_id)
-        node, async_writes = member.node, member.config.async_storage_writes
+        node = member.node
+        async_writes = member.config.async_storage_writes
         ready = node.ready()
         self.write(describe.ready(ready))
         if not async_writes:

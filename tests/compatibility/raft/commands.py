@@ -76,7 +76,9 @@ def _add_nodes(cluster: Cluster, case: Case) -> None:
         max_message_size=NO_LIMIT,
         max_inflight_messages=(1 << 31) - 1,
     )
-    state, data, index = ConfState(), b"", 0
+    state = ConfState()
+    data = b""
+    index = 0
     for key, values in case.options.items():
         if key == "voters":
             state = replace(state, voters=tuple(map(int, values)))
@@ -163,14 +165,16 @@ def _status(cluster: Cluster, case: Case) -> None:
 def _raft_state(cluster: Cluster, case: Case) -> None:
     for member in cluster.members:
         status = member.node.status()
-        soft, term = status.soft_state, status.hard_state.term
+        soft = status.soft_state
+        term = status.hard_state.term
         vote = "(Voter)" if status.id in status.config.voters.ids else "(Non-Voter)"
         cluster.write(f"{status.id}: {soft.role.text} {vote} Term:{term} Lead:{soft.lead}")
 
 
 def _raft_log(cluster: Cluster, case: Case) -> None:
     storage = cluster.member(_int_arguments(case)[0]).storage
-    first, last = storage.first_index(), storage.last_index()
+    first = storage.first_index()
+    last = storage.last_index()
     if last < first:
         cluster.write(f"log is empty: first index={first}, last index={last}")
     else:

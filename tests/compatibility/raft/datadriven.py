@@ -97,7 +97,8 @@ def _directive(line: str) -> tuple[str, tuple[Argument, ...]]:
     command, *rest = line.split(None, 1)
     arguments = []
     for match in _ARGUMENT.finditer(rest[0] if rest else ""):
-        key, value = match.group(1), match.group(2)
+        key = match.group(1)
+        value = match.group(2)
         values = () if value is None else tuple(re.split(r"[,\s]+", value.strip("()").strip()))
         arguments.append(Argument(key, values))
     return command, tuple(arguments)

@@ -49,7 +49,8 @@ def steps(walk: Walk, rng: random.Random) -> Iterator[str]:
     yield "campaign 1"
     yield "stabilize"
     for number in range(walk.steps):
-        one, other = rng.randint(1, count), rng.randint(1, count)
+        one = rng.randint(1, count)
+        other = rng.randint(1, count)
         yield rng.choice(
             (
                 f"propose {one} data{number}",
@@ -75,7 +76,8 @@ def steps(walk: Walk, rng: random.Random) -> Iterator[str]:
 
 def record(walk: Walk) -> str:
     """Run a random walk and return its trace."""
-    cluster, parts = Cluster(), ["# Made by tests/compatibility/raft/record.py."]
+    cluster = Cluster()
+    parts = ["# Made by tests/compatibility/raft/record.py."]
     for command in steps(walk, random.Random(walk.seed)):
         (case,) = parse(f"{command}\n----\n")
         parts.append(f"{command}\n----\n{commands.execute(cluster, case)}")

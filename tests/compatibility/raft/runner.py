@@ -31,7 +31,8 @@ class Mismatch:
     actual: str
 
     def __str__(self) -> str:
-        expected, actual = comparable(self.case.expected), comparable(self.actual)
+        expected = comparable(self.case.expected)
+        actual = comparable(self.actual)
         diff = difflib.unified_diff(expected, actual, "expected", "actual", lineterm="", n=2)
         header = f"{self.path}:{self.case.line}: {self.case.command}"
         return "\n".join([header, *("    " + line for line in diff)])

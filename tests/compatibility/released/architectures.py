@@ -29,7 +29,8 @@ from tools.workspace import repo_root
 
 COMMITS = ("d512a4a", "3e2dd32")
 """The released commits that have an update agent."""
-OLD, NEW = Version(400, 0, 0), Version(401, 0, 0)
+OLD = Version(400, 0, 0)
+NEW = Version(401, 0, 0)
 
 _SOURCE = Path(__file__).resolve().parents[3]
 _MACHINE = Path(__file__).with_name("architectures.py.in")
@@ -66,7 +67,8 @@ def publish(directory: Path, versions: Sequence[Version] = (OLD, NEW)) -> Reposi
             (folder / spec.name).write_bytes(contents.get(spec.kind, spec.name.encode()))
             artifacts.append(describe_file(folder / spec.name, spec.kind))
         (folder / MANIFEST).write_bytes(Manifest(version, tuple(artifacts)).encode())
-        release, deltas = Release(version, folder), DeltaGenerator(delta)
+        release = Release(version, folder)
+        deltas = DeltaGenerator(delta)
         add(repository, release, "alpha", Policy(), NOW, delta_generator=deltas)
     (directory / "root.json").write_bytes(pinned_root(repository.keys))
     return repository

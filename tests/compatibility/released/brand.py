@@ -38,7 +38,8 @@ def check_notes(archive: Path, work: Path) -> str:
 
 def _run_program(name: str, archive: Path, work: Path) -> None:
     """Run a script from this directory in a process of its own, because it patches modules."""
-    sample, root = recorded.unpack(archive, work), repo_root()
+    sample = recorded.unpack(archive, work)
+    root = repo_root()
     program = Path(__file__).with_name(name).read_text()
     argv = (sys.executable, "-c", program, sample, work / "vendor")
     proc.run(argv, base=os.environ, env={"PYTHONPATH": str(root)}, cwd=root)

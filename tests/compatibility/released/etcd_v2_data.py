@@ -8,7 +8,8 @@ from tests.compatibility.released.cluster_data import etcd
 from tests.compatibility.released.programs import get, program, server
 from tests.harness.ports import reserve_one
 
-_ROOT, _WEB = ("root", "rootpw"), ("web", "webpw")
+_ROOT = ("root", "rootpw")
+_WEB = ("web", "webpw")
 _ALL = "recursive=true&sorted=true"
 _REQUESTS = {
     "v2-keys.json": (f"keys/?{_ALL}", _ROOT),
@@ -34,7 +35,8 @@ def check(archive: Path, work: Path) -> str:
 
 def _member_outputs(sample: Path) -> dict[str, str]:
     with etcd(sample, sample / "one", "--enable-v2") as member:
-        url, user = member.client_url, ":".join(_ROOT)
+        url = member.client_url
+        user = ":".join(_ROOT)
         outputs = {name: get(f"{url}/v2/{path}", who) for name, (path, who) in _REQUESTS.items()}
         v2 = (f"--endpoints={url}", f"--username={user}", "ls", "--recursive", "--sort", "-p", "/")
         outputs["v2-ls.txt"] = program("etcdctl", *v2, env={"ETCDCTL_API": "2"})

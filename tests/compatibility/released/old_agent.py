@@ -18,7 +18,8 @@ from tests.harness.registry import docker_registry
 from tests.harness.scenario import expect
 from tools.workspace import repo_root
 
-_RELEASES, _FILES = 50, 56
+_RELEASES = 50
+_FILES = 56
 _MACHINE = Path(__file__).with_name("old_agent.py.in")
 
 
@@ -26,7 +27,8 @@ def released_program(
     commit: str, program: Path, work: Path, *arguments: str
 ) -> subprocess.Popen[str]:
     """Start a program on a commit's modules. Its first argument is the new `work`/machine."""
-    old, machine = work / "old", work / "machine"
+    old = work / "old"
+    machine = work / "machine"
     for directory in (old, machine):
         directory.mkdir()
     code = ("release", "services", "tools")
@@ -70,7 +72,8 @@ def check(archive: Path, work: Path) -> str:
 def _export(
     machine: Path, place: Path, destination: oci.Destination, now: datetime.datetime
 ) -> oci.Summary:
-    root, source = (machine / "root.json").read_bytes(), trust.Source.at(str(place))
+    root = (machine / "root.json").read_bytes()
+    source = trust.Source.at(str(place))
     with trust.session(machine.with_name("trust"), root, source, now) as session:
         return oci.export(session, destination, oci.Selection())
 

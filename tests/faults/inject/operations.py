@@ -48,7 +48,9 @@ async def switch_release(fault: Injection) -> None:
 
 async def replace_member(fault: Injection) -> None:
     """Remove a member, add it again as a learner without data, and promote it."""
-    bed, victim, witness = fault.bed, fault.victim, fault.others[0]
+    bed = fault.bed
+    victim = fault.victim
+    witness = fault.others[0]
 
     async def entry() -> rpc_pb2.Member | None:
         return await _entry(bed, witness, victim.peer_url, linearizable=True)

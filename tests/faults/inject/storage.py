@@ -95,7 +95,8 @@ def _snapshot_in_use(data: DataDir) -> Path | None:
 
 
 async def _start_damaged(fault: Injection, path: Path, may_recover: bool) -> None:
-    member, saved = fault.victim, path.read_bytes()
+    member = fault.victim
+    saved = path.read_bytes()
     damage = f"{path.name} ({_damage(path, saved, fault.random)})"
     log_offset = member.log.stat().st_size
     fault.cluster.start(member)

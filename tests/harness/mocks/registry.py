@@ -134,12 +134,14 @@ def busybox(program: Path) -> bytes:
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as archive:
         member = tarfile.TarInfo("bin/busybox")
-        member.size, member.mode = program.stat().st_size, 0o755
+        member.size = program.stat().st_size
+        member.mode = 0o755
         with program.open("rb") as stream:
             archive.addfile(member, stream)
         for name in _APPLETS:
             member = tarfile.TarInfo(f"bin/{name}")
-            member.type, member.linkname = tarfile.SYMTYPE, "busybox"
+            member.type = tarfile.SYMTYPE
+            member.linkname = "busybox"
             archive.addfile(member)
     return buffer.getvalue()
 

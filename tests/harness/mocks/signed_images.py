@@ -17,9 +17,14 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 
 _CREATED = (1_600_000_000).to_bytes(4)
-_EDDSA, _SHA256 = 22, 8
+_EDDSA = 22
+_SHA256 = 8
 _ED25519_OID = binascii.unhexlify("092b06010401da470f01")
-_SIGNATURE, _ONE_PASS, _PUBLIC_KEY, _LITERAL, _USER_ID = 2, 4, 6, 11, 13
+_SIGNATURE = 2
+_ONE_PASS = 4
+_PUBLIC_KEY = 6
+_LITERAL = 11
+_USER_ID = 13
 
 
 class GpgKey:
@@ -77,7 +82,8 @@ def _seed(name: str) -> bytes:
 
 
 def _payload(kind: str, reference: str, digest: str) -> bytes:
-    identity, image = {"docker-reference": reference}, {"docker-manifest-digest": digest}
+    identity = {"docker-reference": reference}
+    image = {"docker-manifest-digest": digest}
     critical = {"type": kind, "identity": identity, "image": image}
     return json.dumps({"critical": critical, "optional": {}}).encode()
 

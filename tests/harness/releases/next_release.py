@@ -52,5 +52,6 @@ def build(root: Path, version: Version, work: Path, log: Callable[[str], None]) 
 
 
 def _self_signed_ca() -> bytes:
-    key, now = pki.load_key(pki.new_key()), time.time()
+    key = pki.load_key(pki.new_key())
+    now = time.time()
     return pki.issue("CA of the next release", key, now - 86400, now + 86400, ca=True).encode()

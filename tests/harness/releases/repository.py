@@ -77,10 +77,8 @@ def publish(
 
 def republish(directories: Iterable[Path], keys: KeyDirectory, directory: Path) -> Repository:
     """Publish release directories unchanged, and deltas, in `directory`/repository."""
-    repository, now = (
-        Repository(directory / "repository", keys),
-        datetime.datetime.now(datetime.UTC),
-    )
+    repository = Repository(directory / "repository", keys)
+    now = datetime.datetime.now(datetime.UTC)
     for source in directories:
         manifest = load_manifest(source)
         folder = directory / str(manifest.version)

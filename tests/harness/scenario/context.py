@@ -55,9 +55,12 @@ class Context:
         show: Callable[[str], None],
         find_programs: Callable[[], Programs],
     ) -> None:
-        self.subject, self.work, self.show = subject, work, show
+        self.subject = subject
+        self.work = work
+        self.show = show
         self.failures: list[str] = []
-        self._stack, self._find_programs = stack, find_programs
+        self._stack = stack
+        self._find_programs = find_programs
         self._started = time.monotonic()
 
     @classmethod
@@ -175,7 +178,8 @@ class Context:
 
         def launch(name: str, **options: Any) -> AbstractContextManager[VirtualMachine]:
             with first_use:
-                image, _ = self.image(target), self.programs
+                image = self.image(target)
+                _ = self.programs
             return self.machine(image, name, direct=True, **options)
 
         return VmBackend(launch)

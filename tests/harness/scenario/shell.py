@@ -92,7 +92,8 @@ def expect_no_denials(machine: VirtualMachine) -> None:
 
 
 def _run(host: Host, script: str, stdin: str, timeout: float, *, check: bool = False) -> Completed:
-    script, data = f"set -e\n{script}", stdin.encode()
+    script = f"set -e\n{script}"
+    data = stdin.encode()
     if isinstance(host, System):
         return host.run(script, stdin=data, check=check, timeout=timeout)
     return host.ssh(f"sudo sh -c {shlex.quote(script)}", stdin=data, check=check, timeout=timeout)

@@ -187,7 +187,8 @@ def load_subject(directory: Path) -> PublishedSubject:
             directory / fields[key] if fields.get(key) else None
             for key in ("previous", "repository", "root")
         )
-        release, channel = directory / fields["release"], fields.get("channel") or ""
+        release = directory / fields["release"]
+        channel = fields.get("channel") or ""
     except (ValueError, KeyError, TypeError, AttributeError) as error:
         raise SubjectError(f"{path} does not describe a release: {error!r}", hint) from error
     subject = PublishedSubject(release, directory / "outputs", previous, repository, root, channel)

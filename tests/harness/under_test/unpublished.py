@@ -58,7 +58,8 @@ def write_root_archive(slot: Path, listing: Path, archive: Path) -> None:
 def write_extension_archive(image: Path, archive: Path) -> None:
     """Write the /usr of a system extension's disk image as a tar archive."""
     with tempfile.TemporaryDirectory(dir=archive.parent) as scratch:
-        erofs, files = Path(scratch, "usr.erofs"), Path(scratch, "usr")
+        erofs = Path(scratch, "usr.erofs")
+        files = Path(scratch, "usr")
         with image.open("rb") as source, erofs.open("wb") as copy:
             table = gpt.decode(source.read(1 << 20), image.stat().st_size // gpt.SECTOR)
             source.seek(table.partitions[0].offset)
@@ -67,7 +68,10 @@ def write_extension_archive(image: Path, archive: Path) -> None:
         epoch = _build_time(erofs)
 
         def as_built(member: tarfile.TarInfo) -> tarfile.TarInfo:
-            member.uid, member.gid, member.uname, member.gname = 0, 0, "", ""
+            member.uid = 0
+            member.gid = 0
+            member.uname = ""
+            member.gname = ""
             member.mtime = epoch
             member.mode = 0o755 if member.mode & 0o100 else 0o644
             return member

@@ -6,7 +6,8 @@ from tests.harness.scenario import wait_until
 from tools.vm import VirtualMachine
 from tools.vm.prompt import IDLE_TIMEOUT_S
 
-_DOWN, _ENTER = "\x1b[B", "\r"
+_DOWN = "\x1b[B"
+_ENTER = "\r"
 _SECOND = (_DOWN, _ENTER)
 _BEGIN = (("Press any key to perform", (" ",)), ("Enroll hash from disk", _SECOND))
 _CONFIRM = (("View key", _SECOND), ("Enroll the key", _SECOND))
@@ -38,7 +39,8 @@ def confirm_request(machine: VirtualMachine, password: str) -> None:
 
 def _answer(machine: VirtualMachine, start: int, *screens: tuple[str, tuple[str, ...]]) -> None:
     """Type the keys of each screen once it shows its text. The screens have no line breaks."""
-    console, timeout = machine.console, machine.spec.accel.scale_timeout(IDLE_TIMEOUT_S)
+    console = machine.console
+    timeout = machine.spec.accel.scale_timeout(IDLE_TIMEOUT_S)
 
     def position(text: str, since: int) -> int:
         event = f"the console shows “{text}”"

@@ -52,7 +52,9 @@ class _Owner:
     """The owner of the machines. A brand's key is not on this host, so others sign the updates."""
 
     def __init__(self, context: Context, setup: UpdateSetup) -> None:
-        self._context, self._setup, self._check = context, setup, context.check
+        self._context = context
+        self._setup = setup
+        self._check = context.check
         self._first = context.release()
         self._has_test_key = files_of(self._first).certificate in firmware.read_certificates(
             Key().certificate
@@ -60,7 +62,8 @@ class _Owner:
 
     def run_shim(self) -> None:
         """With factory keys: start the ISO, enroll, install, encrypt, update and roll back."""
-        host, second = self._install(), self._release(1, lambda each: each.signed())
+        host = self._install()
+        second = self._release(1, lambda each: each.signed())
         with host.setup.machine(host.name) as machine:
             self._check_booted(host, machine, "the installed machine encrypts STATE")
             facts = _status(machine)
@@ -77,7 +80,8 @@ class _Owner:
 
     def run_new_key(self) -> None:
         """Offer a release that another key has signed, before and after that key is enrolled."""
-        host, key = self._stock_machine(), Key.generate(self._context.work)
+        host = self._stock_machine()
+        key = Key.generate(self._context.work)
         if not any(host.directory.glob("disk-*")):
             host = self._install()
         other = self._release(
@@ -127,7 +131,8 @@ class _Owner:
 
     def run_boot_files(self) -> None:
         """With the key in db: update the loader and the shim, and add another key's add-on."""
-        work, key = self._context.work, Key.generate(self._context.work)
+        work = self._context.work
+        key = Key.generate(self._context.work)
         trusted = self._context.subject.secure_boot_certificate(work)
         others = (each.certificate.read_bytes() for each in (Key(), key))
         trusted.write_bytes(b"".join((trusted.read_bytes(), *others)))
@@ -179,12 +184,14 @@ class _Owner:
         blank = directory / "blank.raw"
         blank.touch()
         os.truncate(blank, _DISK_MIB << 20)
-        image, variables = Image(blank, None, None, None, ""), directory / "factory.fd"
+        image = Image(blank, None, None, None, "")
+        variables = directory / "factory.fd"
         setup = replace(self._setup, image=image, secure_boot=variables, tpm=True, disk_size=None)
         return EncryptedMachine(self._context, setup, "stock")
 
     def _install(self) -> EncryptedMachine:
-        host, iso = self._stock_machine(), self._context.subject.file(ISO, "system.iso")
+        host = self._stock_machine()
+        iso = self._context.subject.file(ISO, "system.iso")
         firmware.factory_keys(self._context.programs, self._setup.directory / "factory.fd")
         drive = f"if=none,id=cd,media=cdrom,format=raw,file={str(iso).replace(',', ',,')}"
         devices = ("ich9-ahci,id=sata", "ide-cd,drive=cd,bus=sata.0,bootindex=0")

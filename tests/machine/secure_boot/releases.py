@@ -61,14 +61,16 @@ def with_newer_programs(release: BootableRelease) -> BootableRelease:
     The first digit of each version becomes a 9. The shim also gets a later SBAT level (its list of
     revoked boot programs). It measures that level into the TPM's PCR 7, so PCR 7 really changes.
     """
-    files, key = files_of(release), Key()
+    files = files_of(release)
+    key = Key()
     loader = re.sub(rb"(LoaderInfo: systemd-boot )\d", rb"\g<1>9", files.loader)
     shim = re.sub(rb"(shim\.debian,\d+,Debian,shim,)\d", rb"\g<1>9", files.shim)
     level = pe.sections(io.BytesIO(shim))[".sbatlevel"].read(io.BytesIO(shim))
     shim = shim.replace(level, level.replace(b"sbat,1,20", b"sbat,1,21"))
     packed = replace(files, loader=key.sign(loader), shim=key.sign(shim)).pack()
     packed = lzma.compress(lzma.decompress(packed), preset=9)  # so that it fits the old section
-    uki, section = bytearray(release.uki), pe.sections(io.BytesIO(release.uki))[boot_files.SECTION]
+    uki = bytearray(release.uki)
+    section = pe.sections(io.BytesIO(release.uki))[boot_files.SECTION]
     expect(len(packed) <= section.stored, "the newer programs do not fit into the UKI")
     uki[section.offset : section.offset + len(packed)] = packed
     # Update the section's size. In a PE section header, it follows the 8 bytes of the name.

@@ -26,7 +26,8 @@ NAME = "acme"
 FIRST_SERVICES = ("nginx", "postgresql")
 SECOND_SERVICES = ("memcached", *FIRST_SERVICES)
 _HOSTNAME = "installed"
-_DISK, _DISK_MIB = "/dev/vda", 6144
+_DISK = "/dev/vda"
+_DISK_MIB = 6144
 _INSTALLED = rf"is installed on {_DISK}\. Rebooting into it"
 _NOT_INSTALLED = r"installation has failed: .*\w|Remove the installer"
 _PSQL = "sudo -u postgres psql --quiet --no-align --tuples-only --command"
@@ -80,7 +81,8 @@ def _run(place: Path, arguments: Sequence[str], log: Log) -> None:
 def run(context: Context) -> None:
     """Run the scenario."""
     product = Product.create(repo_root(), context.work / NAME, context.log)
-    first, second = product.cut(FIRST_SERVICES), product.cut(SECOND_SERVICES)
+    first = product.cut(FIRST_SERVICES)
+    second = product.cut(SECOND_SERVICES)
     check_sbom(product, second)
     run_machine(context, product, first, second)
     product.strake("reproduce", second)
@@ -98,7 +100,8 @@ def check_sbom(product: Product, version: Version) -> None:
 
 def run_machine(context: Context, product: Product, first: Version, second: Version) -> None:
     """Install the first release under Secure Boot, store a row, update, and roll back."""
-    config, installer = context.work / "config.yaml", context.work / "install.iso"
+    config = context.work / "config.yaml"
+    installer = context.work / "install.iso"
     config.write_text(f"#cloud-config\nhostname: {_HOSTNAME}\n", "utf-8")
     iso = product.released(first, ".iso")
     (factory := context.work / "factory").mkdir()

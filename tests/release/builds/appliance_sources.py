@@ -14,7 +14,8 @@ from tools.debian.testkit import Member, deb, directory
 
 KERNEL_ARGUMENT = "transparent_hugepage=never"
 SLOT_MIB = 1280
-AGENT_KEY, AGENT_REPORT = "/etc/acme/device.key", "/var/lib/acme/seen"
+AGENT_KEY = "/etc/acme/device.key"
+AGENT_REPORT = "/var/lib/acme/seen"
 PACKAGE_FILE = "packages/acme-agent_1.0_all.deb"
 DEFAULT_HOSTNAME = "acme-default"
 

@@ -208,7 +208,8 @@ def buildx_digest(client: Client, sources: Sources) -> str:
 
 def run(context: Context) -> None:
     """Build every case twice with our client and once with buildx. The digests must match."""
-    work, log = context.work, context.log
+    work = context.work
+    log = context.log
     builds = {"ours": our_digest, "buildx": buildx_digest, "ours again": our_digest}
     digests: dict[str, set[str]] = {case.name: set() for case in CASES}
     for title, build in builds.items():

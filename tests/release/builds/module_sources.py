@@ -4,7 +4,8 @@ from pathlib import Path
 
 IN_IMAGE, IN_EXTENSION, FROM_DEBIAN = "acme_hello", "acme_device", "acpi_call"
 """The modules. The first is loaded at boot, the second for a device, and the third on demand."""
-EXTENSION, PACKAGE = "devices", "acpi-call-dkms"
+EXTENSION = "devices"
+PACKAGE = "acpi-call-dkms"
 
 _SETTINGS = f"""
 [[kernel_module]]

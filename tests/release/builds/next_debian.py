@@ -97,7 +97,8 @@ def run(context: Context) -> None:
     _create_brand(tree)
     _ship(tree, "dump-databases", _DUMP)
     tree.strake("cut", "alpha", *_BRAND)
-    first, image = versions.load(tree.root).version, context.work / "first"
+    first = versions.load(tree.root).version
+    image = context.work / "first"
     (tree.root / f"dist/os.brands.{NAME}/image").rename(image)
     second = _cut_on_next_debian(tree, barrier=first)
     root = load_brand(tree.brand).root.read_bytes()

@@ -58,7 +58,8 @@ def cut_product(root: Path, work: Path, log: Log) -> Product:
     Raises:
         ProgramFailed: a command failed.
     """
-    directory, versions = work / NAME, []
+    directory = work / NAME
+    versions = []
 
     def strake(*arguments: str) -> None:
         log(f"strake {' '.join(arguments)}")

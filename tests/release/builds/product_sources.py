@@ -2,11 +2,9 @@
 
 from pathlib import Path
 
-TOOL, AGENT_TAG, AGENT_REPORT = (
-    "/usr/bin/acme-tool",
-    "localhost/agent:latest",
-    "/var/lib/agent/seen",
-)
+TOOL = "/usr/bin/acme-tool"
+AGENT_TAG = "localhost/agent:latest"
+AGENT_REPORT = "/var/lib/agent/seen"
 
 _TOOL_UNIT = f"""\
 [Service]
@@ -65,5 +63,6 @@ CMD cat /edition > /report/seen
     for name, text in files.items():
         (directory / name).parent.mkdir(parents=True, exist_ok=True)
         (directory / name).write_text(text, "utf-8")
-    settings, entry = directory / "brand.toml", '\n[[container_image]]\nname = "agent"\n'
+    settings = directory / "brand.toml"
+    entry = '\n[[container_image]]\nname = "agent"\n'
     settings.write_text(settings.read_text("utf-8").removesuffix(entry) + entry, "utf-8")

@@ -33,7 +33,8 @@ from tools.workspace import repo_root
 
 NAME = "acme"
 _MACHINE = f"try-push-{os.getpid()}"
-_BY_NAME, _BY_HOST = ("--name", _MACHINE), ("--host", "core@127.0.0.1")
+_BY_NAME = ("--name", _MACHINE)
+_BY_HOST = ("--host", "core@127.0.0.1")
 _TIMEOUT_S = 1800.0
 _UNIT = "overlay/usr/lib/systemd/system/acme.service"
 _PREINIT = "overlay/usr/lib/strake/preinit"
@@ -64,7 +65,8 @@ class Vendor:
     """A product, and the commands that its vendor types."""
 
     def __init__(self, context: Context) -> None:
-        self.context, self.directory = context, context.work / NAME
+        self.context = context
+        self.directory = context.work / NAME
         self._env = vendor_environment()
         self._env["PATH"] = f"{context.work / 'bin'}:{self._env['PATH']}"
 
@@ -115,7 +117,8 @@ class Vendor:
 
     def sh(self, command: str) -> str:
         """Run a command on the machine as root, and return the words of its output."""
-        programs, login = self.context.programs, state.running(vm_dir(), _MACHINE).login
+        programs = self.context.programs
+        login = state.running(vm_dir(), _MACHINE).login
         arguments = login.arguments((shlex.join(["sudo", "sh", "-ec", command]),))
         done = proc.run(programs.argv("ssh", *arguments), env=programs.env, timeout=_TIMEOUT_S)
         return " ".join(done.text.split())
@@ -200,7 +203,8 @@ def _set_up(vendor: Vendor, port: int) -> None:
     vendor.sh(f"printf 'SERVER={HostServer(port).url}\\n' >/etc/coreos/update.conf")
     vendor.sh("strakectl extension enable tools")
     vendor.expect_state(None, "getenforce; cat /run/acme", "Enforcing released")
-    programs, login = vendor.context.programs, state.running(vm_dir(), _MACHINE).login
+    programs = vendor.context.programs
+    login = state.running(vm_dir(), _MACHINE).login
     ssh = vendor.context.work / "bin/ssh"
     ssh.parent.mkdir()
     ssh.write_text(

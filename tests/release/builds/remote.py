@@ -74,8 +74,10 @@ def run(context: Context, strake: Sequence[str], local: Digests, build: Build) -
     for path in local:  # so that a file in dist/ can only have come from the worker
         (repo_root() / path).unlink()
     # The cache has room for a kernel build, which /tmp may not have.
-    work, log = Path(tempfile.mkdtemp(prefix="try-remote-", dir=cache_dir())), context.log
-    first, second = Worker(strake, work / "first"), Worker(strake, work / "second")
+    work = Path(tempfile.mkdtemp(prefix="try-remote-", dir=cache_dir()))
+    log = context.log
+    first = Worker(strake, work / "first")
+    second = Worker(strake, work / "second")
     try:
         _lose_worker(first, build, log)
         found = _restart_worker(second, build, log)

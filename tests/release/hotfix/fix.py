@@ -19,7 +19,8 @@ from tools.debian.lock import LockedPackage
 from tools.debian.store import blob_path
 
 CVE = "CVE-2099-10001"
-PACKAGE, SOURCE = "libyaml-0-2", "libyaml"
+PACKAGE = "libyaml-0-2"
+SOURCE = "libyaml"
 
 
 def locked(root: Path) -> LockedPackage:
@@ -44,10 +45,12 @@ def feed_options(directory: Path, fixed: str | None) -> tuple[str, ...]:
 
 def lock_fixed(root: Path, store: Path, version: str) -> None:
     """Put the package into the store with a new version, and into the tree's lock."""
-    path, old = commands.lock_path(root), locked(root)
+    path = commands.lock_path(root)
+    old = locked(root)
     expect(old.sets == ("image",), f"a change of {PACKAGE} would rebuild the sets {old.sets}")
     data = with_version(Deb(fetch.ensure([old], store)[PACKAGE]), version)
-    digest, pool = hashlib.sha256(data).hexdigest(), old.pool.replace(old.version, version)
+    digest = hashlib.sha256(data).hexdigest()
+    pool = old.pool.replace(old.version, version)
     new = replace(old, version=version, pool=pool, sha256=digest, size=len(data))
     blob_path(store, digest).parent.mkdir(parents=True, exist_ok=True)
     files.write(blob_path(store, digest), data)

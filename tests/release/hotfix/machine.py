@@ -41,7 +41,8 @@ def rebuild(vendor: Vendor) -> None:
 
     It shares this host's build cache, because an empty one would compile the kernel.
     """
-    manifest, work = hotfix_manifest(vendor), vendor.directory / "rebuilder"
+    manifest = hotfix_manifest(vendor)
+    work = vendor.directory / "rebuilder"
     shutil.rmtree(work, ignore_errors=True)
     work.mkdir()
     commit = vendor.git("rev-parse", f"{vendor.facts['tag']}^{{commit}}")
@@ -103,7 +104,8 @@ def _vulnerabilities(machine: VirtualMachine) -> dict[str, str | None]:
 
 def _statement(vendor: Vendor, rebuilder: Rebuilder, directory: Path) -> Path:
     """Sign the digests that `rebuild` has noted, and return the statement's file."""
-    rebuilt, now = vendor.facts["rebuilt"], datetime.datetime.now(datetime.UTC)
+    rebuilt = vendor.facts["rebuilt"]
+    now = datetime.datetime.now(datetime.UTC)
     report = rebuilds.report(
         hotfix_manifest(vendor),
         rebuilt["commit"],

@@ -165,7 +165,8 @@ def _check_uki_signer(vendor: Vendor) -> None:
 
 def _refuse_beta(vendor: Vendor) -> None:
     """Every check is waived, so that only the missing fix stands in the way."""
-    beta, hotfix = vendor.facts["beta"], vendor.facts["hotfix"]
+    beta = vendor.facts["beta"]
+    hotfix = vendor.facts["hotfix"]
     refusal = vendor.on_bucket("promote", beta, "beta", "stable", *_WAIVE_ALL, status=1)
     vendor.log(text := refusal.stderr.decode())
     for part in (f"{beta} would take away what stable has in {hotfix}", vendor.facts["fixed"], CVE):

@@ -139,7 +139,8 @@ class Vendor:
     @contextmanager
     def public_session(self) -> Iterator[trust.Session]:
         """Read the bucket as a machine does: without credentials, and from the pinned root."""
-        source, now = trust.Source.at(self.bucket.public_url), datetime.datetime.now(datetime.UTC)
+        source = trust.Source.at(self.bucket.public_url)
+        now = datetime.datetime.now(datetime.UTC)
         root = self.brand.root.read_bytes()
         with trust.session(self.directory / "trust", root, source, now) as session:
             yield session

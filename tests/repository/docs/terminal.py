@@ -33,7 +33,9 @@ class Terminal:
             stderr=screen,
         )
         os.close(screen)
-        self._output, self._seen, self._changed = b"", 0, threading.Condition()
+        self._output = b""
+        self._seen = 0
+        self._changed = threading.Condition()
         threading.Thread(target=self._read, args=(log,), daemon=True).start()
         self.expect(_HOST_PROMPT)
 

@@ -54,7 +54,8 @@ class ImitatedHost:
     """The root file system of a variant, in the new directory `root`."""
 
     def __init__(self, root: Path, variant: HostVariant) -> None:
-        self.root, self._variant = root, variant
+        self.root = root
+        self._variant = variant
         self.clone = root / CLONE.lstrip("/")
         shutil.copytree(package_tree(variant.packages), root, symlinks=True)
         for directory, _, _ in os.walk(root):

@@ -34,7 +34,8 @@ class Engine:
 
     def __init__(self, world: World) -> None:
         self.cluster = ClusterState()
-        self._world, self._decoder = world, EventDecoder()
+        self._world = world
+        self._decoder = EventDecoder()
         self._leader_guard = Guard("engine", str(world.keys.revision).encode())
         self._in_flight: dict[str, deque[Sequence[Event]]] = {kind: deque() for kind in KINDS}
         self._unwritten: deque[Sequence[Decision | GoalDecision]] = deque()

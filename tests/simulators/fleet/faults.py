@@ -78,7 +78,8 @@ class Scenario:
 
     def lose_machine(self, loss: Callable[[SimulatedMachine], None]) -> float:
         """Apply `loss` to a random machine, then restore it. Return its units' failover time."""
-        world, machine = self.world, self.world.random.choice(self.machines)
+        world = self.world
+        machine = self.world.random.choice(self.machines)
         affected = [
             name
             for name, places in world.running.items()
@@ -167,7 +168,8 @@ class Scenario:
 
     def _user_action(self) -> None:
         """Submit, destroy, update, restart, stop or start a random unit."""
-        world, random = self.world, self.world.random
+        world = self.world
+        random = self.world.random
         name = f"u@{random.randrange(50)}.service"
         known = world.units.get(name)
         if known is None:

@@ -38,7 +38,8 @@ class SimulatedMachine:
     """A simulated machine. It boots and joins the cluster on creation."""
 
     def __init__(self, world: World, member: FleetMachine) -> None:
-        self.member, self.id = member, member.id
+        self.member = member
+        self.id = member.id
         self.can_receive = self.can_send = True
         """Whether messages from and to the registry are delivered."""
         self._unanswered = False
@@ -58,7 +59,8 @@ class SimulatedMachine:
 
     def power_on(self) -> None:
         """Boot the machine and start its agent."""
-        self.powered, self._boot_count = True, self._boot_count + 1
+        self.powered = True
+        self._boot_count = self._boot_count + 1
         self._expires = 0.0
         self.start_agent()
 
@@ -82,7 +84,9 @@ class SimulatedMachine:
 
     def connect(self, can_receive: bool, can_send: bool) -> None:
         """Set the link state in each direction. After a full recovery, reread the assignments."""
-        self.can_receive, self.can_send, self._unanswered = can_receive, can_send, False
+        self.can_receive = can_receive
+        self.can_send = can_send
+        self._unanswered = False
         if can_receive and can_send and self.agent is not None:
             self.agent.read()
 
@@ -142,7 +146,8 @@ class SimulatedMachine:
         reads it back from `local`, to tell a new request from one that it has carried out.
         """
         state = UnitState(unit.name, self.id, unit.hash, "loaded", "inactive", "dead")
-        self._local[unit.name], self._files[unit.name] = state, unit
+        self._local[unit.name] = state
+        self._files[unit.name] = unit
         self._stop_requests[unit.name] = stop_request
 
     def start(self, name: str, done: Callable[[], None]) -> None:
@@ -192,7 +197,8 @@ class SimulatedMachine:
         After a random number of seconds within `span`, `action` changes the unit's state, and
         `done` is called. A power failure in between cancels both.
         """
-        boot_count, transition = self._boot_count, self._local[name].active
+        boot_count = self._boot_count
+        transition = self._local[name].active
 
         def finish() -> None:
             if self.powered and boot_count == self._boot_count and name in self._local:
@@ -208,7 +214,8 @@ class _Agent:
     """One process of the agent: it renews its lease, and carries out the reconciler's plans."""
 
     def __init__(self, world: World, machine: SimulatedMachine) -> None:
-        self._world, self._machine = world, machine
+        self._world = world
+        self._machine = machine
         self._lease = 0
         """The ID of the lease, or 0 until the first one is granted."""
         self._current = False
@@ -236,7 +243,8 @@ class _Agent:
 
     def _heartbeat(self) -> None:
         """Renew the lease, or register the machine again if the lease has expired."""
-        sent, lease = self._world.now, self._lease
+        sent = self._world.now
+        lease = self._lease
 
         def renew() -> Callable[[], None]:
             granted = lease if self._world.renew(lease) else self._world.grant()
@@ -251,7 +259,9 @@ class _Agent:
         self._last_response = self._world.now
         self._machine.renewed(sent + TTL_S)
         if lease != self._lease:
-            self._lease, self._current, self._reported = lease, False, {}
+            self._lease = lease
+            self._current = False
+            self._reported = {}
         if self._current:
             self._reconcile()
         else:
@@ -271,7 +281,8 @@ class _Agent:
         lease = self._lease
 
         def fetch() -> Callable[[], None]:
-            keys, assigned = self._world.keys, {}
+            keys = self._world.keys
+            assigned = {}
             prefix = f"placed/{self._machine.id}/"
             for item in keys.read(prefix):
                 name = item.key.removeprefix(prefix)
@@ -288,15 +299,18 @@ class _Agent:
     def _on_assignments(self, lease: int, assigned: dict[str, AssignedUnit], revision: int) -> None:
         """Use the assignments, unless they were read without the present lease, or are outdated."""
         if lease == self._lease and lease and revision >= self._revision:
-            self._last_response, self._revision = self._world.now, revision
-            self._assigned, self._current = assigned, True
+            self._last_response = self._world.now
+            self._revision = revision
+            self._assigned = assigned
+            self._current = True
             self._reconcile()
 
     def _reconcile(self) -> None:
         if not self._alive:
             return
         session = Session(self._machine.expires, TTL_S, self._current)
-        local, now = self._machine.local, self._world.now
+        local = self._machine.local
+        now = self._world.now
         plan = reconcile(
             self._assigned,
             local,
@@ -323,7 +337,8 @@ class _Agent:
             self._lingering.discard(name)
             self._reconcile()
             return
-        step, rest = steps[0], steps[1:]
+        step = steps[0]
+        rest = steps[1:]
 
         def next_step() -> None:
             self._run_steps(name, rest)
@@ -346,7 +361,8 @@ class _Agent:
     # Registry writes
 
     def _report(self, state: UnitState) -> None:
-        lease, self._last_sent[state.name] = self._lease, state
+        lease = self._lease
+        self._last_sent[state.name] = state
 
         def write() -> Callable[[], None]:
             # The real agent sends one report at a time, so none arrives after a newer one.

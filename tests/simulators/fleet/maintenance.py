@@ -184,7 +184,8 @@ class History:
         self._settle()
         failing = world.random.choice(("shop", "announce", "db", "db"))
         service = "db" if failing == "db" else "shop"
-        name, (here,) = f"{service}@1.service", self._places(f"{service}@1.service")
+        name = f"{service}@1.service"
+        (here,) = self._places(f"{service}@1.service")
         others = [machine.id for machine in self.machines if machine.id != here]
         broken = world.random.choice((others, others[:1]))
         world.broken = {(failing, other) for other in broken}
@@ -207,7 +208,8 @@ class History:
         effect = "stop first and go back" if service == "db" else "move that goes back"
         self.effects[effect] += has_returned
         self._set_overrides(machine)
-        world.broken, world.has_evictions = set(), False
+        world.broken = set()
+        world.has_evictions = False
 
     def _deploy_beside_broken_machine(self) -> None:
         """Deploy a good version, which fails on one machine that does not run the service."""
@@ -260,7 +262,8 @@ class History:
 
     def _command(self) -> None:
         """Start, stop, unload or destroy an instance. A new one is made from the template."""
-        world, stored = self.world, self._stored()
+        world = self.world
+        stored = self._stored()
         goals = [goal for goal in self.engine.cluster.goals.values() if not goal.done]
         updated = [service_of(g.units[0].name) for g in goals if isinstance(g, Update)]
         services = [service for service in updated if service in _COMMANDED] or _COMMANDED
@@ -307,7 +310,8 @@ class History:
             self.world.submit(unit(f"{job}.timer", text, JobState.LAUNCHED))
 
     def _update(self, service: str, program: str, effect: str) -> None:
-        stored, text = self._stored(), _text(service, program)
+        stored = self._stored()
+        text = _text(service, program)
         names = sorted((name for name in stored if service_of(name) == service), reverse=True)
         units = [unit(name, text, stored[name].desired) for name in names]
         parallel = self.world.random.choice((1, 2)) if service in _COMMANDED else 1

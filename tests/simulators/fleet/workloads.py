@@ -27,7 +27,8 @@ NEVER_HEALTHY, NEVER_READY, CRASHES = "/bin/unhealthy", "/bin/hang", "/bin/false
 """The programs of broken versions."""
 WARM_UP_S, RUN_S = (0.5, 8.0), (0.1, 25.0)
 """The ranges of the time until a health check passes, and of the time that a job runs."""
-SLOW, SLOW_WARM_UP_S = "slow", 125.0
+SLOW = "slow"
+SLOW_WARM_UP_S = 125.0
 WITH_DATA, WITH_IMAGE_VOLUME = ("files", "image"), "image"
 """The services that write to their machine's disk, and the one whose unit file does not show it."""
 BATCH = "batch"
@@ -135,7 +136,8 @@ class WorkloadMachine(SimulatedMachine):
 
     def _up(self, name: str) -> None:
         """End a start: the unit fails if it is broken, and otherwise its health check begins."""
-        contents, state = self._files[name].contents, self._local[name]
+        contents = self._files[name].contents
+        state = self._local[name]
         if service_of(name) == BATCH:
             return
         if CRASHES in contents or (service_of(name), self.id) in self._observer.broken:

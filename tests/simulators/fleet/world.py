@@ -21,7 +21,8 @@ class World:
     """The state shared by all simulated components. Times are virtual seconds from 0."""
 
     def __init__(self, seed: int) -> None:
-        self.seed, self.random = seed, Random(seed)
+        self.seed = seed
+        self.random = Random(seed)
         self.now = 0.0
         self.keys = Keys()
         self.watchers: list[Callable[[Sequence[Item]], None]] = []
@@ -144,7 +145,8 @@ class World:
 
     def started(self, name: str, machine: str) -> None:
         """Record that a unit started on a machine, and check that no exclusive unit runs twice."""
-        others, unit = self.running[name] - {machine}, self.units.get(name)
+        others = self.running[name] - {machine}
+        unit = self.units.get(name)
         exclusive = unit is not None and unit.requirements.cut_off is not CutOff.KEEP
         if others and exclusive:
             self.record_violation(

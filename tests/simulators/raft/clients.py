@@ -79,7 +79,8 @@ def _change(world: World, leaders: list[Host]) -> None:
 
 def _draw_change(world: World, leader: Host) -> ConfChangeV2 | None:
     """Draw a random configuration change. Return None if it would remove all voters."""
-    random, state = world.random, leader.node.conf_state
+    random = world.random
+    state = leader.node.conf_state
     if state.voters_outgoing:
         return ConfChangeV2()
     count = min(len(world.hosts), random.choice((1, 1, 2, 3)))

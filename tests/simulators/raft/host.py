@@ -59,7 +59,9 @@ class Host:
         self.disk = Disk(snapshot)
         self.up = False
         self._config = replace(config, storage=self.disk.storage)
-        self._oracle, self._random, self._send = oracle, random, send
+        self._oracle = oracle
+        self._random = random
+        self._send = send
         self.disk.storage.take_snapshot = self._take_snapshot
         self.reads: dict[bytes, int] = {}
         self.no_vote_ticks = 0
@@ -229,7 +231,8 @@ class Host:
 
     def compact(self, keep: int) -> None:
         """Save a snapshot at the applied index and compact the log, retaining `keep` entries."""
-        storage, machine = self.disk.storage, self._machine
+        storage = self.disk.storage
+        machine = self._machine
         if machine.index <= storage.saved_snapshot().index:
             return
         storage.set_hard_state(self._durable_commit(machine.index))

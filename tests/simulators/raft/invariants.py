@@ -50,7 +50,8 @@ class Oracle:
 
     def check_leader(self, node: Node) -> None:
         """Check election safety and leader completeness for `node`, which is currently leader."""
-        term, commit = node.hard_state.term, node.hard_state.commit
+        term = node.hard_state.term
+        commit = node.hard_state.commit
         if self._leaders.setdefault(term, node.id) != node.id:
             raise SafetyError(f"election safety: {node.id} and {self._leaders[term]} lead {term}")
         if term not in self._commits:

@@ -16,13 +16,15 @@ class Network:
     """The links between hosts. Setting `healthy` disables loss, duplication and partitions."""
 
     def __init__(self, plan: Plan, random: Random) -> None:
-        self._plan, self._random = plan, random
+        self._plan = plan
+        self._random = random
         self._cut_links: set[tuple[int, int]] = set()
         self.healthy = False
 
     def arrivals(self) -> Sequence[int]:
         """Draw a delay for each copy of a message. An empty result means that it is lost."""
-        plan, random = self._plan, self._random
+        plan = self._plan
+        random = self._random
         if self.healthy:
             return (1 + random.randrange(plan.delay),)
         if random.random() < plan.loss:

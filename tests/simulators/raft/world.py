@@ -37,7 +37,8 @@ class World:
     """A simulated cluster that runs according to a `Plan`."""
 
     def __init__(self, plan: Plan, random: Random) -> None:
-        self.plan, self.random = plan, random
+        self.plan = plan
+        self.random = random
         self.oracle = Oracle()
         self.network = Network(plan, random)
         self.now = 0
@@ -99,7 +100,8 @@ class World:
 
     def pump(self, host: Host) -> None:
         """Start a host's pending work and schedule its completion."""
-        was_writing, was_applying = host.writing, host.applying
+        was_writing = host.writing
+        was_applying = host.applying
         host.pump()
         if host.is_leader:
             self._check_leader(host)

@@ -80,7 +80,8 @@ _WAIT = "curl -fsS --retry 120 --retry-delay 2 --retry-all-errors http://{}:8080
 def run(context: Context, wheel: Wheel) -> None:
     """Boot the host in namespaces, and use each of the examples."""
     context.require_namespaces()
-    root, files = context.work / "plain.tar", _gather(context.work, context.keys, wheel)
+    root = context.work / "plain.tar"
+    files = _gather(context.work, context.keys, wheel)
     locked = lock.load(repo_root() / "os/packages/packages.lock").packages
     # Wheels rely on the C++ library, which apt brings to every real host.
     packages = [each for each in locked if "plainhost" in each.sets or each.name == "libstdc++6"]
@@ -116,7 +117,8 @@ def _gather(work: Path, keys: KeyDirectory, wheel: Wheel) -> bytes:
     proc.run([*pip, "download", *options, wheels / wheel.name], env=os.environ)
     repository = Repository(work / "repository", keys)
     publish_tiny(repository, FIRST, work)
-    buffer, nginx = io.BytesIO(), package_tree("proxy") / "usr/sbin/nginx"
+    buffer = io.BytesIO()
+    nginx = package_tree("proxy") / "usr/sbin/nginx"
     with tarfile.open(fileobj=buffer, mode="w") as archive:
         for path in (
             *wheels.iterdir(),

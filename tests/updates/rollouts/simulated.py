@@ -38,7 +38,9 @@ class SimulatedRollouts:
 
     def __init__(self, keys: KeyDirectory, directory: Path, log: Log, pace_s: float = 10) -> None:
         self._repository = Repository(directory / "repository", keys)
-        self._directory, self._log, self._pace_s = directory, log, pace_s
+        self._directory = directory
+        self._log = log
+        self._pace_s = pace_s
 
     @contextmanager
     def started(self, count: int, listen: str) -> Iterator[UpdateServer]:

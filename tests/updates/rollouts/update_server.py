@@ -26,7 +26,8 @@ class UpdateServer:
     unplugged = False
 
     def __init__(self, url: str, token: str) -> None:
-        self.url, self.token = url, token
+        self.url = url
+        self.token = token
         self.server_port = urlsplit(url).port or 80
         options = {"debug": False, "user": "", "ca-file": None, "skip-ssl-verify": False}
         self.api = Client({"server": url, "key": token, **options})
@@ -70,7 +71,8 @@ def running(repository: Path, directory: Path, listen: str) -> Iterator[UpdateSe
     def announced() -> UpdateServer | None:
         text = log.read_text(errors="replace")
         expect(process.poll() is None, f"the update server did not start: {text.strip()}")
-        url, token = re.search(r"http://[^/\s]+(?=[/\s])", text), re.search(r"upd_\w+(?=\s)", text)
+        url = re.search(r"http://[^/\s]+(?=[/\s])", text)
+        token = re.search(r"upd_\w+(?=\s)", text)
         return UpdateServer(url[0], token[0]) if url and token else None
 
     try:

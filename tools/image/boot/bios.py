@@ -72,7 +72,8 @@ def loader_image(boot_sector: bytes, core: bytes) -> bytes:
     Raises:
         ImageError: GRUB does not fit before the first partition.
     """
-    start, rest = bytearray(boot_sector[:BOOT_CODE_BYTES]), bytearray(core)
+    start = bytearray(boot_sector[:BOOT_CODE_BYTES])
+    rest = bytearray(core)
     struct.pack_into("<Q", start, _KERNEL_SECTOR_AT, CORE_SECTOR)
     start[_DRIVE_CHECK_AT : _DRIVE_CHECK_AT + 2] = b"\x90\x90"  # for a BIOS that passes a floppy
     struct.pack_into("<Q", rest, _BLOCK_LIST_AT, CORE_SECTOR + 1)

@@ -65,7 +65,8 @@ def collect(
     debs: Mapping[str, Path], architecture: Architecture, brand: Brand, signing: Signing
 ) -> BootFiles:
     """Return a release's boot files. `debs` has the package set `shim`. Raises ImageError."""
-    suffix, helpers = architecture.uefi, f"shim-helpers-{architecture.debian}-signed"
+    suffix = architecture.uefi
+    helpers = f"shim-helpers-{architecture.debian}-signed"
     shim = _packaged(debs, "shim-signed", f"usr/lib/shim/shim{suffix}.efi.signed")
     loader = systemd_file(debs, f"systemd-boot{suffix}.efi")
     return BootFiles(

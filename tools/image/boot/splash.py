@@ -12,7 +12,8 @@ from tools.image.errors import ImageError
 
 _HEADER = struct.Struct("<2sI8xIiixxHI")
 """The magic and size of the file, then the DIB header's size, width, height, depth, compression."""
-_UNCOMPRESSED, _BIT_FIELDS = 0, 3
+_UNCOMPRESSED = 0
+_BIT_FIELDS = 3
 _MAX_BYTES = 32 << 20
 
 

@@ -57,7 +57,8 @@ class Target:
         """Create an empty ext4 file system with 4 KiB blocks, so that it can grow a
         thousandfold.
         """
-        part, name = self.partition, self.partition.label
+        part = self.partition
+        name = self.partition.label
         journal = _JOURNAL_MIB if part.bytes > 8 * _JOURNAL_MIB << 20 else 4
         options = ",".join(
             (

@@ -70,7 +70,8 @@ def parse(text: str, name: str, debian: str = "") -> Layout:
             is not exactly one ESP and one root partition.
     """
     with codenames.parse(text, name, DataError, debian) as top:
-        seed, budget = top.string("seed"), top.integer("slot_budget_mb")
+        seed = top.string("seed")
+        budget = top.integer("slot_budget_mb")
         layout = Layout(
             seed=seed,
             slot_budget=budget * 10**6,

@@ -85,7 +85,8 @@ def _check_accounts(path: str, written: bytes, generated: bytes) -> None:
             row[0]: [set(row[at].translate(_LOCKED).split(",")) for at in fields] for row in rows
         }
 
-    wanted, found = entries(written), entries(generated)
+    wanted = entries(written)
+    found = entries(generated)
     if names := sorted(name for name in wanted if wanted[name] != found.get(name)):
         raise ImageError(
             f"the Containerfile changes {', '.join(names)} in /{path}, which the build generates",
@@ -115,7 +116,8 @@ def add_images(
 
 
 def _image_nodes(carried: CarriedImage, image: oci.Image, outputs: Path) -> Iterator[Node]:
-    folder, origin = f"{IMAGES}/{carried.name}", IMAGE_ORIGIN + carried.name
+    folder = f"{IMAGES}/{carried.name}"
+    origin = IMAGE_ORIGIN + carried.name
     for node in oci.layout_nodes(image, carried.tag, folder, origin):
         is_layer = node.blob is not None and node.blob.path is not None
         yield replace(node, target=node.blob.sha256) if node.blob and is_layer else node

@@ -26,7 +26,8 @@ CACHE = "etc/ld.so.cache"
 _INPUTS = re.compile(r"lib|etc/ld\.so\.conf(\.d/[^/]+)?|usr/lib/([^/]+-linux-gnu/)?[^/]+\.so[^/]*")
 """The paths that the real ldconfig needs: the link /lib, its config, and the default libraries."""
 _LIBRARY = re.compile(r"(lib|ld-)[^/]*\.so[^/]*")
-_HEADER, _ENTRY = struct.Struct("<20s2IB19x"), struct.Struct("<3I12x")
+_HEADER = struct.Struct("<20s2IB19x")
+_ENTRY = struct.Struct("<3I12x")
 _LITTLE_ENDIAN = 2
 _FLAGS = {architectures.X86_64: 0x0303, architectures.ARM64: 0x0A03}
 """The kind of an entry: a glibc library for that ABI. See glibc's sysdeps/generic/ldconfig.h."""
@@ -127,7 +128,9 @@ def _names(tree: Mapping[str, Node], folder: str) -> list[str]:
 
 def encode(paths: Mapping[str, str], architecture: Architecture) -> bytes:
     """Return the cache for libraries by name. The format is in glibc's dl-cache.h."""
-    entries, strings, start = b"", b"", _HEADER.size + _ENTRY.size * len(paths)
+    entries = b""
+    strings = b""
+    start = _HEADER.size + _ENTRY.size * len(paths)
     for name in sorted(paths, key=_order, reverse=True):
         # An entry has the offsets of two strings: the library's name (the key) and its path (the
         # value). The name is the end of the path, so only the path is stored.

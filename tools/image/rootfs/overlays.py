@@ -35,7 +35,8 @@ def read(
     Raises:
         TreeError: the architecture is not x86-64, but a file has code for x86-64.
     """
-    is_x86, own = architecture == architectures.X86_64, f"{architecture}/overlay"
+    is_x86 = architecture == architectures.X86_64
+    own = f"{architecture}/overlay"
     folders = [common, directory / own if not is_x86 and (directory / own).is_dir() else None]
     nodes = {
         node.path: node

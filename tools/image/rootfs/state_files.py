@@ -42,7 +42,8 @@ def nodes(state: Iterable[Node], tree: Mapping[str, Node], scripts: str = "") ->
     A path gets no line if another tmpfiles.d file of `tree` already creates it. `scripts` is the
     origin of the files that the packages' scripts have made.
     """
-    declared, lines = _declared(tree), []
+    declared = _declared(tree)
+    lines = []
     entries: dict[str, tuple[object, ...]] = {}
     places = {on_state(node.path): node for node in state}
     files = [path for path, node in places.items() if node.kind is not Kind.DIRECTORY]
@@ -63,7 +64,8 @@ def nodes(state: Iterable[Node], tree: Mapping[str, Node], scripts: str = "") ->
             continue
         # `owner` has the names of the user and the group, or empty strings if only IDs are known.
         user, group = node.owner if all(node.owner) else (str(node.uid), str(node.gid))
-        name, source = _escaped(f"/{path}"), _escaped(f"/{FACTORY}/{path}")
+        name = _escaped(f"/{path}")
+        source = _escaped(f"/{FACTORY}/{path}")
         # The prefix `:` applies a mode or an owner only when the path is created.
         if node.kind is Kind.DIRECTORY:
             lines.append(f"d {name} :{node.mode:04o} :{user} :{group} -")

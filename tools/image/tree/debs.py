@@ -62,7 +62,8 @@ def replaced_packages(field: str, versions: Mapping[str, str]) -> frozenset[str]
 
 
 def _satisfies(installed: str, operator: str, bound: str) -> bool:
-    a, b = Version(installed), Version(bound)
+    a = Version(installed)
+    b = Version(bound)
     match operator:
         case "<<":
             return a < b
@@ -89,13 +90,17 @@ def _spool_content(
 
 def _node(name: str, path: str, member: tarfile.TarInfo, blob: Blob | None) -> Node:
     if member.isdir():
-        kind, target = Kind.DIRECTORY, ""
+        kind = Kind.DIRECTORY
+        target = ""
     elif member.issym():
-        kind, target = Kind.SYMLINK, member.linkname
+        kind = Kind.SYMLINK
+        target = member.linkname
     elif member.islnk():
-        kind, target = Kind.HARDLINK, clean_path(member.linkname, name)
+        kind = Kind.HARDLINK
+        target = clean_path(member.linkname, name)
     elif member.isreg():
-        kind, target = Kind.FILE, ""
+        kind = Kind.FILE
+        target = ""
     else:
         raise ImageError(
             f"{name}: /{path} is a device or a FIFO, which can only be created at run time"

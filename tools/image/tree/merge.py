@@ -50,7 +50,8 @@ def merge(packages: Iterable[Package], conflicts: Mapping[str, str]) -> dict[str
             elif existing is not None:
                 winner = existing
             if winner is node:
-                tree[node.path], owners[node.path] = node, package
+                tree[node.path] = node
+                owners[node.path] = package
     for path in sorted(set(conflicts) - used):
         problems.append(f"/{path}: the [[conflict]] for {conflicts[path]} is not needed; remove it")
     problems += _non_directory_parents(tree)

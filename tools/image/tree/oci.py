@@ -29,7 +29,8 @@ _DOCKER_TYPES = (
     "application/vnd.docker.container.image.v1+json",
     "application/vnd.docker.image.rootfs.diff.tar",
 )
-_GZIP, _ZSTD = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"
+_GZIP = b"\x1f\x8b"
+_ZSTD = b"\x28\xb5\x2f\xfd"
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +79,8 @@ def blob_path(blob: Blob) -> str:
 
 def layout(image: Image, name: str) -> dict[str, Blob]:
     """Return the files of an image's layout by path. manifest.json is for `docker load`."""
-    config, paths = Blob.of(image.config), [blob_path(each) for each in image.layers]
+    config = Blob.of(image.config)
+    paths = [blob_path(each) for each in image.layers]
     docker = [{"Config": blob_path(config), "RepoTags": [name], "Layers": paths}]
     files = indexed(image.manifest(), name, (config, *image.layers))
     return files | {"manifest.json": Blob.of(encode(docker))}
@@ -101,7 +103,8 @@ def write_archive(files: Mapping[str, Blob], path: Path) -> None:
     with tarfile.open(path, "w", format=tarfile.PAX_FORMAT) as archive:
         for name, blob in sorted(files.items()):
             member = tarfile.TarInfo(name)
-            member.size, member.mtime = blob.size, layers.EPOCH
+            member.size = blob.size
+            member.mtime = layers.EPOCH
             with blob.path.open("rb") if blob.path else blob.open() as stream:
                 stream.seek(blob.offset)
                 archive.addfile(member, stream)
@@ -122,7 +125,8 @@ def read_archive(path: Path, scratch: Path) -> Image:
 
         (entry,) = json.loads(blobs["index.json"].read())["manifests"]
         manifest = json.loads(find(entry).read())
-        config, stored = find(manifest["config"]), [find(each) for each in manifest["layers"]]
+        config = find(manifest["config"])
+        stored = [find(each) for each in manifest["layers"]]
     except (ImageError, LookupError, TypeError, ValueError) as error:
         raise ImageError(f"{path.name} is not an OCI archive with one image") from error
     return assemble(config.read(), stored, scratch)

@@ -117,7 +117,10 @@ def header(node: Node, epoch: int) -> bytes:
     """Return the header blocks of a node's member."""
     info = tarfile.TarInfo(node.path or ".")
     info.type = _TYPES[node.kind]
-    info.mode, info.uid, info.gid, info.mtime = node.mode, node.uid, node.gid, epoch
+    info.mode = node.mode
+    info.uid = node.uid
+    info.gid = node.gid
+    info.mtime = epoch
     info.linkname = node.target
     info.size = node.blob.size if node.blob else 0
     info.pax_headers = {
@@ -163,10 +166,12 @@ class _RangeCopier:
         if self._file is None or self._start == self._end:
             return
         out.flush()
-        position, left = self._start, self._end - self._start
+        position = self._start
+        left = self._end - self._start
         while left:
             copied = os.sendfile(out.fileno(), self._file.fileno(), position, left)
-            position, left = position + copied, left - copied
+            position = position + copied
+            left = left - copied
         out.seek(0, os.SEEK_END)
         self._start = self._end = 0
 

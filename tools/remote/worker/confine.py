@@ -30,7 +30,8 @@ def _launch(config: dict[str, Any]) -> int:
     _end_with_parent()
     if os.getppid() != config["parent"]:
         return enter.FAILED
-    user, group = os.geteuid(), os.getegid()
+    user = os.geteuid()
+    group = os.getegid()
     enter.check(enter.libc.unshare(_NAMESPACES), "create a user namespace")
     enter.write("/proc/self/setgroups", "deny")
     enter.write("/proc/self/uid_map", f"{_USER} {user} 1")

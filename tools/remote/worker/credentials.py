@@ -65,7 +65,8 @@ def _canonical(name: str) -> str:
 
 
 def _create(target: Credentials, hosts: Sequence[str]) -> None:
-    key, start = pki.new_key(), time.time() - pki.TIME_ZONE_SKEW_S
+    key = pki.new_key()
+    start = time.time() - pki.TIME_ZONE_SKEW_S
     end = start + _LIFETIME_S
     certificate = pki.issue("build worker", pki.load_key(key), start, end, hosts=hosts)
     files.write(target.key, key.encode(), mode=0o600)

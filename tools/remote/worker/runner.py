@@ -73,7 +73,8 @@ class Runner:
         _check_platform((*action.platform.properties, *command.platform.properties))
         if not command.arguments:
             raise InvalidRequest("the command has no arguments")
-        root, cwd = scratch / "root", _relative(command.working_directory)
+        root = scratch / "root"
+        cwd = _relative(command.working_directory)
         outputs = command.output_paths or [*command.output_files, *command.output_directories]
         self._stage(action.input_root_digest, root)
         for name in outputs:

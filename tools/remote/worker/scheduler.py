@@ -46,7 +46,8 @@ class Job:
             metadata.stage = pb.COMPLETED
             operation.response.Pack(self.response)
         elif self.started:
-            metadata.stage, metadata.stdout_stream_name = pb.EXECUTING, LOGS + self.name
+            metadata.stage = pb.EXECUTING
+            metadata.stdout_stream_name = LOGS + self.name
         operation.metadata.Pack(metadata)
         return operation
 
@@ -125,7 +126,8 @@ class Scheduler:
         self._pool.shutdown(cancel_futures=True)
 
     def _run(self, job: Job) -> None:
-        label, started = f"action {job.action.hash[:12]}", time.monotonic()
+        label = f"action {job.action.hash[:12]}"
+        started = time.monotonic()
         scratch = self._work / job.name
         self._log(f"{label}: started")
         try:
@@ -154,15 +156,21 @@ class Scheduler:
 def _status(error: Exception) -> pb.Status:
     match error:
         case MissingBlob():
-            code, message = StatusCode.FAILED_PRECONDITION, str(error)
+            code = StatusCode.FAILED_PRECONDITION
+            message = str(error)
         case InvalidRequest():
-            code, message = StatusCode.INVALID_ARGUMENT, str(error)
+            code = StatusCode.INVALID_ARGUMENT
+            message = str(error)
         case TimeoutError():
-            code, message = StatusCode.DEADLINE_EXCEEDED, str(error)
+            code = StatusCode.DEADLINE_EXCEEDED
+            message = str(error)
         case Cancelled():
-            code, message = StatusCode.CANCELLED, "cancelled"
+            code = StatusCode.CANCELLED
+            message = "cancelled"
         case OSError():
-            code, message = StatusCode.RESOURCE_EXHAUSTED, str(error)
+            code = StatusCode.RESOURCE_EXHAUSTED
+            message = str(error)
         case _:
-            code, message = StatusCode.INTERNAL, repr(error)
+            code = StatusCode.INTERNAL
+            message = repr(error)
     return pb.Status(code=code.value[0], message=message)

@@ -102,7 +102,8 @@ def _exclusive(directory: Path) -> Iterator[None]:
 
 
 def _listen(server: grpc.Server, settings: Settings) -> int:
-    host, credentials = settings.host, settings.credentials
+    host = settings.host
+    credentials = settings.credentials
     address = f"[{host}]:{settings.port}" if ":" in host else f"{host}:{settings.port}"
     try:
         # gRPC does not say why it cannot bind, so try it here first.
@@ -222,7 +223,8 @@ class _Router(grpc.GenericRpcHandler):
 
     def __init__(self, services: Services, token: str) -> None:
         self._authorization = f"Bearer {token}".encode() if token else b""
-        unary, stream = self._unary, self._stream
+        unary = self._unary
+        stream = self._stream
         self._handlers = {
             protocol.GET_CAPABILITIES: unary(services.get_capabilities, pb.GetCapabilitiesRequest),
             protocol.GET_ACTION_RESULT: unary(
@@ -301,7 +303,8 @@ def _recorded(status: pb.Status) -> Iterator[None]:
     try:
         yield
     except _ERRORS as error:
-        status.code, status.message = _code(error).value[0], str(error)
+        status.code = _code(error).value[0]
+        status.message = str(error)
 
 
 def _blob(resource: str) -> pb.Digest:

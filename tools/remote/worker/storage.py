@@ -64,7 +64,9 @@ class Storage:
 
     def put(self, digest: pb.Digest, chunks: Iterable[bytes]) -> None:
         """Store a blob. Raises InvalidRequest if the content does not match the digest."""
-        target, found, size = self._blobs / _name(digest), hashlib.sha256(), 0
+        target = self._blobs / _name(digest)
+        found = hashlib.sha256()
+        size = 0
         descriptor, temporary = tempfile.mkstemp(dir=self._incoming)
         try:
             with open(descriptor, "wb") as file:
@@ -89,7 +91,8 @@ class Storage:
         """Yield a blob's content. Raises MissingBlob, at the end if the blob is damaged."""
         if not self.has(digest):
             raise MissingBlob(digest)
-        path, found = self._blobs / digest.hash, hashlib.sha256()
+        path = self._blobs / digest.hash
+        found = hashlib.sha256()
         with suppress(FileNotFoundError):
             for data in _chunks(path):
                 found.update(data)

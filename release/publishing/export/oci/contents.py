@@ -72,7 +72,8 @@ def collect(session: Session, selection: Selection, others: Mapping[str, Filter]
     Raises:
         StrakeError: a channel does not exist, or the repository fails verification.
     """
-    since, source = selection.since, source_catalog(session)
+    since = selection.since
+    source = source_catalog(session)
     named = sorted(set(selection.channels)) or session.channel_names()
     own = Filter(since, selection.without_kinds, False, selection.without_architectures)
     asked = {**others, **dict.fromkeys(named, own)}

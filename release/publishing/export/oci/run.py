@@ -171,7 +171,8 @@ def _earlier_export(session: Session, destination: Destination) -> Head | None:
         raise ExportError(f"{destination} holds something else than releases", _REPLACE) from error
 
     def is_signed_under(root: Root) -> bool:
-        payload, signatures = timestamp.signed_bytes, timestamp.signatures
+        payload = timestamp.signed_bytes
+        signatures = timestamp.signatures
         return root.get_verification_result(Timestamp.type, payload, signatures).verified
 
     its_root = session.unsigned(f"metadata/{head.root}.root.json", LIMITS.root_max_length)

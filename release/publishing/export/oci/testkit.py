@@ -24,7 +24,9 @@ from services.lib import trust
 from services.lib.oci.endpoints import Places
 from tests.harness.registry import splice
 
-USER, PASSWORD, REFRESH_TOKEN = "publisher", "pass:wörd", "refresh"
+USER = "publisher"
+PASSWORD = "pass:wörd"
+REFRESH_TOKEN = "refresh"
 
 
 def places(directory: Path) -> Places:
@@ -87,7 +89,8 @@ class Cloud(ThreadingHTTPServer):
         self.tokens = 0
         self.stored: list[Any] = []
         self._key = ec.generate_private_key(ec.SECP256R1())
-        name, now = x509.Name.from_rfc4514_string("CN=tokens"), datetime.datetime.now(datetime.UTC)
+        name = x509.Name.from_rfc4514_string("CN=tokens")
+        now = datetime.datetime.now(datetime.UTC)
         day = datetime.timedelta(days=1)
         builder = x509.CertificateBuilder(
             name, name, self._key.public_key(), 1, now - day, now + day
@@ -124,7 +127,8 @@ class _CloudHandler(BaseHTTPRequestHandler):
     server: Cloud
 
     def do_GET(self) -> None:
-        url, given = urlsplit(self.path), self.headers["Authorization"]
+        url = urlsplit(self.path)
+        given = self.headers["Authorization"]
         if url.path != "/token":
             self._blob(self.server.storage / url.path.lstrip("/"))
         elif given in (None, f"Basic {base64.b64encode(f'{USER}:{PASSWORD}'.encode()).decode()}"):
@@ -144,7 +148,8 @@ class _CloudHandler(BaseHTTPRequestHandler):
 
     def _blob(self, path: Path) -> None:
         self.server.stored.append(self.headers)
-        data, span = path.read_bytes(), self.headers["Range"]
+        data = path.read_bytes()
+        span = self.headers["Range"]
         if self.server.expired or self.headers["Authorization"]:
             self.server.expired = False
             self._reply(403)

@@ -28,7 +28,8 @@ from services.lib.trust.oci_stores import NoExportError, read_tag
 
 _TIMEOUT_S = 300.0
 """A registry may move a large blob into its store before it answers."""
-_BACKOFF, _RETRIES = Backoff(1.0, 15.0, factor=4), 3
+_BACKOFF = Backoff(1.0, 15.0, factor=4)
+_RETRIES = 3
 _MAX_RETRY_AFTER_S = 120.0
 _MAX_TAG_LENGTH = 128
 _LAST_TAG = 2 * artifact.MAX_REFERENCES

@@ -79,7 +79,8 @@ def export(
         after = dict(before)
         for ref, offered in wanted.items():
             _check_same_releases(before.get(ref, []), offered, directory)
-            exported, builds = {each.manifest for each in before.get(ref, [])}, []
+            exported = {each.manifest for each in before.get(ref, [])}
+            builds = []
             for build in offered:
                 slot = build.variant.kind("slot")
                 if build.key in exported or not channel_log.is_pruned(session, build.entry, slot):
@@ -135,7 +136,8 @@ def kept_commits(commits: Sequence[Commit], versions: Sequence[str]) -> list[Com
         if commit.version in versions:
             if commit.version != versions[offered]:
                 break  # an older release has entered the channel, and must come first
-            kept, offered = count, offered + 1
+            kept = count
+            offered = offered + 1
     return list(commits[:kept])
 
 
@@ -175,7 +177,8 @@ def _repair(
 
 
 def _add_tree(store: Store, session: Session, build: _Build) -> Directory:
-    entry, kind = build.entry, build.variant.kind
+    entry = build.entry
+    kind = build.variant.kind
     file_list = json.loads(session.read(channel_log.artifact(session, entry, kind("files"))))
     slot = store.scratch / "slot"
     session.fetch(channel_log.artifact(session, entry, kind("slot")), slot)

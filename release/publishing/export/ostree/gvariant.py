@@ -41,7 +41,8 @@ def swapped(number: int, size: int) -> int:
 @functools.cache
 def _parse(signature: str) -> tuple[_Type, str]:
     """Return the first type of a signature, and the rest of the signature."""
-    code, rest = signature[0], signature[1:]
+    code = signature[0]
+    rest = signature[1:]
     if code in _NUMBERS:
         return _Type(code, _NUMBERS[code], _NUMBERS[code]), rest
     if code in "sv":
@@ -71,7 +72,8 @@ def _encode(kind: _Type, value: Any) -> bytes:
     if is_array and kind.members[0].code == "y":
         return bytes(value)
     members = kind.members * len(value) if is_array else kind.members
-    body, ends = bytearray(), []
+    body = bytearray()
+    ends = []
     for member, item in zip(members, value, strict=True):
         body += bytes(-len(body) % member.alignment) + _encode(member, item)
         if not member.size:
@@ -99,7 +101,9 @@ def _decode(kind: _Type, data: bytes) -> Any:
     if kind.code == "a":
         return _decode_array(kind.members[0], data)
     width = _offset_size(data)
-    items, at, frame = [], 0, len(data)
+    items = []
+    at = 0
+    frame = len(data)
     for index, member in enumerate(kind.members, 1):
         start = _aligned(at, member.alignment)
         if member.size:

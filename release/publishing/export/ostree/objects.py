@@ -156,7 +156,8 @@ class Commit:
         """Parse an object that `encode` made."""
         pairs, parent, _, subject, body, time, tree, meta = decode(COMMIT, data)
         metadata = {key: value for key, (_, value) in pairs}
-        version, manifest = metadata.get("version", ""), metadata.get(_MANIFEST_KEY, "")
+        version = metadata.get("version", "")
+        manifest = metadata.get(_MANIFEST_KEY, "")
         root = Directory(tree, meta)
         return cls(ref, parent, version, manifest, subject, body, swapped(time, 8), root)
 

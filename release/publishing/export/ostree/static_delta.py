@@ -33,7 +33,8 @@ def name(commit: Commit) -> str:
 
 def ensure(store: Store, parent: Commit, commit: Commit, report: Callable[[str], None]) -> bytes:
     """Write the delta to a commit unless it is intact. Return the SHA-256 of its superblock."""
-    source, target = _base64(commit.parent), _base64(commit.checksum())
+    source = _base64(commit.parent)
+    target = _base64(commit.checksum())
     directory = f"deltas/{source[:2]}/{source[2:]}-{target}"
     superblock = store.directory / directory / "superblock"
     if not _is_intact(store, superblock):
@@ -88,7 +89,8 @@ def _groups(objects: Sequence[_Object]) -> Iterator[list[_Object]]:
     for each in objects:
         if group and size + len(_content(each[1])) > PART_SIZE:
             yield group
-            group, size = [], 0
+            group = []
+            size = 0
         group.append(each)
         size += len(_content(each[1]))
     if group:
@@ -98,7 +100,8 @@ def _groups(objects: Sequence[_Object]) -> Iterator[list[_Object]]:
 def _payload(group: Sequence[_Object]) -> bytes:
     modes: dict[object, int] = {}
     xattrs: dict[object, int] = {}
-    data, operations = bytearray(), bytearray()
+    data = bytearray()
+    operations = bytearray()
     for _, value in group:
         operands = [len(_content(value)), len(data)]
         if isinstance(value, File):

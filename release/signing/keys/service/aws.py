@@ -113,11 +113,13 @@ class KmsKey:
             raise ServiceError(f"{self._uri}: {one_line(error)}", hint) from error
 
     def _client(self) -> Any:
-        path, parameters = self._uri.path, self._uri.parameters
+        path = self._uri.path
+        parameters = self._uri.parameters
         region = path.split(":")[3] if path.startswith("arn:") else parameters.get("region")
         if parameters.get("region", region) != region:
             raise ServiceError(f"{self._uri} names two regions", "remove the parameter region")
-        region, profile = region or os.environ.get("AWS_REGION") or None, parameters.get("profile")
+        region = region or os.environ.get("AWS_REGION") or None
+        profile = parameters.get("profile")
         settings = frozenset(each for each in os.environ.items() if each[0].startswith("AWS_"))
         if (region, profile, settings) not in _clients:
             config = Config(connect_timeout=10, read_timeout=30, retries={"mode": "standard"})

@@ -39,14 +39,16 @@ def provide_key(
     Raises:
         ServiceError: the key cannot be created or used, or is of another type.
     """
-    backend, is_new = _backend(uri, base, newest=True), False
+    backend = _backend(uri, base, newest=True)
+    is_new = False
     try:
         key = ServiceKey(backend, uri)
     except NoSuchKeyError:
         if not create:
             raise
         backend.create(key_type)
-        key, is_new = ServiceKey(backend, uri), True
+        key = ServiceKey(backend, uri)
+        is_new = True
     key.require(key_type)
     key.check_access()
     return key, is_new

@@ -18,7 +18,8 @@ def github_token(audience: str) -> str | None:
     Raises:
         ServiceError: the request failed.
     """
-    url, bearer = os.environ.get(_URL), os.environ.get(_TOKEN)
+    url = os.environ.get(_URL)
+    bearer = os.environ.get(_TOKEN)
     if not url or not bearer:
         return None
     url += f"{'&' if '?' in url else '?'}audience={quote(audience, safe='')}"

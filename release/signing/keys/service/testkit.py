@@ -129,7 +129,8 @@ class MockService:
             def do_GET(self) -> None:
                 data = self.rfile.read(int(self.headers.get("Content-Length", 0)))
                 if service.failures:
-                    status, reply = service.failures.pop(0), {"errors": ["Vault is sealed"]}
+                    status = service.failures.pop(0)
+                    reply = {"errors": ["Vault is sealed"]}
                 else:
                     body = json.loads(data) if data else None
                     status, answer = service.handle(self.path, self.headers, body)
@@ -241,7 +242,8 @@ class MockVault(MockService):
         if name not in self.keys:
             return 400, {"errors": ["signing key not found"]}
         version = body.get("key_version") or len(self.keys[name])
-        key, data = self.keys[name][version - 1], base64.b64decode(body["input"])
+        key = self.keys[name][version - 1]
+        data = base64.b64decode(body["input"])
         pss = body.get("signature_algorithm", "pss") == "pss"
         signature = self._sign(name, key, data, hashed=body.get("prehashed", False), pss=pss)
         return 200, {"data": {"signature": f"vault:v{version}:{signature}"}}
@@ -288,7 +290,8 @@ class MockKms(MockService):
             return 200, {"KeyId": arn, "KeyUsage": "SIGN_VERIFY", "PublicKey": public}
         if arn in self.denied:
             return 400, {"__type": "AccessDeniedException", "message": "not authorized"}
-        algorithm, data = body["SigningAlgorithm"], base64.b64decode(body["Message"])
+        algorithm = body["SigningAlgorithm"]
+        data = base64.b64decode(body["Message"])
         if algorithm.startswith("RSA") != isinstance(key, rsa.RSAPrivateKey):
             return 400, {"__type": "InvalidKeyUsageException", "message": "wrong algorithm"}
         hashed = body.get("MessageType") == "DIGEST"

@@ -7,7 +7,9 @@ from urllib.parse import quote, unquote
 
 from release.signing.keys.errors import KeysError
 
-AWS, VAULT, COMMAND = "awskms", "vault", "command"
+AWS = "awskms"
+VAULT = "vault"
+COMMAND = "command"
 
 
 @dataclass(frozen=True, slots=True)

@@ -43,7 +43,8 @@ class TransitKey:
     """
 
     def __init__(self, uri: ServiceUri, newest: bool = False) -> None:
-        self._uri, self._newest = uri, newest
+        self._uri = uri
+        self._newest = newest
         self._mount, _, self._name = uri.path.rpartition("/")
         self._version = uri.parameters.get("version", "")
         self._server = _Server(str(uri))
@@ -51,7 +52,8 @@ class TransitKey:
     def public_key(self) -> bytes:
         """Return the public key of the URI's version."""
         data = _field(self._server.call(f"{self._mount}/keys/{self._name}"), "data")
-        versions, latest = _field(data, "keys"), _field(data, "latest_version")
+        versions = _field(data, "keys")
+        latest = _field(data, "latest_version")
         if not isinstance(versions, dict) or not isinstance(latest, int):
             raise ServiceError(f"{self._uri} is not a key of a transit engine", "check the mount")
         if not self._version and latest > 1 and not self._newest:
@@ -105,7 +107,8 @@ class _Server:
 
     def call(self, path: str, body: Mapping[str, object] | None = None) -> Any:
         """Send a request with a token, and return the response's JSON."""
-        is_old, self._token = bool(self._token), self._token or self._log_in()
+        is_old = bool(self._token)
+        self._token = self._token or self._log_in()
         try:
             return self._request(path, body, self._token)
         except StatusError as error:

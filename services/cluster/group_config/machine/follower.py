@@ -35,7 +35,9 @@ from services.lib.runtime.tasks import until_first_error
 log = logging.getLogger("strake.fleet")
 
 _RETRY_S = 1.0
-_JOIN_WAIT_S, _TARGET_WAIT_S, _FIRST_CONFIG_WAIT_S = 30.0, 5.0, 120.0
+_JOIN_WAIT_S = 30.0
+_TARGET_WAIT_S = 5.0
+_FIRST_CONFIG_WAIT_S = 120.0
 _DIGEST = re.compile("[0-9a-f]{64}")
 
 
@@ -45,7 +47,9 @@ class Follower:
     routes = ()
 
     def __init__(self, host: FeatureHost, jobs: Jobs) -> None:
-        self._host, self._jobs, self._store = host, jobs, host.registry.store
+        self._host = host
+        self._jobs = jobs
+        self._store = host.registry.store
         self._target_key, self._status_key, self._live_key = (
             prefix + host.machine_id for prefix in (keys.TARGETS, keys.STATUSES, keys.LIVE)
         )
@@ -55,7 +59,8 @@ class Follower:
         """`_is_new` says that there was no stored record, and is cleared at the first contact with
         etcd."""
         self._started_new = self._is_new
-        self._target, self._target_revision = Target(0), 0
+        self._target = Target(0)
+        self._target_revision = 0
         self._published: bytes | None = None
         """The status that etcd has, or None if that is unknown or etcd has none."""
         self._writing = asyncio.Lock()
@@ -144,12 +149,14 @@ class Follower:
     async def _read_target(self) -> None:
         """Read the machine's target. If it is missing or invalid, its serial and revision are 0."""
         item = (await self._store.get([self._target_key])).get(self._target_key)
-        self._target, self._target_revision = Target(0), 0
+        self._target = Target(0)
+        self._target_revision = 0
         if item:
             with suppress(*keys.DECODE_ERRORS):
                 target = keys.decode_target(item.value or b"")
                 if all(_DIGEST.fullmatch(layer.digest) for layer in target.layers):
-                    self._target, self._target_revision = target, item.revision
+                    self._target = target
+                    self._target_revision = item.revision
 
     async def _watch_target(self, lease: int, revision: int) -> None:
         watch = ranges.changes(self._host.etcd, ranges.single(self._full_target_key), revision)
@@ -184,7 +191,8 @@ class Follower:
         While a target is being applied, it is not yet known what its configs change. So the
         metadata from before that target is used.
         """
-        machine, status = self._host.machine(), state.status
+        machine = self._host.machine()
+        status = state.status
         metadata = status.metadata if status.state is State.APPLYING else machine.metadata
         set_by_configs = sorted(
             f"{key}={metadata[key]}" for key in state.shadowed if key in metadata
@@ -240,7 +248,8 @@ class Follower:
                 if all(await self._store.commit([Change((guard,), (put,))])):
                     self._jobs.request(target)
                     record.save(begun, self._jobs)
-                    self._record, self._published = begun, put[1]
+                    self._record = begun
+                    self._published = put[1]
         except StrakeError as error:
             self._answer_at_once(
                 Status(target.serial, State.POSTPONED, status.layers, error.message)

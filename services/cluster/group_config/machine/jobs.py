@@ -32,7 +32,8 @@ class Jobs:
         self.runtime = root / "run/strake/cluster-config"
         self.exist = (root / "usr/lib/systemd/system" / APPLY).exists()
         """Whether this image has the config service."""
-        self._texts, self._request = self.directory / "texts", self.runtime / "request.json"
+        self._texts = self.directory / "texts"
+        self._request = self.runtime / "request.json"
 
     def write(self, path: Path, data: bytes) -> None:
         """Write a file in a directory that only root can read."""

@@ -113,7 +113,8 @@ async def _containers(host: FeatureHost, others: Sequence[FleetMachine]) -> Resu
     """Test the container network from the host, and both it and DNS from some containers."""
     # A test has its network namespace (None for the host's), its function, and the text for a
     # failure.
-    peers, tests = _peers(others), dict[str, tuple[Path | None, Callable[[], bool], str]]()
+    peers = _peers(others)
+    tests = dict[str, tuple[Path | None, Callable[[], bool], str]]()
     reaches = partial(_reaches_any, peers)
     if peers:
         text = "it cannot reach the other machines' container network (UDP 8472 or 51820)"
@@ -140,7 +141,8 @@ def _peers(others: Sequence[FleetMachine]) -> list[str]:
 
     For the subnet 10.1.5.0/24, they are 10.1.5.0 on the tunnel device and 10.1.5.1 on the bridge.
     """
-    running, found = {machine.address for machine in others}, []
+    running = {machine.address for machine in others}
+    found = []
     with suppress(state.StateError):
         saved = state.load(state.PATHS)
         for name, value in saved.leases if saved else ():

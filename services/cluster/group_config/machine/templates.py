@@ -34,7 +34,9 @@ class Templates:
     """
 
     def __init__(self, etcd: GatewayClient, jobs: Jobs, on_change: Callable[[], object]) -> None:
-        self._etcd, self._jobs, self._on_change = etcd, jobs, on_change
+        self._etcd = etcd
+        self._jobs = jobs
+        self._on_change = on_change
         self._stale = asyncio.Event()
         """Set when a rendering is needed."""
         self._replaced = asyncio.Event()

@@ -45,7 +45,8 @@ def evaluate(template: Template, inputs: Inputs, data: object = None) -> bytes:
 
 class _Evaluation:
     def __init__(self, template: Template, inputs: Inputs) -> None:
-        self._template, self._inputs = template, inputs
+        self._template = template
+        self._inputs = inputs
         self._steps = self._size = 0
         self.output: list[str] = []
         self.line = 0

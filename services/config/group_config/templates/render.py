@@ -44,7 +44,9 @@ class Renderer:
     """Renders onto the machine, and into the copies that the next boot installs."""
 
     def __init__(self, store: Store, system: System, wanted: FileCopies) -> None:
-        self._store, self._system, self._wanted = store, system, wanted
+        self._store = store
+        self._system = system
+        self._wanted = wanted
         self.problems = Problems()
 
     def render(self, resources: Sequence[Resource], keys: Keys) -> None:
@@ -59,10 +61,12 @@ class Renderer:
                 where = f"{resource.src}, line {error.line}: " if error.line else ""
                 reason = where + error.message
             except _RejectedError as error:
-                reason, self.problems.retry = str(error), True
+                reason = str(error)
+                self.problems.retry = True
                 self.problems.rejected.append(resource.dest)
             except OSError as error:
-                reason, self.problems.retry = (error.strerror or "").lower(), True
+                reason = (error.strerror or "").lower()
+                self.problems.retry = True
             self.problems.messages[resource.dest] = f"{resource.dest} is not updated: {reason}"
 
     def reload(self, resources: Sequence[Resource]) -> None:
@@ -89,7 +93,8 @@ class Renderer:
         marker.touch()
 
     def _install(self, resource: Resource, content: bytes) -> None:
-        dest, copy = self._store.live.slot(resource.dest), self._wanted.slot(resource.dest)
+        dest = self._store.live.slot(resource.dest)
+        copy = self._wanted.slot(resource.dest)
         mode = resource.mode
         if mode is None:
             mode = stat.S_IMODE(dest.stat().st_mode) if dest.is_file() else 0o644

@@ -175,7 +175,9 @@ class _Parser:
         value = self._pipeline() if has_value else Constant(None)
         self._close()
         if kind != "template":
-            outer, self._variables, self._loops = (self._variables, self._loops), ["$"], 0
+            outer = (self._variables, self._loops)
+            self._variables = ["$"]
+            self._loops = 0
             self._result.definitions[name] = self._body()
             self._variables, self._loops = outer
             self._end(kind, line)

@@ -36,7 +36,9 @@ class Token(NamedTuple):
 
 def tokens(source: str) -> Iterator[Token]:
     """Yield the tokens, without comments and the white space that `{{-` and `-}}` remove."""
-    position, line, trims = 0, 1, False
+    position = 0
+    line = 1
+    trims = False
     while True:
         opening = _OPEN.search(source, position)
         text = source[position : opening.start() if opening else None]
@@ -47,9 +49,12 @@ def tokens(source: str) -> Iterator[Token]:
             yield Token("end", "", line)
             return
         line += source.count("\n", position, opening.end())
-        position, adjoins, kind = opening.end(), False, ""
+        position = opening.end()
+        adjoins = False
+        kind = ""
         if comment := _COMMENT.match(source, position):
-            position, line = comment.end(), line + comment[0].count("\n")
+            position = comment.end()
+            line = line + comment[0].count("\n")
         while kind != "close":
             match = _TOKEN.match(source, position)
             if match is None:
@@ -59,5 +64,7 @@ def tokens(source: str) -> Iterator[Token]:
             kind = match.lastgroup or ""
             if kind != "space" and not comment:
                 yield Token(kind, match[0], line, adjoins)
-            adjoins, trims = kind != "space", match[0] != "}}"
-            position, line = match.end(), line + match[0].count("\n")
+            adjoins = kind != "space"
+            trims = match[0] != "}}"
+            position = match.end()
+            line = line + match[0].count("\n")

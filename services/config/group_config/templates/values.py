@@ -23,7 +23,8 @@ class TemplateError(Exception):
 
     def __init__(self, message: str, line: int = 0) -> None:
         super().__init__(message)
-        self.message, self.line = message, line
+        self.message = message
+        self.line = line
 
 
 @dataclass(frozen=True, slots=True)

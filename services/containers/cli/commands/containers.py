@@ -159,7 +159,8 @@ def _change_projects(args: Namespace, client: Client, *, rollback: bool) -> list
 
     Each project gets one deployment, which is limited to the services that were named.
     """
-    others, found = [], dict[Locator, tuple[Any, list[set[str]]]]()
+    others = []
+    found = dict[Locator, tuple[Any, list[set[str]]]]()
     for outcome in client.each(locators(args), lambda target: projects.find(client, target)):
         if isinstance(outcome.error, Invalid):
             raise outcome.error
@@ -343,7 +344,8 @@ def set_env(args: Namespace, client: Client) -> int:
     for project, (document, services) in selections.items():
         from services.containers.cli.commands import deploy  # It is slow to load.
 
-        checked, named = environment.checked(variables), set(services.values())
+        checked = environment.checked(variables)
+        named = set(services.values())
         deploy.set_variables(client, project, document, named, checked, reset=args.reset)
     deployed = projects.containers_in(selections)
     others = [target for target in targets if target not in deployed]

@@ -66,7 +66,8 @@ def list_keys_arguments(parser: ArgumentParser) -> None:
 def list_keys(args: Namespace, client: Client) -> None:
     """List the keys of one container or repository, or all keys of a host."""
     if not args.target or args.target.endswith("/"):
-        host, query = parse_host(args.target.removesuffix("/")), {}
+        host = parse_host(args.target.removesuffix("/"))
+        query = {}
     else:
         host, name, kind = parse_locator(args.target, tuple(_KINDS))
         query = {_KINDS[kind]: name}
@@ -86,7 +87,8 @@ def _access(entry: dict[str, Any]) -> str:
 
 def _read_keys(file: str | None) -> list[dict[str, str]]:
     if file not in (None, "-"):
-        where, text = str(file), textfile.read(Path(str(file)).expanduser(), Invalid)
+        where = str(file)
+        text = textfile.read(Path(str(file)).expanduser(), Invalid)
     elif sys.stdin.isatty() and not file:
         raise UsageError("no keys are given", "add --key-file FILE, or pipe them in")
     else:

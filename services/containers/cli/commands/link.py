@@ -66,7 +66,8 @@ def link(args: Namespace, client: Client) -> int:
     for project, (document, services) in selections.items():
         from services.containers.cli.commands import deploy  # It is slow to load.
 
-        named, own = frozenset(services.values()), dict.fromkeys(services, wanted)
+        named = frozenset(services.values())
+        own = dict.fromkeys(services, wanted)
         deploy.change_project(args, client, project, document, services=named, links=own)
     outcomes = client.each(locators, probe)
     reports = [(outcome.item, outcome.value) for outcome in outcomes if outcome.value]

@@ -102,7 +102,8 @@ def _as_text(report: dict[str, Any]) -> str:
 
 
 def _subject(rule: dict[str, Any]) -> str:
-    transport, prefix = rule["Transport"], rule["Prefix"]
+    transport = rule["Transport"]
+    prefix = rule["Prefix"]
     if transport == "docker":
         return prefix or "(other registries)"
     if transport in policy.ARCHIVES and not prefix:

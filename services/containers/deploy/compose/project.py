@@ -129,7 +129,8 @@ def _description(
             active[name]["container_name"].refuse(
                 f"{service_by_container_name[given]} has this name too"
             )
-        image, build = component.template.image, component.build
+        image = component.template.image
+        build = component.build
         if build and first_builds.setdefault(image, build) != build:
             active[name]["build"].refuse(f"another service builds {image} differently")
         if len(description.instance_id(name, component.count)) > MAX_LENGTH:

@@ -417,7 +417,8 @@ def _health(value: Value) -> dict[str, Any]:
     3 retries of 30 + 30 seconds, or 180 seconds. It is at least gear's default, and at most an
     hour.
     """
-    times, fields = dict(_HEALTH_TIMES), value.fields(_HEALTH_KEYS)
+    times = dict(_HEALTH_TIMES)
+    fields = value.fields(_HEALTH_KEYS)
     times |= {key: fields[key].seconds() for key in times if key in fields}
     retries = fields["retries"].integer() if "retries" in fields else 3
     seconds = times["start_period"] + retries * (times["interval"] + times["timeout"])

@@ -89,7 +89,9 @@ class Storage:
             if value.is_mapping:
                 self._add_long(value)
                 return
-            source, target, options = "", value.text(), ["rw"]
+            source = ""
+            target = value.text()
+            options = ["rw"]
             if ":" in target:
                 source, target, *rest = target.split(":", 2)
                 options = "".join(rest).split(",") if rest else options

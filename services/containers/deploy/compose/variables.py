@@ -39,11 +39,14 @@ def interpolate(
     text: str, variables: Mapping[str, str], on_unset: Callable[[str], None], depth: int = 0
 ) -> str:
     """Replace `$NAME`, `${NAME}` and `${NAME:-DEFAULT}` with its relatives. Raises Invalid."""
-    parts, at, size = [], 0, 0
+    parts = []
+    at = 0
+    size = 0
     while match := _REFERENCE.search(text, at):
         dollar, bare, braced, _, operator, malformed = match.groups()
         parts.append(text[at : match.start()])
-        name, at = bare or braced, match.end()
+        name = bare or braced
+        at = match.end()
         if malformed or depth > _MAX_DEPTH:
             raise _malformed()
         if dollar:
@@ -98,7 +101,8 @@ def parse_file(
     found = dict(earlier or {})
     visible = ChainMap(dict(known), found)
     size = sum(map(len, found.values()))
-    at, line = 0, 1
+    at = 0
+    line = 1
     while (skipped := _SKIPPED.match(text, at)) and skipped.end() < len(text):
         line += text.count("\n", at, skipped.end())
         if not (entry := _ENTRY.match(text, skipped.end())):
@@ -112,7 +116,8 @@ def parse_file(
                 " put the value in single quotes"
             )
 
-        name, template = entry["name"], None
+        name = entry["name"]
+        template = None
         if entry["single"] is not None:
             found[name] = entry["single"].replace("\\'", "'")
         elif entry["double"] is not None:
@@ -130,7 +135,8 @@ def parse_file(
             raise Invalid(f"{where}:{line}: {error.message}", error.advice) from None
         if (size := size + len(found.get(name, ""))) > _MAX_CHARACTERS:
             raise Invalid(f"{where}:{line}: the values have more than {_MAX_CHARACTERS} characters")
-        at, line = entry.end(), line + entry[0].count("\n")
+        at = entry.end()
+        line = line + entry[0].count("\n")
     return found
 
 

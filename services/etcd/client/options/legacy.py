@@ -77,7 +77,8 @@ def _translate(old: Mapping[str, str], current: set[str]) -> tuple[dict[str, str
 
     for side, advertise, listen, default in _SIDES:
         has_tls = f"{side}cert-file" in current
-        addr, bind = f"{side}addr", f"{side}bind-addr"
+        addr = f"{side}addr"
+        bind = f"{side}bind-addr"
         advertised = _url(old.get(addr, default if bind in old else ""), has_tls)
         use(addr if addr in old else bind, advertise, advertised)
         port = advertised.rpartition(":")[2]
@@ -98,7 +99,8 @@ def _url(address: str, has_tls: bool, default_host: str = "", default_port: str 
     match = _ADDRESS.fullmatch(address)
     if not address or match is None:
         return ""
-    host, port = match[2] or default_host, match[3] or default_port
+    host = match[2] or default_host
+    port = match[3] or default_port
     return (
         f"{match[1] or ('https' if has_tls else 'http')}://{host}:{port}" if host and port else ""
     )

@@ -24,7 +24,8 @@ _HOST = re.compile(r"(?<=//)(\[[^\]]*\]|[^:/]*)")
 _CERTIFICATES = ("client-", "", "peer-client-", "peer-")
 """The prefixes of the certificate settings, in order of preference for a client."""
 _EXTENSIONS = 0xA3
-_EXTENDED_KEY_USAGE, _CLIENT_AUTH = bytes.fromhex("551d25"), bytes.fromhex("2b06010505070302")
+_EXTENDED_KEY_USAGE = bytes.fromhex("551d25")
+_CLIENT_AUTH = bytes.fromhex("2b06010505070302")
 
 
 @dataclass(frozen=True, slots=True)

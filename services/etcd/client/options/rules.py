@@ -67,7 +67,8 @@ def check(values: Mapping[str, Any]) -> None:
 def _conflicts(values: Mapping[str, Any]) -> Iterator[str]:
     """Yield a message for each broken rule. It names every flag that the rule depends on."""
     v = {name.replace("_", "-"): value for name, value in values.items()}
-    heartbeat, election = v["heartbeat-interval"], v["election-timeout"]
+    heartbeat = v["heartbeat-interval"]
+    election = v["election-timeout"]
     if heartbeat == 0 or 5 * heartbeat > election:
         yield (
             f"--election-timeout[{election}ms] should be at least as 5 times as "
@@ -130,7 +131,8 @@ def conflicting_variables(variables: Mapping[str, str]) -> Iterator[tuple[str, s
     """
     given, _ = legacy.translate(sources.read((), variables, legacy.FLAGS))
     options = {name: BY_NAME[name] for name in given if name in BY_NAME}
-    values, unreadable = defaults(), set()
+    values = defaults()
+    unreadable = set()
     for name, option in options.items():
         try:
             values[option.field] = option.convert(given[name].text)
@@ -140,7 +142,8 @@ def conflicting_variables(variables: Mapping[str, str]) -> Iterator[tuple[str, s
     parsed = sources.ParsedFlags(values, frozenset(option.field for option in options.values()))
     if parsed.lacks_advertised_urls and not ("proxy" in unreadable or "ETCD_ADDR" in variables):
         messages.append(sources.ADVERTISE_REQUIRED)
-    name, cluster = variables.get("ETCD_NAME", ""), values["initial_cluster"]
+    name = variables.get("ETCD_NAME", "")
+    cluster = values["initial_cluster"]
     members = [member.partition("=")[0].strip() for member in cluster.split(",")]
     is_literal = name and "=" in cluster and not re.search(r"[$%{<]", name + "".join(members))
     if is_literal and name not in members and variables.get("ETCD_PROXY", "off") == "off":

@@ -110,11 +110,18 @@ class Option:
         return value
 
 
-_IGNORED, _REFUSED = SupportLevel.IGNORED, SupportLevel.REFUSED
+_IGNORED = SupportLevel.IGNORED
+_REFUSED = SupportLevel.REFUSED
 
-MEMBER, CLUSTER, PROXY, SECURITY = "Member", "Clustering", "Proxy", "Security"
-AUTH, MONITOR, LOGGING = "Auth", "Profiling and Monitoring", "Logging"
-EXPERIMENTAL, UNSAFE = "Experimental feature", "Unsafe feature"
+MEMBER = "Member"
+CLUSTER = "Clustering"
+PROXY = "Proxy"
+SECURITY = "Security"
+AUTH = "Auth"
+MONITOR = "Profiling and Monitoring"
+LOGGING = "Logging"
+EXPERIMENTAL = "Experimental feature"
+UNSAFE = "Unsafe feature"
 SINCE_3_6 = "Names since etcd 3.6"
 
 _STRICT_CERT_AUTH_HELP = (
@@ -295,7 +302,8 @@ def defaults() -> dict[str, Any]:
 
 def help_lines(options: Iterable[Option]) -> list[str]:
     """List options under the names of their groups, in the layout of upstream etcd's help."""
-    lines, group = [], ""
+    lines = []
+    group = ""
     for option in options:
         if option.group != group:
             group = option.group

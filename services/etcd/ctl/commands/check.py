@@ -165,7 +165,8 @@ async def _at_fixed_rate(load: PerfWorkload, stopped: asyncio.Event) -> AsyncIte
     """Yield one item per write at the workload's rate. A backlog beyond one second is dropped."""
     loop = asyncio.get_running_loop()
     started = last = loop.time()
-    shown, backlog = 0, 0.0
+    shown = 0
+    backlog = 0.0
     while (now := loop.time()) < started + load.seconds and not stopped.is_set():
         backlog = min(backlog + (now - last) * load.rate, load.rate * 1.0)
         last = now

@@ -30,8 +30,10 @@ def verdict(stats: RequestStats, took: float, target_rate: int) -> tuple[list[st
     latencies = stats.latencies or [0.0]
     mean = sum(latencies) / len(latencies)
     deviation = math.sqrt(sum((each - mean) ** 2 for each in latencies) / len(latencies))
-    slowest, per_second = max(latencies), len(stats.latencies) / took
-    lines, rate = stats.error_lines(), int(per_second) + 1
+    slowest = max(latencies)
+    per_second = len(stats.latencies) / took
+    lines = stats.error_lines()
+    rate = int(per_second) + 1
     throughput_ok = per_second / target_rate > MIN_RATE_FRACTION
     lines.append(
         f"PASS: Throughput is {rate} writes/s"

@@ -49,7 +49,8 @@ async def lock(ctx: CommandContext) -> None:
 
 async def elect(ctx: CommandContext) -> None:
     """Campaign and stay leader until SIGINT or SIGTERM. With `--listen`, print each leader."""
-    args, listen = ctx.invocation.args, ctx.invocation.get_bool("listen")
+    args = ctx.invocation.args
+    listen = ctx.invocation.get_bool("listen")
     if len(args) not in (1, 2):
         raise bad_args("elect takes one election name argument and an optional proposal argument")
     if len(args) == 1 and not listen:

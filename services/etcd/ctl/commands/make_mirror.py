@@ -84,10 +84,8 @@ async def make_mirror(ctx: CommandContext) -> None:
     """Replicate keys until an error or a signal stops the command."""
     invocation = ctx.invocation
     ctx.arguments(1, "make-mirror takes one destination argument")
-    prefix, dest_prefix = (
-        arg_bytes(invocation.get_string("prefix")),
-        arg_bytes(invocation.get_string("dest-prefix")),
-    )
+    prefix = arg_bytes(invocation.get_string("prefix"))
+    dest_prefix = arg_bytes(invocation.get_string("dest-prefix"))
     if invocation.get_bool("no-dest-prefix") and dest_prefix:
         raise bad_args(
             "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one"

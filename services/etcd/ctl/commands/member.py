@@ -16,7 +16,8 @@ _NO_URLS = "member peer urls not provided"
 
 async def add(ctx: CommandContext) -> None:
     """Add a member, and print the environment variables to start it with."""
-    args, text = ctx.invocation.args, ctx.invocation.get_string("peer-urls")
+    args = ctx.invocation.args
+    text = ctx.invocation.get_string("peer-urls")
     if not args:
         raise bad_args("member name not provided")
     if len(args) > 1:
@@ -60,7 +61,8 @@ async def remove(ctx: CommandContext) -> None:
 
 async def update(ctx: CommandContext) -> None:
     """Change a member's peer URLs."""
-    member, text = member_id(*ctx.arguments(1, _NO_ID)), ctx.invocation.get_string("peer-urls")
+    member = member_id(*ctx.arguments(1, _NO_ID))
+    text = ctx.invocation.get_string("peer-urls")
     if not text:
         raise bad_args(_NO_URLS)
     request = pb.MemberUpdateRequest(ID=member, peerURLs=peer_urls(text))

@@ -88,7 +88,8 @@ def _range(ctx: CommandContext, args: Sequence[str]) -> tuple[bytes, bytes]:
 
     An empty key with `--prefix` or `--from-key` selects all keys.
     """
-    prefix, from_key = ctx.invocation.get_bool("prefix"), ctx.invocation.get_bool("from-key")
+    prefix = ctx.invocation.get_bool("prefix")
+    from_key = ctx.invocation.get_bool("from-key")
     key = arg_bytes(args[0])
     if prefix and from_key and (not key or len(args) == 1):
         raise bad_args("--from-key and --prefix flags are mutually exclusive")

@@ -101,7 +101,9 @@ def compare(line: str) -> Compare:
 
 def _split_comparison(line: str, target: str, rest: str) -> tuple[bytes, str, bytes]:
     """Parse `"key") = "value"` into key, operator and value."""
-    key, operator, value = b"", "", b""
+    key = b""
+    operator = ""
+    value = b""
     try:
         key, left = unquote(rest.lstrip().encode(errors="surrogateescape"))
         found = re.match(rb"\)\s*(\S+)\s*", left)

@@ -15,7 +15,8 @@ from services.etcd.ctl.prompt import prompt_password
 async def add(ctx: CommandContext) -> None:
     """Create a user."""
     ctx.arguments(1, "user add command requires user name as its argument")
-    name, password = ctx.invocation.args[0], ctx.invocation.get_string("new-user-password")
+    name = ctx.invocation.args[0]
+    password = ctx.invocation.get_string("new-user-password")
     no_password = ctx.invocation.get_bool("no-password")
     if not no_password and not password:
         name, colon, password = name.partition(":")

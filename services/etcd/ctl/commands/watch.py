@@ -66,9 +66,11 @@ class WatchArgs:
 
 def parse_watch_args(invocation: Invocation, env: Mapping[str, str]) -> WatchArgs:
     """Build the parameters for a `watch` command line. Raises CtlError for invalid arguments."""
-    key, range_end = env.get(ENV_KEY, ""), env.get(ENV_RANGE_END, "")
+    key = env.get(ENV_KEY, "")
+    range_end = env.get(ENV_RANGE_END, "")
     split = len(invocation.args) if invocation.dash is None else invocation.dash
-    keys, program = invocation.args[:split], invocation.args[split:]
+    keys = invocation.args[:split]
+    program = invocation.args[split:]
     if invocation.dash is not None and not program:
         raise bad_args(f"{BAD_COUNT} (found separator --, but no commands)")
     if key and keys:

@@ -179,7 +179,8 @@ def _(response: pb.AuthRoleListResponse, context: RenderContext) -> Lines:
 
 @_render.register
 def _(response: pb.AuthRoleRevokePermissionResponse, context: RenderContext) -> Lines:
-    key, end = context.key, context.range_end
+    key = context.key
+    end = context.range_end
     if not end:
         yield f"Permission of key {key} is revoked from role {context.name}"
     elif end == OPEN_END:

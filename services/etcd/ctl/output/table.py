@@ -170,7 +170,8 @@ def wrap(text: str) -> list[str]:
             for end in range(start + 1, len(words))
             if len(" ".join(words[start:end])) <= limit
         )
-    lines, index = [], 0
+    lines = []
+    index = 0
     while index < len(words):
         lines.append(" ".join(words[index : ends[index]]))
         index = ends[index]

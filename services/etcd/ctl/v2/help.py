@@ -17,7 +17,8 @@ def version() -> str:
 
 def render(path: Path) -> str:
     """Return the help text for a command, a group, or etcdctl itself."""
-    command, name = path[-1], " ".join(each.name for each in path)
+    command = path[-1]
+    name = " ".join(each.name for each in path)
     options = columns(_option(flag) for flag in (*command.flags, HELP))
     parts = {
         "NAME": [f"{name} - {command.summary}"],

@@ -36,7 +36,8 @@ def etcdctl(
             argv, input=stdin, capture_output=True, timeout=TIMEOUT_S, env=env, check=False
         )
         return Outcome(done.returncode, done.stdout.decode(), done.stderr.decode())
-    out, err = io.BytesIO(), io.BytesIO()
+    out = io.BytesIO()
+    err = io.BytesIO()
     streams = [io.TextIOWrapper(each, write_through=True) for each in (io.BytesIO(stdin), out, err)]
     with (
         mock.patch.multiple(sys, stdin=streams[0], stdout=streams[1], stderr=streams[2]),

@@ -31,7 +31,8 @@ class History:
     def __init__(
         self, data: DataDir, identity: Identity, replica: Replica, machine: StateMachine
     ) -> None:
-        self._data, self._identity = data, identity
+        self._data = data
+        self._identity = identity
         self._replica = replica
         is_founding = not any(member.client_urls for member in machine.cluster.members)
         self._founded_at = machine.index if is_founding else 0

@@ -78,7 +78,9 @@ class Prober:
         hooks: ProberHooks,
     ) -> None:
         self._cluster = f"{cluster_id:x}"
-        self._replica, self._machine, self._hub = replica, machine, hub
+        self._replica = replica
+        self._machine = machine
+        self._hub = hub
         self._history = history
         self._context = context
         self._hooks = hooks

@@ -43,5 +43,6 @@ class BatchDelay:
         if self._waiting:
             self._backoff = min(2 * self._backoff + 1, _MAX_SKIPS) if incomplete else 0
             self._skips = self._backoff
-        self._expected, self._waiting = 0, False
+        self._expected = 0
+        self._waiting = False
         return False

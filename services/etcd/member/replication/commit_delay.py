@@ -29,7 +29,8 @@ class CommitDelay:
     """A filter for outgoing raft messages. Use it only from the event loop."""
 
     def __init__(self, loop: Loop, network: Network) -> None:
-        self._loop, self._network = loop, network
+        self._loop = loop
+        self._network = network
         self._held: dict[int, Message] = {}
         self._due: set[int] = set()
         """Members whose message was already held when the timer last fired."""

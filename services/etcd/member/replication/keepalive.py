@@ -31,7 +31,9 @@ class Keepalive:
     """A heartbeat sender that is rate-limited to one round per `interval` seconds."""
 
     def __init__(self, member: Member, network: Network, interval: float) -> None:
-        self._member, self._network, self._interval = member, network, interval
+        self._member = member
+        self._network = network
+        self._interval = interval
         self._last = -math.inf
 
     def beat(self) -> None:
@@ -44,7 +46,9 @@ class Keepalive:
 
 def heartbeat_messages(status: Status) -> list[Message]:
     """Return a leader's heartbeats, or a follower's unsolicited heartbeat response."""
-    own, soft, hard = status.id, status.soft_state, status.hard_state
+    own = status.id
+    soft = status.soft_state
+    hard = status.hard_state
     if soft.role is Role.LEADER:
         return [
             Message(

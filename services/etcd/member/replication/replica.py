@@ -80,8 +80,11 @@ class Replica:
         pre_vote: bool = True,
     ) -> None:
         self._loop = asyncio.get_running_loop()
-        self._applier, self._hooks, self.timing = applier, hooks, timing
-        self._network, self._commit_delay = network, CommitDelay(self._loop, network)
+        self._applier = applier
+        self._hooks = hooks
+        self.timing = timing
+        self._network = network
+        self._commit_delay = CommitDelay(self._loop, network)
         self._timeout = timing.request_timeout
         self.node = Node(
             Config(
@@ -330,8 +333,10 @@ class Replica:
 
     def _process_ready(self) -> None:
         self._feed()
-        node, writer = self.node, self.wal_writer
-        left, self._sent = _APPLY_BYTES, False
+        node = self.node
+        writer = self.wal_writer
+        left = _APPLY_BYTES
+        self._sent = False
         while left > 0:
             if node.has_ready():
                 left -= self._handle_ready(node.ready())
@@ -407,7 +412,8 @@ class Replica:
         if ready.soft_state is not None:
             self._update_leader(ready.soft_state)
         if ready.hard_state is not None:
-            self.term, self.committed = ready.hard_state.term, ready.hard_state.commit
+            self.term = ready.hard_state.term
+            self.committed = ready.hard_state.commit
             if self.proposals.queued and not self._scheduled:
                 self.schedule()
         if ready.entries and self.is_leader:
@@ -507,7 +513,9 @@ class Replica:
         self.role = state.role
         if state.lead == self.leader:
             return
-        own, term = self.member, self.node.hard_state.term  # scripts match the log messages below
+        # scripts match the log messages below
+        own = self.member
+        term = self.node.hard_state.term
         if state.lead:
             self.leader_changes += 1
             self._leader_loss_reported = False
@@ -530,7 +538,8 @@ class Replica:
         if self.is_leader:
             self._network.send(leadership_transfer_messages(self.node))
         self.frozen = True
-        self.leader, self.role = 0, Role.FOLLOWER
+        self.leader = 0
+        self.role = Role.FOLLOWER
         # The other members may still commit a proposal, so the status must be UNAVAILABLE.
         self._refuse_all(ErrorCode.DISK_FULL if error.full else ErrorCode.STOPPED)
         self._hooks.failed(error)

@@ -76,7 +76,8 @@ class _Batch:
     """The append messages of one WAL write, and the callback of its snapshot mark, if any."""
 
     def __init__(self, messages: tuple[Message, ...], done: Callable[[], None] | None) -> None:
-        self.messages, self.done = messages, done
+        self.messages = messages
+        self.done = done
 
 
 class WalWriter:
@@ -97,7 +98,8 @@ class WalWriter:
     ) -> None:
         self.storage = storage
         self._wal = wal
-        self._on_durable, self._on_batch_done = on_durable, on_batch_done
+        self._on_durable = on_durable
+        self._on_batch_done = on_batch_done
         self._syncer: Syncer[_Batch] = Syncer(loop, self._done, failed)
         self._queue: deque[Message] = deque()
         self._marks: deque[tuple[SnapshotMark, Callable[[], None]]] = deque()
@@ -189,7 +191,8 @@ class WalWriter:
         runs: list[list[Entry]] = []
         mark: SnapshotMark | None = None
         done: Callable[[], None] | None = None
-        size, sync = 0, False
+        size = 0
+        sync = False
         while self._queue and size < _BATCH_BYTES:
             message = self._queue[0]
             if message.snapshot and messages:

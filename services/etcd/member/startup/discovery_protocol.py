@@ -97,7 +97,8 @@ async def _wait_for_members(
     config: Config, own: Mapping[str, str], never_ran: Callable[[], None]
 ) -> Members:
     """Register the entry in `own`, if there is one, and poll until the cluster is complete."""
-    delays, logged = _BACKOFF.delays(), ""
+    delays = _BACKOFF.delays()
+    logged = ""
     async with aclosing(_connect(config)) as service:
         while True:
             try:
@@ -117,16 +118,20 @@ async def _wait_for_members(
                         log.warning(_misfit_message(misfit, entries), extra={"fields": fields})
                     log.info("discovery: found all %d members", size)
                     return members
-                level, status = logging.INFO, f"{len(members)} of {size} members have registered"
+                level = logging.INFO
+                status = f"{len(members)} of {size} members have registered"
             except DiscoveryError as error:
                 if not error.transient:
                     raise BootstrapError(f"discovery: {error.message}", error.hint) from None
-                level, status = logging.WARNING, f"{error.message}, trying again"
+                level = logging.WARNING
+                status = f"{error.message}, trying again"
             except OSError as error:
-                level, status = logging.WARNING, f"cannot reach the service, trying again: {error}"
+                level = logging.WARNING
+                status = f"cannot reach the service, trying again: {error}"
             if status != logged:
                 log.log(level, "discovery: %s", status)
-                delays, logged = _BACKOFF.delays(), status
+                delays = _BACKOFF.delays()
+                logged = status
             await asyncio.sleep(next(delays))
 
 

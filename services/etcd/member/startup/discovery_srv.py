@@ -20,7 +20,8 @@ def find_members(config: Config) -> Config:
 
     Raises BootstrapError, SrvError.
     """
-    domain, suffix = config.extra["discovery_srv"], config.extra["discovery_srv_name"]
+    domain = config.extra["discovery_srv"]
+    suffix = config.extra["discovery_srv_name"]
     if not domain:
         return config
     own = resolve(config.advertise_peer_urls)

@@ -62,7 +62,8 @@ def client_config(v: Mapping[str, Any]) -> ClientConfig:
     )
     skip_verify = v["discovery_insecure_skip_tls_verify"]
     secure = ca or certificate or key or skip_verify or not v["discovery_insecure_transport"]
-    user, password = v["discovery_user"], v["discovery_password"]
+    user = v["discovery_user"]
+    password = v["discovery_password"]
     if not password:
         user, _, password = user.partition(":")
     return ClientConfig(

@@ -29,7 +29,8 @@ def force_single_member(
     own = start_state.identity.member
     state, _ = start_state.storage.initial_state()
     apply_log(machine, start_state)
-    index, term = max(machine.index, 1), max(state.term, machine.term, 1)
+    index = max(machine.index, 1)
+    term = max(state.term, machine.term, 1)
     for member in machine.cluster.members:
         if member.member_id != own:
             log.warning("removing member %x", member.member_id)
@@ -45,7 +46,8 @@ def force_single_member(
 def apply_log(machine: StateMachine, start_state: StartState) -> None:
     """Apply every entry of the log, committed or not."""
     storage = start_state.storage
-    first, last = max(start_state.applied + 1, storage.first_index()), storage.last_index()
+    first = max(start_state.applied + 1, storage.first_index())
+    last = storage.last_index()
     if last < first:
         return
     for entry in storage.entries(first, last + 1, 1 << 62):

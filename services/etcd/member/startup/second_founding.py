@@ -60,9 +60,13 @@ class Gate:
         timeout: float,
         valid_for: float,
     ) -> None:
-        self._own, self._ask, self._is_returning = own, ask, is_returning
-        self._deliver, self._refuse = deliver, refuse
-        self._timeout, self._valid_for = timeout, valid_for
+        self._own = own
+        self._ask = ask
+        self._is_returning = is_returning
+        self._deliver = deliver
+        self._refuse = refuse
+        self._timeout = timeout
+        self._valid_for = valid_for
         self._held: dict[int, list[Message]] = {}
         self._passed: dict[int, float] = {}
         self._connections: dict[int, int] = {}

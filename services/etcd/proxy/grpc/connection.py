@@ -131,7 +131,8 @@ class Connection(asyncio.Protocol):
         while self._queued and len(self._streams) < self._max_streams and not self.retired.done():
             stream = next(iter(self._queued))
             del self._queued[stream]
-            stream.sid, stream.window = self._next_sid, self._initial_window
+            stream.sid = self._next_sid
+            stream.window = self._initial_window
             self._streams[stream.sid] = stream
             self._write(frames.header_frames(stream.sid, stream.headers, False, frames.MIN_FRAME))
             self._send_data(stream)
@@ -187,7 +188,8 @@ class Connection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         self.last_read = self._loop.time()
-        data, at = self._input + data, 0
+        data = self._input + data
+        at = 0
         try:
             while len(data) - at >= frames.FRAME_HEADER.size:
                 head, flags, sid = frames.FRAME_HEADER.unpack_from(data, at)
@@ -246,7 +248,8 @@ class Connection(asyncio.Protocol):
 
     def _on_headers(self, stream: Stream | None, kind: int, flags: int, payload: bytes) -> None:
         if kind == frames.HEADERS:
-            self._header_flags, self._header_block = flags, b""
+            self._header_flags = flags
+            self._header_block = b""
             payload = frames.unpad(payload, flags)[5 if flags & frames.PRIORITY_FLAG else 0 :]
         self._header_block += payload
         if len(self._header_block) > _MAX_HEADER_BLOCK:

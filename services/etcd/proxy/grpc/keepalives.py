@@ -82,7 +82,8 @@ class Keepalives:
 
     async def serve(self, call: StreamCall) -> None:
         """Answer a client's renewals in order, until it closes the stream."""
-        token, pipeline = credentials(call.metadata), Pipeline()
+        token = credentials(call.metadata)
+        pipeline = Pipeline()
         call.add_done_callback(pipeline.clear)
         with self._cluster.fail_on_leader_loss(call):
             async for raw in call:

@@ -87,12 +87,12 @@ class Member:
             await asyncio.sleep(_RETRY_DELAY)
 
     async def _connect(self) -> Connection:
-        endpoint, settings = self.endpoint, self._settings
-        context, host = settings.tls_context(endpoint), endpoint.host or "localhost"
-        scheme, authority = (
-            "https" if context else "http",
-            endpoint.target if endpoint.host else host,
-        )
+        endpoint = self.endpoint
+        settings = self._settings
+        context = settings.tls_context(endpoint)
+        host = endpoint.host or "localhost"
+        scheme = "https" if context else "http"
+        authority = endpoint.target if endpoint.host else host
         _, connection = await asyncio.get_running_loop().create_connection(
             lambda: Connection(scheme, authority, settings.max_response_bytes),
             sock=await dial(endpoint, settings.listeners),
@@ -133,7 +133,8 @@ class Member:
 
     async def _ping(self, connection: Connection) -> None:
         """Detect a member that went silent without closing the connection."""
-        clock, settings = asyncio.get_running_loop().time, self._settings
+        clock = asyncio.get_running_loop().time
+        settings = self._settings
         while True:
             last_read = connection.last_read
             await asyncio.sleep(max(last_read + self._ping_interval - clock(), _RETRY_DELAY))
@@ -148,7 +149,8 @@ class Member:
     def _report(self, health: Health, problem: str) -> None:
         if (health, problem) == (self.health, self.problem):
             return
-        self.health, self.problem = health, problem
+        self.health = health
+        self.problem = problem
         if health is Health.READY:
             log.info("endpoint is ready", extra=fields(endpoint=self.endpoint.text))
         else:

@@ -94,7 +94,8 @@ class Monitoring:
             return text_response(500, "Internal server error")
 
     async def _scrape(self, endpoint: Endpoint) -> HttpResponse:
-        context, host = self._tls.context(endpoint, "http/1.1"), endpoint.host or "localhost"
+        context = self._tls.context(endpoint, "http/1.1")
+        host = endpoint.host or "localhost"
         streams = await asyncio.open_connection(
             sock=await dial(endpoint, ()), ssl=context, server_hostname=host if context else None
         )

@@ -17,7 +17,8 @@ from services.lib.transport.errors import GrpcError, Status
 from services.lib.transport.grpc import Metadata
 from services.lib.transport.stream_calls import StreamCall
 
-RANGE, TXN = "/etcdserverpb.KV/Range", "/etcdserverpb.KV/Txn"
+RANGE = "/etcdserverpb.KV/Range"
+TXN = "/etcdserverpb.KV/Txn"
 
 _MAX_ENTRIES = 2048
 _MAX_BYTES = 64 << 20
@@ -35,7 +36,8 @@ class RangeCache:
 
     def __init__(self, max_entries: int = _MAX_ENTRIES, max_bytes: int = _MAX_BYTES) -> None:
         self._responses: OrderedDict[bytes, bytes] = OrderedDict()
-        self._max_entries, self._max_bytes = max_entries, max_bytes
+        self._max_entries = max_entries
+        self._max_bytes = max_bytes
         self._bytes = 0
 
     def __len__(self) -> int:
@@ -74,7 +76,8 @@ class Reads:
 
     async def range(self, raw: bytes, call: StreamCall) -> bytes:
         """Serve a Range request."""
-        request, floor = rpc_pb2.RangeRequest.FromString(raw), self._revision
+        request = rpc_pb2.RangeRequest.FromString(raw)
+        floor = self._revision
         if request.serializable:
             self.serializable_reads += 1
             response = await self._ranges.get((call.metadata, raw))

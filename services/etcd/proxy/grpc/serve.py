@@ -34,7 +34,8 @@ _DEFAULT_PING_TIMEOUT = 20.0
 async def serve(flags: Flags) -> None:
     """Run the proxy until the task is cancelled. Raises StrakeError if it cannot start."""
     _check_resolver(flags)
-    tls, member_tls = listener_tls(flags), MemberTls(flags)
+    tls = listener_tls(flags)
+    member_tls = MemberTls(flags)
     listeners = bind_listeners(flags)
     listening = join_host_port(*listeners[0].getsockname()[:2])
     targets = await find_targets(flags, flags["cacert"], listeners)
@@ -42,14 +43,16 @@ async def serve(flags: Flags) -> None:
 
     namespace = Namespace(os.fsencode(flags["namespace"]))
     reads = Reads(cluster, flags["experimental_serializable_ordering"])
-    watches, keepalives = WatchService(cluster, reads, namespace), Keepalives(cluster)
+    watches = WatchService(cluster, reads, namespace)
+    keepalives = Keepalives(cluster)
     handlers: dict[str, Handler] = {
         RANGE: reads.range,
         TXN: reads.txn,
         WATCH: watches.serve,
         KEEP_ALIVE: keepalives.serve,
     }
-    address, prefix = _advertised(flags, listeners), os.fsencode(flags["resolver_prefix"])
+    address = _advertised(flags, listeners)
+    prefix = os.fsencode(flags["resolver_prefix"])
     registration = Registration(cluster, address, prefix and namespace.prefix + prefix + b"/")
     if address:
         handlers[MEMBER_LIST] = registration.member_list

@@ -62,9 +62,11 @@ def _method(
         kind = Kind.BIDI if method.client_streaming else Kind.UNARY
         handler = partial(_reject_malformed, handler)
     elif method.server_streaming:
-        kind, handler = Kind.SERVER_STREAM, partial(cluster.relay, path)
+        kind = Kind.SERVER_STREAM
+        handler = partial(cluster.relay, path)
     else:
-        kind, handler = Kind.UNARY, forward
+        kind = Kind.UNARY
+        handler = forward
     return Method(path, kind, parse, serialise, handler, (DecodeError,))
 
 

@@ -149,7 +149,8 @@ class Api:
 
     def _stub(self, name: str) -> tuple[Any, type]:
         method = _METHODS[name]
-        request, response = GetMessageClass(method.input_type), GetMessageClass(method.output_type)
+        request = GetMessageClass(method.input_type)
+        response = GetMessageClass(method.output_type)
         sides = (method.client_streaming, method.server_streaming)
         factory = getattr(self.channel, "_".join("stream" if side else "unary" for side in sides))
         path = f"/{method.containing_service.full_name}/{name}"

@@ -19,7 +19,8 @@ _NEED_CERTIFICATE = ("trusted_ca_file", "client_crl_file", "listen_cipher_suites
 
 def listener_tls(flags: Flags) -> TlsConfig | None:
     """Return the TLS settings for clients, or None for plain text. Raises OptionError."""
-    certificate, key = flags["cert_file"], flags["key_file"]
+    certificate = flags["cert_file"]
+    key = flags["key_file"]
     if bool(certificate) != bool(key):
         raise OptionError("--cert-file and --key-file must be set together")
     if flags["auto_tls"] and certificate:
@@ -50,7 +51,8 @@ def _self_signed(flags: Flags) -> tuple[str, str]:
     if not 0 < years <= 1000:
         raise OptionError("--self-signed-cert-validity must be between 1 and 1000")
     directory = Path(flags["data_dir"], "fixtures", "proxy")
-    certificate, key = directory / "cert.pem", directory / "key.pem"
+    certificate = directory / "cert.pem"
+    key = directory / "key.pem"
     if not (certificate.exists() and key.exists()):
         hosts = [flags["listen_addr"].host or "localhost"]
         try:
@@ -67,7 +69,9 @@ class MemberTls:
 
     def __init__(self, flags: Flags) -> None:
         """Raises OptionError: see `context`."""
-        self._ca, self._certificate, self._key = flags["cacert"], flags["cert"], flags["key"]
+        self._ca = flags["cacert"]
+        self._certificate = flags["cert"]
+        self._key = flags["key"]
         self._skip_verify = flags["insecure_skip_tls_verify"]
         self._by_default = bool(self._ca or self._certificate or self._skip_verify)
         if bool(self._certificate) != bool(self._key):

@@ -114,7 +114,8 @@ class Upstream:
     def _track_leader(self, has_leader: bool) -> None:
         if has_leader and self._election is not None:
             self._election.cancel()
-            self._election, self._leaderless = None, False
+            self._election = None
+            self._leaderless = False
         elif not has_leader and self._election is None:
             self._election = asyncio.get_running_loop().call_later(_ELECTION_WAIT, self._give_up)
 

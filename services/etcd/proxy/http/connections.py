@@ -31,7 +31,9 @@ class Connection:
     def __init__(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, timeouts: Timeouts
     ) -> None:
-        self._reader, self._writer, self._timeouts = reader, writer, timeouts
+        self._reader = reader
+        self._writer = writer
+        self._timeouts = timeouts
         self._parser = ResponseParser()
         self._unread = b""
         self.reused = False
@@ -85,7 +87,8 @@ class Connections:
     """A dialer with a pool of idle connections. `tls` returns the context for a TLS dial."""
 
     def __init__(self, tls: Callable[[], ssl.SSLContext], timeouts: Timeouts) -> None:
-        self._tls, self._timeouts = tls, timeouts
+        self._tls = tls
+        self._timeouts = timeouts
         self._idle = defaultdict[str, list[Connection]](list)
 
     async def get(self, url: str) -> Connection:

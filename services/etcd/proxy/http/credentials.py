@@ -24,7 +24,9 @@ class Credentials:
     """
 
     def __init__(self, config: Config) -> None:
-        client, peer, v = config.client_tls, config.peer_tls, config.extra
+        client = config.client_tls
+        peer = config.peer_tls
+        v = config.extra
         if bool(v["client_cert_file"]) != bool(v["client_key_file"]):
             raise OptionError("--client-cert-file and --client-key-file must be given together")
         # Not from `client`, which may hold the certificate of --auto-tls. No member trusts that.

@@ -18,7 +18,8 @@ class Endpoints:
         urls: Sequence[str] = (),
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        self._failure_wait, self._clock = failure_wait, clock
+        self._failure_wait = failure_wait
+        self._clock = clock
         self._retry_at = dict.fromkeys(urls, 0.0)
 
     def for_another_protocol(self) -> Endpoints:

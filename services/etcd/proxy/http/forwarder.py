@@ -68,7 +68,8 @@ class Forwarder:
         connections: Connections,
         on_failure: Callable[[Outgoing], None] = lambda request: None,
     ) -> None:
-        self._endpoints, self._connections = endpoints, connections
+        self._endpoints = endpoints
+        self._connections = connections
         self._on_failure = on_failure
 
     async def send(self, request: Outgoing) -> HttpResponse:
@@ -89,7 +90,8 @@ class Forwarder:
                     self._endpoints.demote(url)
                 if response.status != HTTPStatus.LOOP_DETECTED:
                     return response
-                sent, reason = False, LOOP
+                sent = False
+                reason = LOOP
             except OSError as error:
                 reason = describe(error)
             except asyncio.CancelledError:  # the client has given up waiting

@@ -44,8 +44,10 @@ class GrpcRelay:
         dial_timeout: float | None,
         metrics: Metrics,
     ) -> None:
-        self._name, self._credentials = name, credentials
-        self._members, self._metrics = endpoints, metrics
+        self._name = name
+        self._credentials = credentials
+        self._members = endpoints
+        self._metrics = metrics
         self._endpoints = endpoints.for_another_protocol()
         ca, certificate, key = (
             Path(file) if file else None
@@ -99,7 +101,8 @@ class GrpcRelay:
 
     async def _attempt(self, url: str, call: StreamCall, request: bytes | None) -> str:
         """Forward the call to `url`. If it did not reach a member, return the reason."""
-        loop, began = asyncio.get_running_loop(), time.monotonic()
+        loop = asyncio.get_running_loop()
+        began = time.monotonic()
         try:
             link = self._link(url)
             connected = await link.connected(loop.time() + self._config.dial_timeout)

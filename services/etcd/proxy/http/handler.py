@@ -41,8 +41,11 @@ class HttpProxy:
         connections: Connections,
         metrics: Metrics,
     ) -> None:
-        self._name, self._read_only, self._credentials = name, read_only, credentials
-        self._endpoints, self._metrics = endpoints, metrics
+        self._name = name
+        self._read_only = read_only
+        self._credentials = credentials
+        self._endpoints = endpoints
+        self._metrics = metrics
         self._max_body = max(max_body, _MAX_V2_BODY)
         self._forwarder = Forwarder(
             endpoints, connections, lambda request: metrics.attempt_failed(request.method)
@@ -77,7 +80,9 @@ class HttpProxy:
         return await self._forward(request)
 
     async def _forward(self, request: HttpRequest) -> HttpResponse:
-        method, metrics, began = request.method, self._metrics, time.monotonic()
+        method = request.method
+        metrics = self._metrics
+        began = time.monotonic()
         metrics.received(method)
         body = await request.body.read_up_to(self._max_body + 1)
         if len(body) > self._max_body:

@@ -88,9 +88,11 @@ class Membership:
         endpoints: Endpoints,
         tls: ssl.SSLContext,
     ) -> None:
-        self._peer_urls, self._file = tuple(peer_urls), cluster_file
+        self._peer_urls = tuple(peer_urls)
+        self._file = cluster_file
         self._stored = self._peer_urls if cluster_file.exists() else ()
-        self._endpoints, self._tls = endpoints, tls
+        self._endpoints = endpoints
+        self._tls = tls
         self._connections = Connections(lambda: tls, Timeouts(None, None, None))
         self._id_file = cluster_file.with_name("cluster-id")
         self._cluster = ""
@@ -132,7 +134,8 @@ class Membership:
             log.info("endpoints found", extra={"fields": {"endpoints": clients}})
         # The random order spreads the proxies of a cluster over its members.
         self._endpoints.update(random.sample(clients, len(clients)))
-        self._peer_urls, self._problem = found.peers, ""
+        self._peer_urls = found.peers
+        self._problem = ""
         await self.store()
 
     async def store(self) -> None:
@@ -146,7 +149,8 @@ class Membership:
         except OSError as error:
             log.warning("cannot write %s: %s", self._file, error.strerror)
         else:
-            self._stored, self._stored_cluster = urls, self._cluster
+            self._stored = urls
+            self._stored_cluster = self._cluster
             log.info("proxy updated peer URLs", extra={"fields": {"peer-urls": urls}})
 
     def _write(self, data: bytes) -> None:

@@ -45,7 +45,8 @@ class Proxy:
 
     def __init__(self, config: Config, ports: ClientPorts) -> None:
         v = config.extra
-        self._config, self._ports = config, ports
+        self._config = config
+        self._ports = ports
         self._name = f"etcd-proxy-{secrets.token_hex(8)}"
         self._read_only: bool = v["proxy"] == "readonly"
         self._timeouts = Timeouts(
@@ -75,7 +76,8 @@ class Proxy:
                 await self._relay.close()
 
     async def _find_cluster(self, discovered: Sequence[str]) -> Membership:
-        config, v = self._config, self._config.extra
+        config = self._config
+        v = self._config.extra
         file = DataDir(config.data_dir).cluster_file
         if file.exists():
             urls: Sequence[str] = read_cluster_file(file)
@@ -96,7 +98,8 @@ class Proxy:
         return membership
 
     async def _listen(self) -> None:
-        v, limits = self._config.extra, limits_of(self._config)
+        v = self._config.extra
+        limits = limits_of(self._config)
         http = HttpProxy(
             self._name,
             self._read_only,

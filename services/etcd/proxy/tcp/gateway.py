@@ -98,7 +98,8 @@ class Gateway:
                 self._activate(target)
 
     def _warn(self, message: str, target: Target, error: OSError) -> None:
-        address, interval = target.endpoint.target, format_duration(self._retry_delay)
+        address = target.endpoint.target
+        interval = format_duration(self._retry_delay)
         log.warning(
             message, extra=fields(address=address, interval=interval, error=describe(error))
         )

@@ -20,7 +20,8 @@ class End(asyncio.Protocol):
 
     def join(self, other: End) -> None:
         """Start to copy in both directions."""
-        self._other, other._other = other, self
+        self._other = other
+        other._other = self
         if self.transport.is_closing():
             other.transport.close()
             return

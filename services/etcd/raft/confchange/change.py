@@ -94,7 +94,9 @@ class ConfChangeV2:
     @classmethod
     def decode(cls, data: bytes) -> ConfChangeV2:
         """Decode the data of a log entry. Raises ConfChangeError if it is malformed."""
-        transition, changes, context = Transition.AUTO, [], b""
+        transition = Transition.AUTO
+        changes = []
+        context = b""
         for field, value in wire.fields(data):
             if field == 1:
                 transition = _enum_value(Transition, wire.as_varint(value))
@@ -132,7 +134,10 @@ class ConfChange:
     @classmethod
     def decode(cls, data: bytes) -> ConfChange:
         """Decode the data of a log entry. Raises ConfChangeError if it is malformed."""
-        kind, node, context, change_id = ChangeType.ADD_NODE, 0, b"", 0
+        kind = ChangeType.ADD_NODE
+        node = 0
+        context = b""
+        change_id = 0
         for field, value in wire.fields(data):
             if field == 1:
                 change_id = wire.as_varint(value)

@@ -163,7 +163,8 @@ class _Draft:
 
 def check(membership: Membership) -> Membership:
     """Validate `membership` and return it. Raises InvariantError if it is inconsistent."""
-    config, progress = membership.config, membership.progress
+    config = membership.config
+    progress = membership.progress
     voters = config.voters
     marked = {node for node, pr in progress.items() if pr.is_learner}
     known = voters.ids | config.learners | config.learners_next

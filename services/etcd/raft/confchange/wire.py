@@ -6,7 +6,10 @@ from collections.abc import Iterator
 
 from services.etcd.raft.errors import ConfChangeError
 
-_VARINT, _FIXED64, _LENGTH_DELIMITED, _FIXED32 = 0, 1, 2, 5
+_VARINT = 0
+_FIXED64 = 1
+_LENGTH_DELIMITED = 2
+_FIXED32 = 5
 _VARINT_BYTES = 10
 _FIXED_SIZES = {_FIXED64: 8, _FIXED32: 4}
 
@@ -35,7 +38,8 @@ def fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
     at = 0
     while at < len(data):
         key, at = _read_varint(data, at)
-        kind, value = key & 7, 0
+        kind = key & 7
+        value = 0
         if kind == _VARINT:
             value, at = _read_varint(data, at)
             yield key >> 3, value

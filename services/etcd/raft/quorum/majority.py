@@ -33,7 +33,8 @@ def vote_result(voters: Collection[int], votes: Mapping[int, bool]) -> VoteResul
     if not voters:
         return VoteResult.WON
     cast = [votes[voter] for voter in voters if voter in votes]
-    granted, quorum = sum(cast), len(voters) // 2 + 1
+    granted = sum(cast)
+    quorum = len(voters) // 2 + 1
     if granted >= quorum:
         return VoteResult.WON
     missing = len(voters) - len(cast)

@@ -50,7 +50,8 @@ class Inflights:
     def copy(self) -> Inflights:
         """Return an independent copy."""
         clone = Inflights(self._size, self._max_bytes)
-        clone._bytes, clone._window = self._bytes, self._window.copy()
+        clone._bytes = self._bytes
+        clone._window = self._window.copy()
         return clone
 
     def __len__(self) -> int:

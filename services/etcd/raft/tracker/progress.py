@@ -62,11 +62,13 @@ class Progress:
         recent_active: bool = False,
         is_learner: bool = False,
     ) -> None:
-        self.next, self.match = next, match
+        self.next = next
+        self.match = match
         self.inflights = inflights
         self.state = ProgressState.PROBE
         self.sent_commit = self.pending_snapshot = 0
-        self.recent_active, self.is_learner = recent_active, is_learner
+        self.recent_active = recent_active
+        self.is_learner = is_learner
         self.paused = False
 
     def copy(self) -> Progress:
@@ -74,14 +76,17 @@ class Progress:
         clone = Progress(
             self.next, self.inflights.copy(), self.match, self.recent_active, self.is_learner
         )
-        clone.state, clone.paused = self.state, self.paused
-        clone.sent_commit, clone.pending_snapshot = self.sent_commit, self.pending_snapshot
+        clone.state = self.state
+        clone.paused = self.paused
+        clone.sent_commit = self.sent_commit
+        clone.pending_snapshot = self.pending_snapshot
         return clone
 
     def reset(self, next_index: int, match: int = 0) -> None:
         """Reset the progress for a new term. `is_learner` is preserved."""
         self._enter(ProgressState.PROBE)
-        self.next, self.match = next_index, match
+        self.next = next_index
+        self.match = match
         self.sent_commit = 0
         self.recent_active = False
 

@@ -33,7 +33,9 @@ class Caller:
         any_spelling: bool = False,
     ) -> None:
         self._any_spelling = any_spelling
-        self._machine, self._user, self._guest = machine, user, guest
+        self._machine = machine
+        self._user = user
+        self._guest = guest
 
     @property
     def name(self) -> str:

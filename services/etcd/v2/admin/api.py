@@ -61,7 +61,8 @@ class AdminApi:
     def __init__(
         self, node: Backend, raft: RaftView, store: V2Store, authenticator: Authenticator
     ) -> None:
-        self._node, self._authenticator = node, authenticator
+        self._node = node
+        self._authenticator = authenticator
         self._cluster_header = ("x-etcd-cluster-id", f"{node.cluster_id:x}")
         self._members = Members(node, raft.request_timeout)
         self._changes = AuthChanges(node)

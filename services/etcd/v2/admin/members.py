@@ -36,7 +36,8 @@ class Members:
     """The operations on members. They raise Refused or EtcdError."""
 
     def __init__(self, backend: Backend, timeout: float) -> None:
-        self._backend, self._timeout = backend, timeout
+        self._backend = backend
+        self._timeout = timeout
 
     def list(self) -> dict[str, object]:
         """Return all members, including learners."""

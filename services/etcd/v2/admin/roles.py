@@ -117,7 +117,8 @@ class Roles:
         new = {(action, keys) for action, keys in new if (action, _text(keys)) not in revoked}
         if new == old:
             raise auth_error(400, "Role not updated. Use grant/revoke to update the role.")
-        before, after = _permissions(old), _permissions(new)
+        before = _permissions(old)
+        after = _permissions(new)
         steps = [
             Step(_setting(name, keys, after), _setting(name, keys, before))
             for keys in sorted({keys for _, keys in old ^ new})

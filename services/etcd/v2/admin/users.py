@@ -38,8 +38,10 @@ class Users:
 
     async def put(self, caller: Caller, name: str, body: Struct) -> tuple[int, Document]:
         """Create or update a user. Return the status, and the user with its roles' names."""
-        password, roles = body.string("password"), body.strings("roles")
-        grant, revoke = body.strings("grant") or [], body.strings("revoke") or []
+        password = body.string("password")
+        roles = body.strings("roles")
+        grant = body.strings("grant") or []
+        revoke = body.strings("revoke") or []
         if body.string("user") != name:
             raise Refused(400, "User JSON name does not match the name in the URL")
         if roles and (grant or revoke):
@@ -84,8 +86,10 @@ class Users:
     async def _update(
         self, caller: Caller, user: User, hashed: str, grant: Sequence[str], revoke: Sequence[str]
     ) -> None:
-        auth, name = self._changes.auth, user.name
-        old, new = set(user.roles), _merged_roles(user, grant, revoke)
+        auth = self._changes.auth
+        name = user.name
+        old = set(user.roles)
+        new = _merged_roles(user, grant, revoke)
         if new == old and not hashed:
             raise auth_error(400, "User not updated. Use grant/revoke/password to update the user.")
         if name == ROOT:

@@ -28,7 +28,8 @@ class TransportError(ClientError):
         self, message: str, *, sent: bool = True, unreachable: bool = False, hint: str = ""
     ) -> None:
         super().__init__(message, hint)
-        self.sent, self.unreachable = sent, unreachable
+        self.sent = sent
+        self.unreachable = unreachable
 
 
 class ConnectTimeoutError(TimeoutError):
@@ -73,4 +74,6 @@ class KeysError(ClientError):
 
     def __init__(self, code: int, text: str, cause: str, index: int) -> None:
         super().__init__(f"{code}: {text} ({cause}) [{index}]")
-        self.code, self.cause, self.index = code, cause, index
+        self.code = code
+        self.cause = cause
+        self.index = index

@@ -52,7 +52,8 @@ class FailoverClient:
         self.transport = transport or Transport()
         self.trace: Callable[[str, Request], None] = lambda url, request: None
         self._authorization = http1.basic(credentials) if credentials else ""
-        self._header_timeout, self._total_timeout = header_timeout, total_timeout
+        self._header_timeout = header_timeout
+        self._total_timeout = total_timeout
         self._pinned = 0
         self.set_endpoints(endpoints)
 
@@ -62,7 +63,8 @@ class FailoverClient:
         if not shuffled:
             raise NoEndpointsError
         if sorted(shuffled) != sorted(self.endpoints):
-            self.endpoints, self._pinned = shuffled, 0
+            self.endpoints = shuffled
+            self._pinned = 0
 
     def send(self, request: Request, *, once: bool = False) -> Response:
         """Send a request to each endpoint in turn, until one responds without a server error.

@@ -15,7 +15,8 @@ from services.etcd.v2.client.transport import Request
 from services.lib.http.http1 import Response
 
 _REPOLL_DELAY_S = 0.05
-_KEY_NOT_FOUND, _HISTORY_CLEARED = 100, 401
+_KEY_NOT_FOUND = 100
+_HISTORY_CLEARED = 401
 
 _Parameters = Mapping[str, str | int | bool | None]
 
@@ -115,7 +116,8 @@ class Keys:
         raises KeysError. With `on_gap`, it calls that instead, yields a `set` for each key that has
         changed since, and goes on.
         """
-        position, started = _Position(after_index + 1 if after_index else 0), False
+        position = _Position(after_index + 1 if after_index else 0)
+        started = False
         while True:
             query = {"wait": True, "waitIndex": position.index, "recursive": recursive}
             query |= {"stream": True, "allEvents": True}
@@ -169,7 +171,8 @@ class _Position:
     """
 
     def __init__(self, index: int) -> None:
-        self.index, self.advanced = index, False
+        self.index = index
+        self.advanced = False
         self.seen: set[str] = set()
 
     def follow(self, response: Response, body: Iterable[bytes]) -> Iterator[Result]:
@@ -181,16 +184,19 @@ class _Position:
         for lines in _lines(body):
             for line in lines:
                 event = _result(response._replace(body=line))
-                index, key = event.node.modified_index, event.node.key
+                index = event.node.modified_index
+                key = event.node.key
                 if index != self.index:
-                    self.index, self.seen = index, set()
+                    self.index = index
+                    self.seen = set()
                 self.advanced = True
                 if key not in self.seen:
                     self.seen.add(key)
                     yield event
             if response.headers.get("x-etcd-stream") != "complete":
                 # Upstream's stream can fall silent after an event, so it serves as a long poll.
-                self.index, self.seen = self.index + 1, set()
+                self.index = self.index + 1
+                self.seen = set()
                 return
 
 

@@ -56,7 +56,8 @@ def dial(url: SplitResult, deadline: float) -> socket.socket:
 def _addresses(url: SplitResult) -> list[tuple[int, _Address]]:
     if url.scheme.startswith("unix"):
         return [(socket.AF_UNIX, authority(url))]
-    host, port = unquote(url.hostname or ""), url.port or DEFAULT_PORTS[url.scheme]
+    host = unquote(url.hostname or "")
+    port = url.port or DEFAULT_PORTS[url.scheme]
     try:
         # A name in bytes saves the import of the IDNA codec.
         name = host.encode("ascii" if host.isascii() else "idna")

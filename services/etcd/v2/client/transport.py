@@ -50,7 +50,9 @@ class Transport:
         env: Mapping[str, str] = os.environ,
     ) -> None:
         """Raise ClientError if a TLS file is missing, or the client certificate is invalid."""
-        self._tls, self._dial_timeout, self._env = tls or Tls(), dial_timeout, env
+        self._tls = tls or Tls()
+        self._dial_timeout = dial_timeout
+        self._env = env
         self._context: ssl.SSLContext | None = None
         _check_files(self._tls)
         if self._tls.cert_file:

@@ -15,7 +15,8 @@ _PARTS_PER_PAUSE: Final = 2000
 def event_document(event: Event, pause: Callable[[], None] | None = None) -> bytes:
     """Encode the result of a request, or a change that a watch reports. See `Keyspace.pause`."""
     node = _tree(event.node, pause)
-    action, previous = event.action.encode(), event.previous
+    action = event.action.encode()
+    previous = event.previous
     if previous is None:
         return b'{"action":"%b","node":%b}\n' % (action, node)
     return b'{"action":"%b","node":%b,"prevNode":%b}\n' % (action, node, _leaf(previous))

@@ -36,7 +36,8 @@ def add_fields(form: Form, data: bytes) -> None:
     for field in fields:
         name, _, value = field.partition(b"=")
         if escaped:
-            name, value = _unescape(name), _unescape(value)
+            name = _unescape(name)
+            value = _unescape(value)
         if name not in form:
             form[name] = value
 
@@ -72,7 +73,8 @@ def is_form(content_type: str) -> bool:
     names: set[str] = set()
     at = len(base)
     while (parameter := _PARAMETER.match(content_type, at)) is not None:
-        name, at = parameter[1].lower(), parameter.end()
+        name = parameter[1].lower()
+        at = parameter.end()
         if name in names:
             raise GoError("mime: duplicate parameter name")
         names.add(name)

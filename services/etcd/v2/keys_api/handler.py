@@ -92,7 +92,8 @@ class KeysApi:
 
     def headers(self, index: int) -> Headers:
         """Return the headers of a successful response. `index` is the store's index."""
-        committed, term = self._consensus.committed, self._consensus.term
+        committed = self._consensus.committed
+        term = self._consensus.term
         if self._position != (index, committed, term):
             self._position = (index, committed, term)
             self._headers = (
@@ -134,7 +135,8 @@ class _Call:
         return clean(self._written)
 
     def start(self) -> Reply:
-        api, parameters = self._api, self._parameters
+        api = self._api
+        parameters = self._parameters
         if not self._permitted():
             return api.error_response(_unauthorized())
         if self._method == "GET" and parameters.wait:
@@ -202,7 +204,8 @@ class _Call:
     def _permitted(self) -> bool:
         if not self._api.machine.auth.enabled:
             return True
-        caller, parameters = self._caller, self._parameters
+        caller = self._caller
+        parameters = self._parameters
         if self._reads:
             return caller.may_get(self._written, self._path, parameters.recursive)
         if self._method == "POST":
@@ -212,7 +215,8 @@ class _Call:
 
     def _visible_part(self, event: Event) -> Event | None:
         """Remove from a write's result what the caller may not read. A read is all or nothing."""
-        caller, node = self._caller, event.node
+        caller = self._caller
+        node = event.node
         if self._reads:
             shown = node.nodes or ([] if node.dir else [node])
             allowed = caller.may_read_tree(self._path) or all(caller.may_read(n.key) for n in shown)

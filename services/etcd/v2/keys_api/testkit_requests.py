@@ -51,7 +51,8 @@ def random_request(rng: Random, first_index: int, index: int) -> Request:
     fields = [field for field in fields if field != "ttl=0"]
     rng.shuffle(fields)
     in_query = rng.randint(0, len(fields)) if method in ("PUT", "POST") else len(fields)
-    query, body = "&".join(fields[:in_query]), "&".join(fields[in_query:])
+    query = "&".join(fields[:in_query])
+    body = "&".join(fields[in_query:])
     content_type = rng.choice(_CONTENT_TYPES) if rng.random() < 0.05 else _FORM_TYPE
     target = f"/v2/keys{_path(rng)}" + (f"?{query}" if query else "")
     return Request(method, target, body, content_type)
@@ -59,7 +60,8 @@ def random_request(rng: Random, first_index: int, index: int) -> Request:
 
 def _operation(rng: Random, index: str) -> tuple[str, list[str]]:
     value = rng.choice(_VALUES if rng.random() < 0.9 else _ODD_VALUES)
-    ttl, yes = rng.choice(("", "1000", "5000", "05000")), rng.choice(_TRUE)
+    ttl = rng.choice(("", "1000", "5000", "05000"))
+    yes = rng.choice(_TRUE)
     compares = {f"prevValue={rng.choice(_VALUES[1:4])}": 0.15, f"prevIndex={index}": 0.15}
     creates = {f"value={value}": 0.9, f"ttl={ttl}": 0.25, f"dir={yes}": 0.2}
     exists = f"prevExist={rng.choice(('true', 'false'))}"

@@ -74,8 +74,11 @@ class _Watch:
     def __init__(
         self, store: V2Store, caller: Caller, written: bytes, parameters: Parameters
     ) -> None:
-        self._caller, self._written, self._path = caller, written, clean(written)
-        self._recursive, self._stream = parameters.recursive, parameters.stream
+        self._caller = caller
+        self._written = written
+        self._path = clean(written)
+        self._recursive = parameters.recursive
+        self._stream = parameters.stream
         self._documents: list[bytes] = []
         self._size = 0
         self._ended = False
@@ -103,8 +106,10 @@ class _Watch:
                 raise CallEnded("the server is stopping")
             self._changed.clear()
             await self._changed.wait()
-        documents, full = self._documents, self._size > _MAX_QUEUED_BYTES
-        self._documents, self._size = [], 0
+        documents = self._documents
+        full = self._size > _MAX_QUEUED_BYTES
+        self._documents = []
+        self._size = 0
         if full and not self._ended:
             self.subscription.resume()
         return documents

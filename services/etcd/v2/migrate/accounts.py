@@ -18,7 +18,8 @@ from services.etcd.v2.migrate.errors import MigrationError
 from services.etcd.v2.migrate.tree import Tree, split
 from services.etcd.v2.store import layout
 
-_ROOT, _GUEST = "root", "guest"
+_ROOT = "root"
+_GUEST = "guest"
 _UNFINISHED = layout.PREFIX + b"importing/"
 """Marks a user or role while it is being created, which takes several requests.
 
@@ -59,7 +60,8 @@ def accounts_of(tree: Tree) -> Accounts:
             found.roles.setdefault(_GUEST, frozenset())
         for node in tree.children(b"2", b"users").values():
             user = json.loads(node.value)
-            name, roles = user["user"], set(user.get("roles") or ())
+            name = user["user"]
+            roles = set(user.get("roles") or ())
             if unknown := roles - {*found.roles, _ROOT}:
                 text = ", ".join(sorted(unknown))
                 found.warnings.append(f"user {name} loses roles that do not exist: {text}")
@@ -121,7 +123,8 @@ async def compare(etcd: Client, wanted: Accounts) -> Accounts:
     if not (wanted.users or wanted.roles):
         return todo
     unfinished = {pair.key for pair in (await etcd.kv.get(_UNFINISHED, prefix=True)).kvs}
-    users, roles = await etcd.auth.users(), await etcd.auth.roles()
+    users = await etcd.auth.users()
+    roles = await etcd.auth.roles()
     for name, permissions in wanted.roles.items():
         if name not in roles and name == _GUEST and await etcd.auth.enabled():
             if permissions:
@@ -196,7 +199,8 @@ async def write(etcd: Client, todo: Accounts) -> None:
     """Create the accounts, and read each one back. Raises MigrationError or EtcdError."""
     if not (todo.users or todo.roles):
         return
-    users, roles = await etcd.auth.users(), await etcd.auth.roles()
+    users = await etcd.auth.users()
+    roles = await etcd.auth.roles()
     for name, permissions in todo.roles.items():
         await etcd.kv.put(_marker("role", name), b"")
         if name not in roles:

@@ -38,7 +38,8 @@ def import_store(
     """Import an upstream v2 store into the cluster of `config`. Raises MigrationError."""
     print(f"reading {source}", file=sys.stderr, flush=True)
     found = read(source, wal_dir, time.time_ns())
-    everything, now = keys.items_of(found.tree), time.time_ns()
+    everything = keys.items_of(found.tree)
+    now = time.time_ns()
     items = [item for item in everything if not item.has_expired(now)]
     wanted = Accounts() if keys_only else accounts.accounts_of(found.tree)
     _warn([*found.warnings, *_unpadded(items)])
@@ -78,7 +79,8 @@ async def _import(
 ) -> None:
     await target.check_shared_store(etcd)
     stored = await keys.read(etcd, items)
-    plan, todo = keys.compare(items, stored), await accounts.compare(etcd, wanted)
+    plan = keys.compare(items, stored)
+    todo = await accounts.compare(etcd, wanted)
     _warn(todo.warnings)
     _refuse_conflicts(plan, todo, overwrite)
     changes = [*plan.missing, *plan.different]

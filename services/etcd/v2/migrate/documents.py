@@ -23,7 +23,8 @@ _TIME = re.compile(r"(.{19})(?:\.([0-9]{1,9}))?(Z|[+-][0-9:]{5})")
 
 def from_store(document: Any) -> Tree:
     """Read the store as upstream saves it in a snapshot."""
-    root, index = _stored_node(document["Root"]), int(document["CurrentIndex"])
+    root = _stored_node(document["Root"])
+    index = int(document["CurrentIndex"])
     if {b"0", b"1"} <= set(root.children or ()) <= {b"0", b"1", b"2"}:
         return Tree(root, index)
     # etcd 0.4 has its keys at the root, together with its own membership.
@@ -44,7 +45,8 @@ def from_snapshot_0_4(data: bytes) -> Tree:
 
 def from_listing(top: Any, now: int) -> Tree:
     """Read the `node` of a response. A `ttl` without an `expiration` counts from `now`."""
-    tree, pending = Tree(), [top]
+    tree = Tree()
+    pending = [top]
     while pending:
         node = pending.pop()
         parts = (b"1", *split(_bytes(node.get("key", "") if node is top else node["key"])))

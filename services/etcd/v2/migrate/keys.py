@@ -66,7 +66,8 @@ class Stored:
 
     def expires(self, item: Item) -> bool:
         """Return whether the cluster's node in the place of an item has a TTL."""
-        pair, key = self.pairs.get(item.metadata_key), self.pairs.get(item.path)
+        pair = self.pairs.get(item.metadata_key)
+        key = self.pairs.get(item.path)
         if pair is None or (key is not None and pair.mod_revision < key.mod_revision):
             return False
         metadata = layout.read_metadata(first_version(pair.key, varint(1), pair.value, 0))
@@ -90,7 +91,8 @@ def items_of(tree: Tree) -> list[Item]:
     items: dict[bytes, Item] = {}
     for parts, node in walk(tree.children()[b"1"]):
         path = b"/" + b"/".join(parts)
-        deadline, expiring_parent = node.expiration, b""
+        deadline = node.expiration
+        expiring_parent = b""
         if (parent := items.get(path.rpartition(b"/")[0])) and parent.deadline:
             deadline = min(deadline or parent.deadline, parent.deadline)
             expiring_parent = parent.path if parent.expiration else parent.expiring_parent
@@ -103,7 +105,8 @@ def compare(items: Iterable[Item], stored: Stored) -> Plan:
     """Sort the items by what the cluster has in their place."""
     plan = Plan()
     for item in items:
-        key, is_directory = stored.pairs.get(item.path), item.path in stored.directories
+        key = stored.pairs.get(item.path)
+        is_directory = item.path in stored.directories
         same_lifetime = stored.expires(item) == bool(item.expiration)
         if item.value is not None and key:
             group = plan.present if key.value == item.value and same_lifetime else plan.different
@@ -128,14 +131,19 @@ def unverified(items: Iterable[Item], stored: Stored) -> list[Item]:
 async def read(etcd: Client, items: Sequence[Item]) -> Stored:
     """Read what the cluster has in the place of the items, at one revision."""
     wanted = {key for item in items for key in (item.path, item.metadata_key)}
-    stored, revision = Stored(), 0
+    stored = Stored()
+    revision = 0
     for prefix in (b"", layout.DIRS, layout.KEYS):
-        start, end, more = prefix + b"/", prefix_end(prefix + b"/"), True
+        start = prefix + b"/"
+        end = prefix_end(prefix + b"/")
+        more = True
         while more:
             page = await etcd.kv.do(Get(start, end, limit=_PAGE, revision=revision))
-            revision, more = revision or page.header.revision, page.more
+            revision = revision or page.header.revision
+            more = page.more
             for pair in page.kvs:
-                start, path = pair.key + b"\0", pair.key.removeprefix(prefix)
+                start = pair.key + b"\0"
+                path = pair.key.removeprefix(prefix)
                 if pair.key in wanted:
                     stored.pairs[pair.key] = pair
                 if prefix == layout.DIRS:
@@ -149,7 +157,8 @@ async def reserve_in_order_names(etcd: Client, items: Iterable[Item]) -> None:
     """Make the names of future in-order keys sort after the imported ones."""
     highest = max((i.name for i in items if _IN_ORDER_NAME.fullmatch(i.name)), default=b"")
     if highest:  # Names have one length, so they compare as their numbers do.
-        key, put = layout.SEQUENCE, Put(layout.SEQUENCE, highest)
+        key = layout.SEQUENCE
+        put = Put(layout.SEQUENCE, highest)
         if_absent = Txn().when(Compare.version(key).equals(0)).then(put)
         txn = Txn().when(Compare.value(key).less(highest)).then(put).otherwise(if_absent)
         await etcd.kv.do(txn, repeatable=True)

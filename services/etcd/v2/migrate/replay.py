@@ -18,7 +18,8 @@ MEMBERS = (b"0", b"members")
 _REMOVED = (b"0", b"removed_members")
 _RAFT_ATTRIBUTES = b"raftAttributes"
 _METHODS = (b"GET", b"QGET", b"PUT", b"POST", b"DELETE", b"SYNC")
-_REMOVE_NODE, _UPDATE_NODE = 1, 2
+_REMOVE_NODE = 1
+_UPDATE_NODE = 2
 
 
 class Request(NamedTuple):
@@ -103,7 +104,8 @@ def _comparison_holds(tree: Tree, request: Request) -> bool:
 
 
 def _put(tree: Tree, request: Request) -> None:
-    parts, old = request.parts, tree.find(request.parts)
+    parts = request.parts
+    old = tree.find(request.parts)
     value = old.value if request.refresh and old else request.value
     if request.prev_exist is False:
         tree.create(parts, None if request.is_dir else request.value, request.expiration)
@@ -125,7 +127,8 @@ def _is_3_5(tree: Tree) -> bool:
 
 def _change_members(tree: Tree, change: Message) -> None:
     """Apply a `ConfChange`, unless upstream would have rejected it."""
-    kind, name = change.number(2), b"%x" % change.number(3)
+    kind = change.number(2)
+    name = b"%x" % change.number(3)
     members = {
         each: _object(node.value)
         for each in tree.children(*MEMBERS)
@@ -137,7 +140,8 @@ def _change_members(tree: Tree, change: Message) -> None:
         if tree.delete((*MEMBERS, name), recursive=True):
             tree.create((*_REMOVED, name), b"")
         return
-    wanted, path = _object(change.data(4)), (*MEMBERS, name, _RAFT_ATTRIBUTES)
+    wanted = _object(change.data(4))
+    path = (*MEMBERS, name, _RAFT_ATTRIBUTES)
     if wanted.get("isPromote"):
         if members.get(name, {}).get("isLearner"):
             tree.update(path, json.dumps({**members[name], "isLearner": False}).encode())

@@ -100,7 +100,8 @@ def _read_directory(path: Path, wal_dir: Path | None) -> Source:
         raise MigrationError(f"{member} has no WAL", "name the WAL with --wal-dir")
     source = Source()
     index = _load_snapshot(member / "snap", source)
-    log, database = wal.read_log(wal_dir or member / "wal", index), member / "snap" / "db"
+    log = wal.read_log(wal_dir or member / "wal", index)
+    database = member / "snap" / "db"
     # Since etcdctl 3.3, a backup has a database, and lacks the entries that change members.
     _replay(log, source, is_shifted=log.is_backup and database.exists())
     if _has_v3_keys(database):

@@ -19,7 +19,8 @@ Record = tuple[int, bytes]
 def listing(endpoint: str, *paths: str) -> dict[str, Any]:
     """Return the nodes at and below some paths, by key and without their children."""
     answers = (send(endpoint, "GET", f"/v2/keys{path}?recursive=true") for path in paths)
-    pending, found = [a.json()["node"] for a in answers if a.status == 200], {}
+    pending = [a.json()["node"] for a in answers if a.status == 200]
+    found = {}
     while pending:
         node = pending.pop()
         pending += node.pop("nodes", ())
@@ -68,7 +69,8 @@ def commit(index: int) -> Record:
 def write_wal(directory: Path, *segments: Iterable[Record]) -> list[Path]:
     """Write WAL segments without padding, as etcd 2.3 does. Return their paths."""
     (directory / "member/wal").mkdir(parents=True)
-    crc, paths = 0, []
+    crc = 0
+    paths = []
     for sequence, records in enumerate(segments):
         data = b""
         for kind, payload in ((4, b""), *records):

@@ -83,7 +83,8 @@ class Tree:
         """Create a key, or a directory if `value` is None, and the directories above it."""
         if parts in _READ_ONLY:
             return False
-        index, siblings = self.index + 1, self.children()
+        index = self.index + 1
+        siblings = self.children()
         for name in parts[:-1]:
             below = siblings.setdefault(name, Node(b"", {}, index, index)).children
             if below is None:
@@ -94,7 +95,8 @@ class Tree:
             return False
         expiration = expiration if expiration >= _MIN_EXPIRATION else 0
         node = Node(value or b"", {} if value is None else None, index, index, expiration)
-        siblings[parts[-1]], self.index = node, index
+        siblings[parts[-1]] = node
+        self.index = index
         self._schedule(parts, node)
         return True
 
@@ -105,7 +107,8 @@ class Tree:
             return False
         self.index += 1
         if node.children is None:
-            node.value, node.modified = value, self.index
+            node.value = value
+            node.modified = self.index
         node.expiration = expiration
         self._schedule(parts, node)
         return True

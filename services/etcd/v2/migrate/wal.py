@@ -20,7 +20,11 @@ from services.etcd.v2.migrate.messages import Message
 
 OTHER_MEMBER = "use the data directory of another member"
 
-_METADATA, _ENTRY, _STATE, _CRC, _SNAPSHOT = 1, 2, 3, 4, 5
+_METADATA = 1
+_ENTRY = 2
+_STATE = 3
+_CRC = 4
+_SNAPSHOT = 5
 _SEGMENT_NAME = re.compile(r"([0-9a-f]{16})-([0-9a-f]{16})\.wal")
 _SECTOR = 512
 _MAX_RECORD = 16 << 20
@@ -71,12 +75,16 @@ def decode_snapshot(data: bytes) -> Snapshot:
 
 def read_log(directory: Path, after: int) -> Log:
     """Read the entries whose index is greater than `after`. Raises MigrationError or OSError."""
-    log, commit, states, kind = Log(), 0, 0, 0
+    log = Log()
+    commit = 0
+    states = 0
+    kind = 0
     segments = _segments(directory, after)
     try:
         for kind, data in _records([segment.path for segment in segments], log):
             if kind == _STATE:
-                commit, states = Message(data).number(3), states + 1
+                commit = Message(data).number(3)
+                states = states + 1
             elif kind == _ENTRY:
                 entry = Message(data)
                 position = entry.number(3) - after - 1
@@ -120,7 +128,8 @@ def _records(paths: list[Path], log: Log) -> Iterator[tuple[int, bytes]]:
     """Yield the type and data of each record, and note a torn write in `log`."""
     crc: int | None = None
     for path in paths:
-        data, at = path.read_bytes(), 0
+        data = path.read_bytes()
+        at = 0
         while header := int.from_bytes(data[at : at + 8], "little"):
             size = header & (1 << 56) - 1
             end = at + 8 + size + (header >> 56 & 7 if header >> 63 else 0)
@@ -144,7 +153,9 @@ def _records(paths: list[Path], log: Log) -> Iterator[tuple[int, bytes]]:
 def _decode_record(frame: bytes, previous: int | None) -> tuple[int, bytes, int]:
     """Return a record's type, data and checksum. A CRC record begins each segment."""
     record = Message(frame)
-    kind, crc, payload = record.number(1), record.number(2), record.data(3)
+    kind = record.number(1)
+    crc = record.number(2)
+    payload = record.data(3)
     if not _METADATA <= kind <= _SNAPSHOT:
         raise ValueError(f"unknown record type {kind}")
     is_first = kind == _CRC and previous is None

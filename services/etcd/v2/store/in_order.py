@@ -50,7 +50,8 @@ class Sequencer:
             self._task = asyncio.get_running_loop().create_task(self._run())
 
     async def _run(self) -> None:
-        queue, losses = self._queue, 0
+        queue = self._queue
+        losses = 0
         while queue:
             info = queue[-1].info
             if losses >= _LOSSES_BEFORE_TURN or self._turns():
@@ -87,7 +88,8 @@ class Sequencer:
                 lost.append(write)
 
         tree = self._writer.tree()
-        sequence, previous = tree.record(SEQUENCE), b""
+        sequence = tree.record(SEQUENCE)
+        previous = b""
         number = max(tree.revision, read_sequence(sequence))
         for write in batch:
             free = _next_free(tree, write.request.path, number)
@@ -98,7 +100,8 @@ class Sequencer:
                 plan.txn.require_value(SEQUENCE, previous)
             else:
                 plan.txn.require_unchanged(SEQUENCE, sequence)
-            number, previous = free, b"%020d" % free
+            number = free
+            previous = b"%020d" % free
             plan.txn.put(SEQUENCE, previous)
             outstanding += 1
             write.propose(plan, partial(applied, write))
@@ -122,10 +125,12 @@ class Sequencer:
             txn.put(self._turn, b"")
             if not await self._commit(txn, info):
                 return
-        first, since = b"", 0.0
+        first = b""
+        since = 0.0
         while (turns := self._turns()) and key_of(turns[0]) != self._turn:
             if turns[0] != first:
-                first, since = turns[0], backend.now()
+                first = turns[0]
+                since = backend.now()
             elif backend.now() - since > TURN_SECONDS and not await self._end_turn(first, info):
                 return
             await asyncio.sleep(_POLL_SECONDS)

@@ -64,7 +64,9 @@ def read_metadata(record: bytes) -> Metadata | None:
     if len(fields) < 4 or fields[0] not in _PUT_ACTIONS:
         return None
     try:
-        created, expiration, written = _int64(fields[1]), _int64(fields[2]), _int64(fields[3])
+        created = _int64(fields[1])
+        expiration = _int64(fields[2])
+        written = _int64(fields[3])
     except ValueError:
         return None
     return Metadata(_PUT_ACTIONS[fields[0]], max(created, 0), expiration, written)

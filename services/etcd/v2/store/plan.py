@@ -48,7 +48,9 @@ class Plan:
     def __init__(
         self, tree: Tree, request: Write, path: bytes, now: int, strict: bool, full: bool
     ) -> None:
-        self._tree, self._request, self._now = tree, request, now
+        self._tree = tree
+        self._request = request
+        self._now = now
         self.path: Final = path
         self.action: Final = request.action
         self.txn: Final = Transaction()
@@ -70,7 +72,10 @@ class Plan:
     # --- set and create
 
     def _create(self) -> None:
-        tree, request, path, txn = self._tree, self._request, self.path, self.txn
+        tree = self._tree
+        request = self._request
+        path = self.path
+        txn = self.txn
         self.is_dir = request.dir
         replace = self.action == SET
         refresh = replace and request.refresh
@@ -106,7 +111,8 @@ class Plan:
 
     def _make_parents(self) -> None:
         """Give each ancestor a metadata key, so that it outlives its children."""
-        tree, txn = self._tree, self.txn
+        tree = self._tree
+        txn = self.txn
         path = self.path[: self.path.rfind(b"/")]
         blocking = b""
         while path:
@@ -130,7 +136,10 @@ class Plan:
     # --- update and compare-and-swap
 
     def _update(self, strict: bool) -> None:
-        tree, request, path, txn = self._tree, self._request, self.path, self.txn
+        tree = self._tree
+        request = self._request
+        path = self.path
+        txn = self.txn
         node = tree.find(path)
         action = SILENT if request.refresh else self.action
         metadata = Metadata(action, node.created, self._expiration(), self._now).encode()
@@ -150,7 +159,10 @@ class Plan:
     # --- delete and compare-and-delete
 
     def _delete(self, full: bool) -> None:
-        tree, request, path, txn = self._tree, self._request, self.path, self.txn
+        tree = self._tree
+        request = self._request
+        path = self.path
+        txn = self.txn
         node = tree.find(path)
         if not node.dir:
             self._require_key(node, False)
@@ -175,7 +187,10 @@ class Plan:
 
     def _require_key(self, node: Node, unchanged: bool) -> None:
         """Check `prevValue` and `prevIndex`, and require that the key still passes the check."""
-        tree, request, path, txn = self._tree, self._request, self.path, self.txn
+        tree = self._tree
+        request = self._request
+        path = self.path
+        txn = self.txn
         differences: list[bytes] = []
         if request.prev_value and request.prev_value != node.value:
             differences.append(b"[" + request.prev_value + b" != " + (node.value or b"") + b"]")
@@ -194,7 +209,8 @@ class Plan:
     def _require_directory(self) -> None:
         """Require that the path is still the same directory."""
         self.is_dir = True
-        path, txn = self.path, self.txn
+        path = self.path
+        txn = self.txn
         txn.require_exists(path, False)
         stored = self._tree.record(DIRS + path)
         txn.require_created(DIRS + path, 0 if stored is None else create_revision(stored))

@@ -60,7 +60,8 @@ class V2Store:
 
     def get(self, path: bytes, recursive: bool = False) -> Event:
         """Read a node from this member's state. Raises V2Error."""
-        tree, reads = self._writer.tree(), self.reads
+        tree = self._writer.tree()
+        reads = self.reads
         kind = "getRecursive" if recursive else "get"
         try:
             node = tree.find(clean(path))

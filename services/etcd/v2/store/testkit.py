@@ -39,8 +39,11 @@ class Member:
 
     def __init__(self, cluster: Cluster, member_id: int, settings: Settings) -> None:
         self._cluster = cluster
-        self.settings, self.consensus, self.machine = settings, self, StateMachine()
-        self.cluster_id, self.member_id = 1, member_id
+        self.settings = settings
+        self.consensus = self
+        self.machine = StateMachine()
+        self.cluster_id = 1
+        self.member_id = member_id
         self.committed = self.applied = 0
         self.outbox: list[bytes] = []
         """Proposals on their way to the log."""

@@ -44,7 +44,8 @@ class Model:
     def write(self, request: Write, now: int) -> Any:
         """Apply a write, and return its event or its error."""
         expiration = 0 if request.ttl is None else now + request.ttl * SECOND
-        path, action = request.path, request.action
+        path = request.path
+        action = request.action
         if request.method == "POST":
             path += b"/%020d" % (self.index + 1)
         try:
@@ -70,7 +71,8 @@ class Model:
             self.index += 1
 
     def _create(self, request: Write, path: bytes, expiration: int) -> Any:
-        index, value = self.index + 1, request.value
+        index = self.index + 1
+        value = request.value
         if request.refresh and request.action == "set":
             value = self._find(path).value or b""
         for ancestor in _ancestors(path):
@@ -87,7 +89,8 @@ class Model:
         return request.action, self._show(path), previous, index
 
     def _update(self, request: Write, path: bytes, expiration: int) -> Any:
-        node, index = self._find(path), self.index + 1
+        node = self._find(path)
+        index = self.index + 1
         if node.value is None and (request.value or request.action != "update"):
             raise self._error(102, path)
         self._compare(request, node)
@@ -110,7 +113,9 @@ class Model:
         return self._remove(request.action, path)
 
     def _remove(self, action: str, path: bytes) -> Any:
-        node, previous, index = self.nodes[path], self._show(path), self.index + 1
+        node = self.nodes[path]
+        previous = self._show(path)
+        index = self.index + 1
         self.nodes = {p: n for p, n in self.nodes.items() if path not in (p, *_ancestors(p))}
         return action, (path, None, node.value is None, index, node.created, 0, []), previous, index
 

@@ -47,7 +47,9 @@ class Tree:
 
     def first_below(self, key: bytes) -> bytes | None:
         """Return the record of the first v3 key that starts with `key` and a slash, or None."""
-        keyspace, start, end = self._keyspace, key + b"/", key + b"0"
+        keyspace = self._keyspace
+        start = key + b"/"
+        end = key + b"0"
         if self.revision == keyspace.revision:
             first = keyspace.index.first(start, end)
             return None if first is None else keyspace.get(first)
@@ -145,7 +147,8 @@ class Tree:
     def _add_children(self, prefix: bytes, path: bytes, found: set[bytes]) -> None:
         """Collect the visible children of `path` under `prefix`, skipping their subtrees."""
         index = self._keyspace.index
-        start, end = prefix + path + b"/", prefix + path + b"0"
+        start = prefix + path + b"/"
+        end = prefix + path + b"0"
         name_at = len(start)
         key = index.first(start, end)
         while key is not None:

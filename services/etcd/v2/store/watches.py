@@ -211,7 +211,8 @@ class Watches:
                     and self._matches(watch, event)
                 ):
                     if position + 1 < len(events):
-                        watch.next_revision, watch.skip = revision, position + 1
+                        watch.next_revision = revision
+                        watch.skip = position + 1
                     else:
                         _advance(watch, revision)
                     self._send(watch, event)
@@ -224,7 +225,8 @@ class Watches:
         Upstream's rules for past events are looser than those for new ones. They include hidden
         nodes, and report a directory's deletion for every path that starts with its path.
         """
-        key, past = event.node.key, event.index <= watch.start_index
+        key = event.node.key
+        past = event.index <= watch.start_index
         if len(watch.path) == len(key):
             return True
         if len(watch.path) < len(key):
@@ -249,7 +251,8 @@ class Watches:
 def _advance(watch: Watch, revision: int) -> None:
     """Record that a watch has passed all events up to `revision`."""
     if watch.next_revision <= revision:
-        watch.next_revision, watch.skip = revision + 1, 0
+        watch.next_revision = revision + 1
+        watch.skip = 0
 
 
 def _may_concern(by_path: _ByPath, key: bytes) -> bool:

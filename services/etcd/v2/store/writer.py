@@ -67,7 +67,8 @@ class PendingWrite:
     __slots__ = ("_attempts", "_done", "_now", "_plan", "_writer", "info", "request")
 
     def __init__(self, writer: Writer, request: Write, info: AuthInfo, done: Done) -> None:
-        self._writer, self._done = writer, done
+        self._writer = writer
+        self._done = done
         self.request: Final = request
         self.info: Final = info
         self._now = writer.clock()
@@ -135,7 +136,8 @@ class PendingWrite:
 
     def settle(self, result: Result) -> bool:
         """End the write with the result of its proposal. Return False if it needs another plan."""
-        plan, error_code = self._plan, result.error_code
+        plan = self._plan
+        error_code = result.error_code
         assert plan is not None
         if error_code is None and succeeded(result):
             writer = self._writer
@@ -156,6 +158,7 @@ class PendingWrite:
 
     def finish(self, outcome: Outcome) -> None:
         """Count the write and report its outcome."""
-        counts, kind = self._writer.counts, (self.request.action, isinstance(outcome, Event))
+        counts = self._writer.counts
+        kind = (self.request.action, isinstance(outcome, Event))
         counts[kind] = counts.get(kind, 0) + 1
         self._done(outcome)

@@ -11,11 +11,17 @@ from __future__ import annotations
 from collections.abc import MutableMapping
 from dataclasses import dataclass
 
-_MAGIC, _PORT, _MESSAGE = 0x564D5868, 0x5658, 30
+_MAGIC = 0x564D5868
+_PORT = 0x5658
+_MESSAGE = 30
 _OPEN, _SEND_SIZE, _SEND, _RECEIVE_SIZE, _RECEIVE, _RECEIVED, _CLOSE = range(7)
-_SUCCESS, _WAITING, _CHECKPOINT, _HIGH_BANDWIDTH = 0x01, 0x02, 0x10, 0x80
+_SUCCESS = 0x01
+_WAITING = 0x02
+_CHECKPOINT = 0x10
+_HIGH_BANDWIDTH = 0x80
 _RPCI = 0x49435052
-_CHANNEL, _COOKIE = 3, (0x1234ABCD, 0x5678EF01)
+_CHANNEL = 3
+_COOKIE = (0x1234ABCD, 0x5678EF01)
 
 
 @dataclass(slots=True)
@@ -35,7 +41,8 @@ class Hypervisor:
         rax, rbx, rcx, rdx, rsi, rdi = registers
         if rax != _MAGIC or rdx & 0xFFFF != _PORT or rcx & 0xFFFF != _MESSAGE:
             return [0xFFFFFFFF, *registers[1:]]
-        kind, channel = rcx >> 16, rdx >> 16
+        kind = rcx >> 16
+        channel = rdx >> 16
         self.migrates_after -= 1
         if self.migrates_after == 0:
             self._open = False
@@ -53,7 +60,8 @@ class Hypervisor:
     def _message(self, kind: int, value: int) -> tuple[int, int, int]:
         """Handle one message of an open channel; return the reply's status, value and type."""
         if kind == _SEND_SIZE:
-            self._size, self._request = value, b""
+            self._size = value
+            self._request = b""
             return _SUCCESS | _HIGH_BANDWIDTH, 0, 0
         if kind == _SEND:
             self._request += value.to_bytes(4, "little")
@@ -63,7 +71,8 @@ class Hypervisor:
         if kind == _RECEIVE_SIZE:
             return _SUCCESS | _WAITING | _HIGH_BANDWIDTH, len(self._response), _SEND_SIZE
         if kind == _RECEIVE:
-            part, self._response = self._response[:4], self._response[4:]
+            part = self._response[:4]
+            self._response = self._response[4:]
             return _SUCCESS, int.from_bytes(part, "little"), _SEND
         if kind == _CLOSE:
             self._open = False

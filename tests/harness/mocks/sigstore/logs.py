@@ -117,7 +117,8 @@ def _entry(proposed: Mapping[str, object]) -> dict[str, Json]:
 
 
 def _envelope_entry(content: Mapping[str, object]) -> dict[str, Json]:
-    text, verifiers = str(content["envelope"]), content["verifiers"]
+    text = str(content["envelope"])
+    verifiers = content["verifiers"]
     assert isinstance(verifiers, list)
     envelope = json.loads(text)
     payload = base64.b64decode(envelope["payload"])

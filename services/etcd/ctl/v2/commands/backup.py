@@ -22,7 +22,8 @@ def backup(invocation: Invocation) -> None:
 
 
 def _directories(invocation: Invocation, data_flag: str, wal_flag: str) -> tuple[Path, Path | None]:
-    data, wal = invocation.get_string(data_flag), invocation.get_string(wal_flag)
+    data = invocation.get_string(data_flag)
+    wal = invocation.get_string(wal_flag)
     if not data:
         raise CommandError(f"no directory provided (use --{data_flag})")
     return Path(data).absolute(), Path(wal).absolute() if wal else None

@@ -63,7 +63,8 @@ class Batch:
             field = delimited(_EVENTS_FIELD, event.SerializeToString())
             if form.fragment and parts and size + len(field) >= FRAGMENT_BYTES:
                 yield b"".join((header, _FRAGMENT, *parts))
-                parts, size = [], 0
+                parts = []
+                size = 0
             parts.append(field)
             size += len(field)
         if parts:

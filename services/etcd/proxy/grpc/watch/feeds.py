@@ -74,7 +74,8 @@ class FeedStream:
         """Create the feed's watcher. It asks for everything that any client may want."""
         if self._idle is not None:
             self._idle.cancel()
-        feed.stream, feed.quiet = self, False
+        feed.stream = self
+        feed.quiet = False
         self.feeds[feed] = None
         self._creating.append(feed)
         create = rpc_pb2.WatchCreateRequest(

@@ -50,7 +50,8 @@ class Hub:
 
     def attach(self, watcher: Watcher, revision: int | None = None) -> None:
         """Start to serve a watcher. `revision` is the cluster's current revision, if known."""
-        start, feeds = watcher.next_revision, self._feeds.setdefault(watcher.keys, [])
+        start = watcher.next_revision
+        feeds = self._feeds.setdefault(watcher.keys, [])
         lagging = revision is None or start <= revision
         usable = [f for f in feeds if f.next_revision <= start and (lagging or not f.lagging)]
         if usable:
@@ -148,7 +149,8 @@ class Hub:
                 if feed.stream is None:
                     self._connect(feed)
                 elif feed.watch_id is not None:
-                    feed.lagging, feed.quiet = feed.lagging and not feed.quiet, True
+                    feed.lagging = feed.lagging and not feed.quiet
+                    feed.quiet = True
             if current := [f for f in feeds if f.watch_id is not None and not f.lagging]:
                 self._merge(current)
             if len(feeds) > 1 or not current:
@@ -209,13 +211,15 @@ class Hub:
     def _on_canceled(self, feed: Feed, response: rpc_pb2.WatchResponse) -> None:
         """End the watchers that the cancellation concerns, and find another feed for the rest."""
         assert feed.stream is not None
-        token, watchers = feed.stream.token, list(feed.watchers())
+        token = feed.stream.token
+        watchers = list(feed.watchers())
         for watcher in watchers:
             self.detach(watcher)
         remaining = []
         for watcher in watchers:
             if response.compact_revision and watcher.next_revision < response.compact_revision:
-                response.watch_id, response.canceled = watcher.watch_id, True
+                response.watch_id = watcher.watch_id
+                response.canceled = True
                 watcher.client.send(response.SerializeToString())
             elif not response.compact_revision and watcher.client.token == token:
                 # The token was accepted earlier, so it has probably expired. The client will

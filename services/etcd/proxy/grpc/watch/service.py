@@ -48,7 +48,8 @@ class WatchService:
 
     async def serve(self, call: StreamCall) -> None:
         """Serve one stream until the call ends."""
-        client, pipeline = Client(call, self.hub.resume), Pipeline()
+        client = Client(call, self.hub.resume)
+        pipeline = Pipeline()
         requests = _Requests(self.hub, client)
         for clean_up in (pipeline.clear, client.close, partial(self.hub.remove, client)):
             call.add_done_callback(clean_up)
@@ -100,7 +101,8 @@ class _Requests:
             self._start(request, keys, result.revision)
 
     def _start(self, request: _Create, keys: KeyRange, revision: int) -> None:
-        client, filters = self._client, request.filters
+        client = self._client
+        filters = request.filters
         watch_id = request.watch_id or next(i for i in self._ids if i not in client.watchers)
         form = Form(
             request.prev_kv, _Create.NOPUT in filters, _Create.NODELETE in filters, request.fragment

@@ -84,7 +84,8 @@ def _revoked() -> set[str]:
 
 def _count_variants() -> dict[int, dict[str, dict[str, int]]]:
     """Store and return the tallies of the latest rollout of each version."""
-    conn, rollouts = op.get_bind(), _table("rollouts", "id", "variants")
+    conn = op.get_bind()
+    rollouts = _table("rollouts", "id", "variants")
     query = """SELECT r.id, p.variant, count(*), count(*) FILTER (WHERE p.succeeded),
             count(*) FILTER (WHERE p.strike != '' AND p.resets = r.resets)
         FROM rollouts r JOIN participants p USING (app_id, group_id, version)
