@@ -97,7 +97,7 @@ def static_code(
         the components, and the text of each LicenseRef that they use.
     """
     found = []
-    texts = dict[str, str]()
+    texts: dict[str, str] = {}
     for name, version in sorted({source for component in linking for source in component.links}):
         notice = notices.get(f"{name} {version}", "")
         licences = read(name, notice) if notice else Licences("", {})

@@ -79,7 +79,7 @@ class MemberClient:
         The caller must close the connection. Raises StoreError.
         """
         hosts = self._hosts()
-        errors = dict[str, str]()
+        errors: dict[str, str] = {}
         while found := await self._connect([h for h in hosts if h not in errors], errors):
             host, connection = found
             try:

@@ -26,7 +26,7 @@ async def supervise(name: str, work: Callable[[], Awaitable[None]]) -> None:
     """Run `work`, and run it again after each error. A repeated error is logged once."""
     loop = asyncio.get_running_loop()
     delays = _BACKOFF.delays()
-    logged = set[str]()
+    logged: set[str] = set()
     while True:
         started = loop.time()
         try:

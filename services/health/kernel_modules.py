@@ -24,7 +24,7 @@ _MAX_NAMES = 5
 
 def missing(root: Path) -> Iterator[Problem]:
     """Yield a problem for each reason that keeps modules from loading."""
-    untrusted = list[str]()
+    untrusted: list[str] = []
     fingerprint = ""
     for path in sorted((root / _LISTS).glob("*")):
         rows = [line.partition(" ") for line in path.read_text("utf-8").splitlines()]

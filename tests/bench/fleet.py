@@ -114,7 +114,7 @@ def simulate_partitions(progress: Callable[[str], None]) -> Row:
     progress(f"{PARTITIONS} network partitions, mixed with crashes and unit updates")
     count = 0
     seed = 0
-    violations = list[str]()
+    violations: list[str] = []
     while count < PARTITIONS:
         scenario = Scenario(seed)
         scenario.play(60)

@@ -55,7 +55,7 @@ def launchers(tree: Path, store: Path, directories: Sequence[str] = BIN_DIRECTOR
 
 
 def _names(tree: Path, directories: Sequence[str]) -> Iterator[str]:
-    seen = set[str]()
+    seen: set[str] = set()
     for path in (
         path for directory in directories for path in sorted((tree / directory).glob("*"))
     ):

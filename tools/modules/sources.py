@@ -93,7 +93,7 @@ def from_package(driver: Driver, path: Path, scratch: Path, epoch: int) -> Sourc
         )
     name = control["package"]
     files = []
-    load = list[str]()
+    load: list[str] = []
     left_out = []
     for node in from_directory(scratch, name):
         if node.kind is Kind.DIRECTORY or node.path.startswith(_FOR_THE_BUILD):

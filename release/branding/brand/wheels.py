@@ -136,7 +136,7 @@ class _Pip:
 def _as_debs(target: Path, architecture: str) -> dict[str, bytes]:
     """Return a package for each distribution that pip has installed, by its path in the brand."""
     debs = {}
-    taken = set[str]()
+    taken: set[str] = set()
     for info in sorted(target.glob("*.dist-info")):
         distribution = importlib.metadata.Distribution.at(info)
         name = _PREFIX + pylock.normalise(distribution.name)

@@ -73,7 +73,7 @@ class Remote:
         self, method: str, name: str, body: Body | None = None, sha256: str = _EMPTY
     ) -> Iterator[Response]:
         credentials = self._credentials
-        headers = dict[str, str]()
+        headers: dict[str, str] = {}
         if self._destination.startswith("s3://"):
             url = s3.url(self._destination, name, credentials)
             headers = s3.headers(

@@ -133,7 +133,8 @@ def _examine(options: Options, servers: Sequence[_Server]) -> _Health:
     if local_fleetd_fails and (not_joined := _why_not_joined()):
         return _Health(problems=[not_joined])
     if best.report:
-        found.facts, found.problems = best.report, decode(best.report["problems"])
+        found.problems = decode(best.report["problems"])
+        found.facts = best.report
         found.members = list(map(EtcdMember.from_json, best.report["members"]))
         found.secure = best.report["cluster"] is not None
     else:
@@ -228,7 +229,7 @@ def _examine_registry(client: Client, found: _Health) -> None:
     configs = get("config")
     is_writable = not diagnosis.alarms(found.members)
     found.machines = attempt("the machines", client.machines)
-    unpinned = list[str]()
+    unpinned: list[str] = []
     if found.machines is not None and is_writable:
         found.problems += diagnosis.of_machines(found.machines)
         units = attempt("the units", client.units) or []

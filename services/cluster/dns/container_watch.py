@@ -144,7 +144,7 @@ class ContainerWatch:
         A key is "ID INODE", with the inode of that directory. A container that is restarted keeps
         its ID, but gets a new directory, and so a new key.
         """
-        found = dict[str, Engine]()
+        found: dict[str, Engine] = {}
         for engine, directory in self._runtimes():
             with suppress(OSError), os.scandir(directory) as entries:
                 found |= {

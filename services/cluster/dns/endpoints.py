@@ -106,8 +106,8 @@ def _machine_ports(
     nor reserved cannot be reached, and is left out.
     """
     # Each pair is the port on which the program listens, and the host's port that leads to it.
-    pairs = list[tuple[Port, Port]]()
-    taken = set[int]()
+    pairs: list[tuple[Port, Port]] = []
+    taken: set[int] = set()
     for container in containers:
         if container.network == "host":
             pairs += [(port, port) for port in _ports(container.exposed)]

@@ -42,7 +42,7 @@ class Watcher:
 
         If a path's directory does not exist, its creation counts as a change.
         """
-        names = dict[int, set[bytes]]()
+        names: dict[int, set[bytes]] = {}
         for path in paths:
             # For /run/crun/*, watch / for `run`, /run for `crun`, and /run/crun for everything. In
             # this order, a directory that is created meanwhile is either found or reported.

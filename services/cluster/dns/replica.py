@@ -112,7 +112,7 @@ class Replica:
 
     async def _read(self) -> None:
         """Read etcd's records into the zone. If the registry was replaced, hold the old ones."""
-        found = dict[str, Record]()
+        found: dict[str, Record] = {}
         marker = ""
 
         def receive(item: Item) -> None:

@@ -158,7 +158,7 @@ def _parse(message: bytes) -> _Query:
 
 def _read_name(message: bytes, start: int, *, may_point: bool) -> tuple[Name, int]:
     """Return a name's labels up to a pointer, which is not followed, and the offset after it."""
-    labels = list[bytes]()
+    labels: list[bytes] = []
     offset = start
     while length := message[offset]:
         is_pointer = length << 8 >= _POINTER  # The two high bits of the byte are set.

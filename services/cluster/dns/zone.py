@@ -141,8 +141,8 @@ class Zone:
     ) -> Answer:
         """Return SRV records, with the addresses of their targets as additional records."""
         pairs = ((copy, port) for copy in _sample(copies) for port in copy.ports if wanted(port))
-        records = dict[ResourceRecord, None]()
-        additional = dict[ResourceRecord, None]()
+        records: dict[ResourceRecord, None] = {}
+        additional: dict[ResourceRecord, None] = {}
         for copy, port in islice(pairs, MAX_ANSWERS):
             target = *_name(copy.target), *self._origin
             data = struct.pack("!3H", _PRIORITY, _WEIGHT, port.number) + encode_name(target)

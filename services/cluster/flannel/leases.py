@@ -125,8 +125,8 @@ def select_peers(
     with different addresses have the same VtepMAC or PublicKey, only the first of them is routed.
     """
     peers: dict[IPv4Network, Lease] = {}
-    notes = list[str]()
-    identities = dict[str | bytes, IPv4Address]()
+    notes: list[str] = []
+    identities: dict[str | bytes, IPv4Address] = {}
     for name, value in values:
         if name == name_of(own.subnet):
             continue

@@ -157,7 +157,7 @@ class ConfigApi:
 
 def _read_configs(fields: Json) -> Mapping[str, bytes]:
     entries = fields.get("configs")
-    configs = dict[str, bytes]()
+    configs: dict[str, bytes] = {}
     if not isinstance(entries, list) or not 0 < len(entries) <= MAX_GROUPS:
         raise RequestError(400, f"configs must be a list of 1 to {MAX_GROUPS} objects")
     for entry in entries:

@@ -267,8 +267,8 @@ def of_units(units: Iterable[Json], machines: Sequence[Json]) -> Iterator[Proble
     A launched unit that keeps a machine which is down, as for its data, is an outage.
     """
     running = {machine["id"] for machine in machines}
-    down = list[str]()
-    waiting = list[str]()
+    down: list[str] = []
+    waiting: list[str] = []
     for unit in units:
         desired = unit.get("desiredState", "inactive")
         machine_id = unit.get("machineID")

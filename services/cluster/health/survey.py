@@ -192,7 +192,7 @@ class Surveyor:
                 member = replace(_described(member, status), skew=session.skew)
             except _FAILURES as error:
                 return _Reply(_failed(member, error))
-            listed = list[Json]()
+            listed: list[Json] = []
             has_leader = bool(int(status.get("leader", 0)))
             # A learner is asked nothing more. It is healthy if it follows a leader.
             if member.learner:

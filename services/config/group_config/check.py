@@ -82,7 +82,7 @@ def check(data: bytes, release: LowerLayer, cmdline: str) -> dict[str, Any]:
     context = Context(addresses=addresses.UNSUBSTITUTED, cmdline=cmdline)
     parsed = layers.parse(data, context, layers.downloader(_DOWNLOAD_TIMEOUT_S))
     summary = ""
-    templates = list[resources.Resource]()
+    templates: list[resources.Resource] = []
     if desired := parsed.desired:
         templates, _ = resources.read(desired.files)
         summary = describe.summary(desired, parsed.source).partition(": ")[2]

@@ -97,7 +97,7 @@ def lost_paths(system: System, working: Sequence[str], timeout_s: int = CONTACT_
     A path that can no longer be tested, because its machine or container is gone, does not count.
     """
     deadline = system.now() + timeout_s
-    lost = list[str]()
+    lost: list[str] = []
     while working:
         try:
             found = system.paths()

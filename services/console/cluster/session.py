@@ -70,7 +70,9 @@ class Session:
             new = None
             try:
                 config = settings.client_config(request, os.environ)
-                self._user, new = settings.user_name(config), Client(config)
+                user = settings.user_name(config)
+                new = Client(config)
+                self._user = user
             finally:
                 await self._replace(new)
             return {"endpoints": config.endpoints, "user": self._user}

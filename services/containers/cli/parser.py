@@ -33,8 +33,8 @@ class Parser(argparse.ArgumentParser):
         raise UsageError(message, "see the usage", command=f"{self.prog} --help")
 
     def parse(self, words: Sequence[str]) -> argparse.Namespace:
-        kept = list[str]()
-        switches = dict[str, object]()
+        kept: list[str] = []
+        switches: dict[str, object] = {}
         names = 0
         is_value = False
         for index, word in enumerate(words):

@@ -176,7 +176,7 @@ class Data:
         both hosts already, the group is *split*: each host keeps its members and its own pgdata.
         """
         found = []
-        claimed = set[tuple[str, str]]()
+        claimed: set[tuple[str, str]] = set()
         for members, _, reason in self._tied():
             volumes = {name for member in members for name in self.volumes_of(member)}
             current_hosts = {
@@ -209,7 +209,7 @@ class Data:
     def transfers(self, instance: Instance) -> list[Transfer]:
         """Return the volumes that must be copied to an instance's host. Raises Conflict."""
         target = self.machines[instance.on]
-        found = list[Transfer]()
+        found: list[Transfer] = []
         # The instance's previous host, as a list that is empty for a new instance.
         was_on = [other.on for other in self.record.deployed.instances if other.id == instance.id]
         for volume in self.volumes_of(instance):

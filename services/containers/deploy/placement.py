@@ -308,7 +308,7 @@ def _surplus(
     `on` has each instance's host, and `hosts` is the number of hosts.
     """
     per_host, hosts_with_one_more = divmod(len(ids), hosts)
-    load = Counter[str]()
+    load: Counter[str] = Counter()
     for identifier in sorted(
         (instance_id for instance_id in ids if on[instance_id]),
         key=lambda instance_id: instance_id not in moves,

@@ -219,8 +219,8 @@ class Rollout:
         services, which belong to other Compose profiles.
         """
         changed = {step.component for step in changes if step.action is not Action.RELINK}
-        affected = list[Step]()
-        others = list[Step]()
+        affected: list[Step] = []
+        others: list[Step] = []
         for step in self.steps:
             is_inactive = step.component in self.wanted.inactive
             if step.is_job or step.action is Action.DELETE or is_inactive:

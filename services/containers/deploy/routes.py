@@ -163,7 +163,7 @@ def check(request: Request) -> Response:
     known = set(map(podman_name, store.names()))
     peers = list(map(str, fields.get("Peers", ())))
     containers = []
-    missing = set[str]()
+    missing: set[str] = set()
     for body in fields.get("Containers", ()):
         name = body.get("Id") if isinstance(body, dict) else None
         wanted = documents.install_request(str(name), body)

@@ -140,8 +140,8 @@ def _all_records(survey: Survey) -> tuple[list[Record], set[str]]:
 
     A container on a machine that has not been contacted is assumed to exist.
     """
-    found = list[Record]()
-    living = set[str]()
+    found: list[Record] = []
+    living: set[str] = set()
     machines = survey.machines
     for machine in machines.values():
         for record in readable_records(machine):

@@ -62,7 +62,7 @@ _PLACES = list(
 
 def search(seeds: range, steps: int) -> Counter[str]:
     """Run a history for each seed, and count its `EVENTS`. Raises AssertionError."""
-    counts = Counter[str]()
+    counts: Counter[str] = Counter()
     for seed in seeds:
         history = _History(seed, counts)
         with (

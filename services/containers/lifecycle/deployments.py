@@ -109,7 +109,7 @@ def all_claims() -> set[str]:
 
 def restarting_with_others() -> set[str]:
     """Return the containers whose `depends_on` has `restart: true`."""
-    found = set[str]()
+    found: set[str] = set()
     for document in _documents():
         with suppress(*_UNREADABLE):
             current = document["Current"]

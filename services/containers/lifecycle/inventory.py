@@ -33,7 +33,7 @@ def files_by_owner() -> dict[str, list[PurePosixPath]]:
 def files_of(name: str) -> list[PurePosixPath]:
     """Return one container's derived files."""
     links = _boot_links()
-    found = list[PurePosixPath]()
+    found: list[PurePosixPath] = []
     for directory in UNIT_DIRECTORIES:
         for path in listed(directory, f"{PREFIX}{name}[.:]*"):
             if _owner(path) == name:

@@ -80,7 +80,7 @@ def search(
     host: Any, seeds: range, steps: int, kind: type[HostHistory] | None = None
 ) -> Counter[str]:
     """Run a history for each seed on the fixture `host`, and count its `EVENTS`."""
-    counts = Counter[str]()
+    counts: Counter[str] = Counter()
     for seed in seeds:
         shutil.rmtree(host.root)
         host.root.mkdir()

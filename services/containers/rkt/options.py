@@ -74,7 +74,7 @@ class PodOptions:
 def by_image(flags: Flags) -> tuple[Flags, list[AppOptions]]:
     """Separate the flags of the pod from those of each image."""
     pod = Flags()
-    apps = list[AppOptions]()
+    apps: list[AppOptions] = []
     for flag, value in flags.pairs:
         name = _ALIASES.get(flag, flag)
         if not name:

@@ -67,7 +67,7 @@ class Registry:
         """An upper bound of the number of tokens, and when they were last counted."""
         self._counting = asyncio.Lock()
         self._creating = 0
-        self._writing = Counter[str]()
+        self._writing: Counter[str] = Counter()
 
     async def create(self, size: int) -> str:
         """Create a token for a cluster of `size` members."""

@@ -137,7 +137,8 @@ class UnitManager:
         options = units.parse(unit.contents)
         entry = _entry(unit, options)
         before = self._entries.get(name)
-        entry.stop_request, entry.saved = stop_request, self._files.run(name)
+        entry.stop_request = stop_request
+        entry.saved = self._files.run(name)
         entry.refusal = await self._ownership.conflict(unit)
         if not entry.refusal:
             try:

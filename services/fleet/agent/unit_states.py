@@ -94,7 +94,8 @@ class UnitStates:
         """Add an installed unit, with what a previous agent recorded about it."""
         name = entry.unit.name
         entry.saved = saved = self._files.run(name)
-        entry.since, entry.stopping = self._files.started(name), self._files.stopping(name)
+        entry.since = self._files.started(name)
+        entry.stopping = self._files.stopping(name)
         entry.stop_request = saved.get("stop_request", 0.0)
         if entry.timer:
             entry.timer.last_run = saved.get("last_run", 0.0)

@@ -72,9 +72,9 @@ class EventTranslator:
 
     async def translate(self, items: Sequence[Item]) -> Sequence[Event]:
         """Return the events for changed keys, with unit events first. Raises StoreError."""
-        names = dict[str, None]()
-        machine_ids = dict[str, None]()
-        states = list[Event]()
+        names: dict[str, None] = {}
+        machine_ids: dict[str, None] = {}
+        states: list[Event] = []
         for item in items:
             kind, _, rest = item.key.partition("/")
             if kind == "states" and (rest.count("/") != 1 or not rest.isprintable()):

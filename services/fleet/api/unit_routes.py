@@ -184,7 +184,7 @@ class UnitRoutes:
         """
         if first.desired is not JobState.LAUNCHED:
             return
-        found = list[ScheduledUnit]()
+        found: list[ScheduledUnit] = []
         seen = {first.name}
         units = [first]
         for current in units:  # Breadth-first search: the list grows during iteration.

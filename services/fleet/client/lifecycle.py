@@ -22,8 +22,8 @@ from services.fleet.client.waiting import Wait
 
 def destroy(client: Client, names: Sequence[str], wait: Wait) -> list[ApiError]:
     """Stop and remove units. Return the errors of those that remain."""
-    destroyed = list[str]()
-    errors = list[ApiError]()
+    destroyed: list[str] = []
+    errors: list[ApiError] = []
     for name, error in zip(names, client.destroy(names), strict=True):
         if error is None:
             destroyed.append(name)
@@ -120,10 +120,10 @@ def activate(
     units = [unit for unit in units if outcomes.get(unit["name"]) is not Outcome.REPLACED]
     # Units that were just submitted have no earlier state.
     before = client.cache.states([unit["name"] for unit in units if unit["name"] not in outcomes])
-    goals = dict[str, ExpectedState]()
-    triggered = list[Json]()
-    changing = list[Json]()
-    dead = list[str]()
+    goals: dict[str, ExpectedState] = {}
+    triggered: list[Json] = []
+    changing: list[Json] = []
+    dead: list[str] = []
     for unit in units:
         name = unit["name"]
         states = before.get(unit["name"], ())

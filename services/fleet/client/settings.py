@@ -70,8 +70,8 @@ def read(text: str, variables: Mapping[str, str]) -> Settings:
 
     Raises SettingsError.
     """
-    found = dict[str, tuple[str, str]]()
-    warnings = list[str]()
+    found: dict[str, tuple[str, str]] = {}
+    warnings: list[str] = []
     for line_number, name, value in fleet_conf.lines(text):
         if value is None:
             line = text.splitlines()[line_number - 1]
@@ -88,8 +88,8 @@ def read(text: str, variables: Mapping[str, str]) -> Settings:
                     " see `systemctl cat fleet`"
                 )
             found[name] = variable, value
-    fields = dict[str, Any]()
-    etcd = dict[str, Any]()
+    fields: dict[str, Any] = {}
+    etcd: dict[str, Any] = {}
     for name, (where, value) in found.items():
         etcd_field = name.removeprefix("etcd_")
         if name in Settings.__dataclass_fields__ and name not in ("etcd", "members", "warnings"):

@@ -81,7 +81,7 @@ def is_pattern(argument: str) -> bool:
 def in_order(units: Sequence[Json]) -> list[Json]:
     """Sort units so that each comes after the units in its `After=`."""
     remaining = {unit["name"]: unit for unit in units}
-    found = list[Json]()
+    found: list[Json] = []
 
     def visit(name: str) -> None:
         unit = remaining.pop(name, None)

@@ -367,7 +367,7 @@ def for_moves(client: Client, wait: Wait, sources: Mapping[str, str]) -> None:
     """
     deadline = Deadline(client, wait)
     leader = LeaderWatch()
-    returned = list[str]()
+    returned: list[str] = []
     for name, source in sources.items():
         try:
             while (move := client.call("GET", f"units/{quote(name)}/move"))["moving"]:

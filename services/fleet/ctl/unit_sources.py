@@ -224,8 +224,8 @@ def _expand(
     A glob such as `web@*` matches the units in the registry, and is ignored without `--replace`. A
     template that it matches is replaced only if there is a local file for that template.
     """
-    paths = list[str]()
-    templates = list[str]()
+    paths: list[str] = []
+    templates: list[str] = []
     for argument in arguments:
         if not is_pattern(argument):
             paths.append(argument)

@@ -33,7 +33,7 @@ REASON = "its machine is being drained"
 def advance(scheduler: Scheduler, host: MachineRecord, drain: Drain) -> DrainReport:
     """Begin the moves that can begin now, and return what is left on the machine."""
     cluster = scheduler.cluster
-    found = dict[str, RemainingUnit]()
+    found: dict[str, RemainingUnit] = {}
     with cluster.reservations() as reservations:
         draining = _Draining(scheduler, host, drain, reservations)
         for job in [cluster.jobs[name] for name in sorted(host.jobs)]:

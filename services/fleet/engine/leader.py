@@ -97,7 +97,7 @@ class Engine:
         with HeapFreezer(cluster) as freezer:
             async with self._registry.feed() as feed:
                 async for events in feed:
-                    decisions = list[Decision | GoalDecision]()
+                    decisions: list[Decision | GoalDecision] = []
                     for count, event in enumerate(events, 1):
                         decisions += step(cluster, event)
                         freezer.maybe_freeze()

@@ -20,7 +20,7 @@ def pursue(cluster: ClusterState) -> tuple[Decision | GoalDecision, ...]:
     if not (cluster.ready and (cluster.goals or cluster.drained or cluster.unsaved_origins)):
         return ()
     scheduler = Scheduler(cluster)
-    decisions = list[GoalDecision]()
+    decisions: list[GoalDecision] = []
 
     def decide(subject: str, revision: int, decision: GoalDecision | None) -> None:
         """Add a decision to the result, unless an earlier call of `pursue` has just made it.

@@ -45,7 +45,7 @@ def _of_metadata(view: ClusterState, intent: MetadataRequest) -> dict[str, str]:
     its target, so that the next group cannot count on the same capacity.
     """
     host = view.host(intent.machine)
-    found = dict[str, str]()
+    found: dict[str, str] = {}
     if not host.alive:
         return {}
     view.set_machine(replace(host.machine, metadata=intent.metadata))

@@ -30,7 +30,7 @@ Get = Callable[[Sequence[str]], Coroutine[Any, Any, Sequence[Item]]]
 async def get(keys: Collection[str], read: Get) -> Mapping[str, Item]:
     """Read any number of keys, in as few transactions as possible."""
     unique = list(dict.fromkeys(keys))
-    found = dict[str, Item]()
+    found: dict[str, Item] = {}
     parts = [unique[start : start + MAX_TXN_OPS] for start in range(0, len(unique), MAX_TXN_OPS)]
     for start in range(0, len(parts), MAX_IN_FLIGHT):
         results = await until_first_error(*map(read, parts[start : start + MAX_IN_FLIGHT]))

@@ -168,8 +168,8 @@ def observed_assignments(
 
 def snapshot_events(found: Iterable[Event], observed: Iterable[AssignmentsObserved]) -> list[Event]:
     """Order a snapshot for the engine: units and machines, assignments, states, then `Ready`."""
-    states = list[Event]()
-    others = list[Event]()
+    states: list[Event] = []
+    others: list[Event] = []
     for event in found:
         (states if isinstance(event, StateSet) else others).append(event)
     return [*others, *observed, *states, Ready()]
@@ -232,7 +232,7 @@ class Feed:
             batches = [await self._queue.get()]
             while not self._queue.empty():
                 batches.append(self._queue.get_nowait())
-            events = list[Event]()
+            events: list[Event] = []
             for batch in batches:
                 if isinstance(batch, Exception):
                     raise batch

@@ -189,7 +189,7 @@ class Registry:
     async def machines(self) -> tuple[FleetMachine, ...]:
         """Return the live machines, sorted by ID."""
         decoder = EventDecoder()
-        found = dict[str, FleetMachine]()
+        found: dict[str, FleetMachine] = {}
         for kind in ("machines/", "changed/"):
             items, _ = await self.store.read(kind)
             for event in decoder.events(items):

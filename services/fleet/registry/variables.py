@@ -34,7 +34,7 @@ async def read(store: Store, name: str, variables_id: str) -> dict[str, str] | N
 
 async def sweep(store: Store, leader: Guard) -> None:
     """Delete the variables that two rounds in a row find unused, until cancelled."""
-    before = set[Guard]()
+    before: set[Guard] = set()
     while True:
         await asyncio.sleep(_SWEEP_S)
         unused = await _unused(store)

@@ -93,7 +93,7 @@ def links(name: str, text: str) -> tuple[str, ...]:
     """
     parts = check_name(name)
     options = parse(text)
-    paths = list[str]()
+    paths: list[str] = []
     for key, suffix in _INSTALL.items():
         for other in fleet_section.dependencies(parts, options, key, "Install"):
             with suppress(UnitError):

@@ -66,8 +66,8 @@ def interval(text: str) -> float:
 
 def read(name: Name, options: Sequence[Option]) -> Discovery:
     """Return a unit's settings. Raises OptionError."""
-    reserved = list[Port]()
-    named = list[Port]()
+    reserved: list[Port] = []
+    named: list[Port] = []
     check = ""
     seconds = INTERVAL_S
     for option in filter(is_fleet_option, options):

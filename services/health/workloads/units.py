@@ -226,7 +226,7 @@ def _waits_for_check(name: str, manager: ServiceManager) -> bool:
     """Return whether a unit's job is queued behind this check, as after boot-complete.target."""
     if manager.user:
         return False
-    queued = set[str]()
+    queued: set[str] = set()
     newest = {CHECK_UNIT}
     while newest:
         later = {other for unit in newest for other in manager.related(unit, "Before")}

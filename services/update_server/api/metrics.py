@@ -93,7 +93,7 @@ def _of_group(group: groups.Group) -> Iterator[_Reading]:
     for state in model.State:
         if state is not model.State.GONE:
             yield "machines", labels | {"state": state}, group.states.get(state, 0)
-    versions = Counter[str]()
+    versions: Counter[str] = Counter()
     for rank, (version, count) in enumerate(Counter(group.versions).most_common()):
         has_own_series = rank < _MAX_VERSIONS and model.is_version(version)
         versions[version if has_own_series else "other"] += count

@@ -287,7 +287,7 @@ class Batch:
             MoreGroupsError: a machine's group, or the one that granted its update, is not locked.
         """
         group_ids = set()
-        versions = set[str | None]()
+        versions: set[str | None] = set()
         for known, report in requests:
             versions.add(report.pin)
             versions.update(event.target for event in report.events)

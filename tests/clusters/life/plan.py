@@ -70,7 +70,7 @@ def draw(seed: int, members: int, count: int) -> list[str]:
     """Return `count` steps. Those that have occurred are less likely to occur again."""
     generator = random.Random(seed)
     size = Size(members)
-    names = list[str]()
+    names: list[str] = []
     for _ in range(count):
         possible = {name: new for name in STEPS if (new := after(size, name))}
         weights = [1 / (1 + 3 * names.count(name)) for name in possible]

@@ -114,7 +114,7 @@ async def _containers(host: FeatureHost, others: Sequence[FleetMachine]) -> Resu
     # A test has its network namespace (None for the host's), its function, and the text for a
     # failure.
     peers = _peers(others)
-    tests = dict[str, tuple[Path | None, Callable[[], bool], str]]()
+    tests: dict[str, tuple[Path | None, Callable[[], bool], str]] = {}
     reaches = partial(_reaches_any, peers)
     if peers:
         text = "it cannot reach the other machines' container network (UDP 8472 or 51820)"

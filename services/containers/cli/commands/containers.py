@@ -160,7 +160,7 @@ def _change_projects(args: Namespace, client: Client, *, rollback: bool) -> list
     Each project gets one deployment, which is limited to the services that were named.
     """
     others = []
-    found = dict[Locator, tuple[Any, list[set[str]]]]()
+    found: dict[Locator, tuple[Any, list[set[str]]]] = {}
     for outcome in client.each(locators(args), lambda target: projects.find(client, target)):
         if isinstance(outcome.error, Invalid):
             raise outcome.error

@@ -513,9 +513,9 @@ class Replica:
         self.role = state.role
         if state.lead == self.leader:
             return
-        # scripts match the log messages below
         own = self.member
         term = self.node.hard_state.term
+        # scripts match the log messages below
         if state.lead:
             self.leader_changes += 1
             self._leader_loss_reported = False
