@@ -16,7 +16,9 @@ The samples are too large for the repository. The directory has this layout:
     COMMIT/oci-export.tar.xz    the output of `./strake export oci`
     COMMIT/secure-cluster.tar.xz what a member of a secure cluster stored in /etc and /var
     COMMIT/gear.tar.xz          what gear stored in /etc and /var, and its backups
+    COMMIT/gear-containers.tar.xz podman's storage, with the containers that this gear kept
     COMMIT/cluster-backup.tar.xz a plain and an encrypted backup of a cluster
+    COMMIT/workloads/           a machine's record of what ran on it before an update
     COMMIT/brand.tar.xz         a brand with its keys, pipelines, repository and git tags
     COMMIT/brand-rules.tar.xz   the same, with published rules, a hotfix and a mirror
     COMMIT/brand-notes.tar.xz   the same, with release notes, accepted losses and a served copy
@@ -35,7 +37,7 @@ The parts, from top to bottom:
                         system in a lab
     brand               runs this tree's release commands on a released brand
     release_data        checks of released TUF repositories and OCI exports, and of a released
-                        product's settings
+                        product's settings and a machine's workloads
     update_server_data  checks of a released update server's databases, tokens and REST routes
     update_server_changes
                         the recorded outputs of released update servers that now differ

@@ -30,7 +30,7 @@ _OF_RUNNING_CONTAINERS = (
     "Up", "Address", "Reason",
 )  # fmt: skip
 _NEED_IMAGES = ("deploy-dry-run.txt", "rollback-dry-run.txt", "clean.txt")
-"""The recorded outputs that are skipped, because they need container images that a sample lacks."""
+"""The recorded outputs that need container images, which only `gear-containers.tar.xz` has."""
 
 
 def check_cluster_member(archive: Path, system: System, work: Path) -> str:
@@ -59,6 +59,27 @@ def check_encrypted_cluster_backup(archive: Path, system: System, work: Path) ->
     )
 
 
+def check_running_cluster_backup(archive: Path, system: System, work: Path) -> str:
+    """Restore the cluster on the machine that has its units' data. They must run as they did."""
+    _unpack(archive, system)
+    system.run(f"cat {_SAMPLE}/running/machine-id >/etc/machine-id")
+    system.reboot()
+    script = f"""
+        {PODMAN_SETUP}
+        cd {_SAMPLE}
+        sh -e make-image.sh
+        mkdir -p /var/backups/cluster
+        fleetctl backup restore running.backup --passphrase-file passphrase \\
+            --members {system.address}
+    """
+    succeed(system, script)
+    running = recorded.unpack(archive, work) / "running"
+    commands = recorded.commands(running)
+    commands[running / "variables.txt"] = "podman exec db sh -c 'echo $PASSWORD, $GREETING'"
+    summary = _await_outputs(system, commands, "true", _OF_THE_HOST)
+    return f"running.backup restored, {summary}"
+
+
 def _restore_cluster(archive: Path, system: System, work: Path, file: str, flags: str = "") -> str:
     _unpack(archive, system)
     expect_in(
@@ -77,10 +98,16 @@ def _restore_cluster(archive: Path, system: System, work: Path, file: str, flags
 
 
 def _compare_cluster(system: System, sample: Path, login: str, ignored: Collection[str]) -> str:
-    """Run each recorded command after the shell command `login`, and compare its output."""
-    commands = recorded.commands(sample / "expected")
+    """Compare the outputs in the sample's directory `expected`."""
     users = sample / "expected/user-list.json"
     users.write_text(cluster_users.listed_at(users.read_text(), time.time()))
+    return _await_outputs(system, recorded.commands(sample / "expected"), login, ignored)
+
+
+def _await_outputs(
+    system: System, commands: dict[Path, str], login: str, ignored: Collection[str]
+) -> str:
+    """Run each recorded command after the shell command `login`, until its output matches."""
     failures: list[str] = []
 
     def output(command: str) -> str:
@@ -104,11 +131,7 @@ def _compare_cluster(system: System, sample: Path, login: str, ignored: Collecti
 
 def check_gear(archive: Path, system: System, work: Path) -> str:
     """Give the system gear's files and accounts, compare what gear prints, update and roll back."""
-    _install(archive, system, "host")
-    system.run(
-        f"cd {_SAMPLE}/files && for name in passwd shadow group gshadow; do"
-        " cat $name.added >>/etc/$name; done && systemctl daemon-reload"
-    )
+    _install_gear(archive, system)
     expected = recorded.unpack(archive, work) / "expected"
     commands = {f: c for f, c in recorded.commands(expected).items() if f.name not in _NEED_IMAGES}
 
@@ -122,6 +145,37 @@ def check_gear(archive: Path, system: System, work: Path) -> str:
     _restore_volume(system, expected)
     _update_and_roll_back_project(system)
     return f"{summary}, its backup restored, the project updated and rolled back"
+
+
+def check_kept_containers(archive: Path, system: System, work: Path) -> str:
+    """Start the containers that a released gear has kept, and restore one's volume backup."""
+    gear = archive.with_name("gear.tar.xz")
+    _install_gear(gear, system)
+    system.run(
+        "tar --xattrs --xattrs-include='*' --numeric-owner --strip-components=1 -xpC /",
+        stdin=lzma.decompress(archive.read_bytes()),
+    )
+    succeed(system, f"{PODMAN_SETUP}\ngear start shop")
+    expected = recorded.unpack(gear, work) / "expected"
+    commands = {f: c for f, c in recorded.commands(expected).items() if f.name in _NEED_IMAGES}
+    commands[expected / "kept.txt"] = "sh -e list-kept.sh"
+
+    def output(command: str) -> str:
+        return system.run(f"cd {_SAMPLE}/files && {command}").text
+
+    summary = recorded.expect_outputs(commands, output)
+    output("gear exec shop-db-1 sh -c 'echo newer >/data/row'")
+    output("gear restore --replace shop-db-1 db.zip")
+    recorded.expect_output(expected / "volume.txt", output("sh list-volume.sh shop_rows"))
+    return f"the same containers run, {summary}, db.zip restored"
+
+
+def _install_gear(archive: Path, system: System) -> None:
+    _install(archive, system, "host")
+    system.run(
+        f"cd {_SAMPLE}/files && for name in passwd shadow group gshadow; do"
+        " cat $name.added >>/etc/$name; done && systemctl daemon-reload"
+    )
 
 
 def _update_and_roll_back_project(system: System) -> None:

@@ -1,4 +1,4 @@
-"""Check that this tree still reads a released TUF repository, OCI export and product settings.
+"""Check that this tree still reads a released TUF repository, OCI export, product or workloads.
 
 `suite` calls each check with a *sample*, which is such data as an earlier release wrote it, and
 with an empty work directory. A check returns a one-line summary, or raises an error. A *product* is
@@ -12,14 +12,16 @@ import tomllib
 from pathlib import Path
 
 from release.branding.product import settings
+from release.contents import written_notes
 from release.manifest import parse_manifest
 from services.lib import trust
+from services.lib.machine.workloads import WorkloadFiles
 from services.lib.release.version import load_version
 from services.lib.trust.file_names import MANIFEST
 from services.lib.trust.layout import target_path
 from tests.compatibility.released import recorded
 from tests.compatibility.released.programs import output
-from tests.harness.scenario import ScenarioError, expect_equal
+from tests.harness.scenario import ScenarioError, expect_equal, expect_in
 from tools.brand import load_brand
 from tools.workspace import repo_root
 
@@ -69,7 +71,7 @@ def check_oci_export(archive: Path, work: Path) -> str:
 
 
 def check_product(sample: Path, work: Path) -> str:
-    """Load strake.toml, brand.toml and version.toml."""
+    """Load strake.toml, brand.toml, version.toml and the release notes."""
     product = settings.parse((sample / "strake.toml").read_text())
     stored = tomllib.loads((sample / "strake.toml").read_text())
     expect_equal(tomllib.loads(str(product)), stored, "strake.toml")
@@ -78,4 +80,27 @@ def check_product(sample: Path, work: Path) -> str:
     for name, replacement in _BRAND_FILES.items():
         (work / name).parent.mkdir(exist_ok=True)
         shutil.copyfile(repo_root() / "os/brands/strake" / replacement, work / name)
-    return f"{load_brand(work).name} {load_version(sample / 'version.toml')}"
+    version = load_version(sample / "version.toml")
+    written_notes.require_publishable(sample)
+    notes = {
+        str(path.relative_to(sample)): written_notes.publishable(path.read_text())
+        for path in sample.glob(f"{written_notes.DIRECTORY}/*")
+    }
+    published = written_notes.new_text({}, [notes], (), (None, version))
+    for name in notes:
+        expect_in((sample / name).read_text().strip(), published)
+    return f"{load_brand(work).name} {version}, with {len(notes)} release notes"
+
+
+def check_workloads(sample: Path, work: Path) -> str:
+    """Read the record and the findings, and write them again without a loss."""
+    released = WorkloadFiles(sample)
+    record = released.record()
+    if record is None:
+        raise ScenarioError(f"{sample} has no record that this tree can read")
+    copy = WorkloadFiles(work)
+    copy.save_record(record)
+    copy.save_findings(released.findings())
+    for file in sample.glob("*.json"):
+        recorded.expect_output(file, (work / file.name).read_text())
+    return f"{len(record.workloads)} workloads of {record.version}"

@@ -36,6 +36,8 @@ Result = tuple[Path, str | StrakeError]
 
 _OLD_CODE_COMMIT = "3e2dd32"
 """The released commit for whose modules `old_agent.py.in` is written."""
+_RUNNING_BACKUP_COMMIT = "3588bdc"
+"""The released commit whose sample has a backup with launched units that keep data."""
 
 
 def data_checks(samples: Path) -> list[Check]:
@@ -53,6 +55,7 @@ def data_checks(samples: Path) -> list[Check]:
         "*/brand-rules.tar.xz": brand.check_rules,
         "*/brand-notes.tar.xz": brand.check_notes,
         "*/product": release_data.check_product,
+        "*/workloads": release_data.check_workloads,
         "*/oci-export.tar.xz": release_data.check_oci_export,
         "*/etcd-v2.tar.xz": etcd_v2_data.check,
         "*/update-server.tar.xz": update_server_data.check_sqlite,
@@ -76,7 +79,9 @@ def lab_checks(samples: Path, new_lab: Callable[[], AbstractContextManager[Lab]]
         ("*/secure-cluster.tar.xz", lab_data.check_cluster_member),
         ("*/cluster-backup.tar.xz", lab_data.check_plain_cluster_backup),
         ("*/cluster-backup.tar.xz", lab_data.check_encrypted_cluster_backup),
+        (f"{_RUNNING_BACKUP_COMMIT}/cluster-backup.tar.xz", lab_data.check_running_cluster_backup),
         ("*/gear.tar.xz", lab_data.check_gear),
+        ("*/gear-containers.tar.xz", lab_data.check_kept_containers),
     ]
     return [
         (sample, partial(on_system, check, sample))
