@@ -45,7 +45,7 @@ IMAGE_SERVICES = (
     "services/update/extensions",
     "services/update/locksmith",
     "services/update/locksmithctl",
-    "services/update/mirror",
+    "services/update/mirrored_disk",
     "services/update/repository",
 )
 """The Python packages that every brand's image ships, together with their imports."""

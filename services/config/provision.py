@@ -26,7 +26,7 @@ from pathlib import Path
 from services.config import addresses, afterburn, downloads, early_network, foreign_networks
 from services.config.apply import (
     first_boot,
-    mirror,
+    mirrored_disk,
     nodes,
     record,
     scripts,
@@ -409,11 +409,11 @@ class Provisioner:
             has_new_arguments = desired.kernel and loader.prepare(
                 desired.kernel, self._cmdline, self._root
             )
-            needs_array = mirror.prepare(desired, self._root, at_boot=keys != MANUAL)
+            needs_array = mirrored_disk.prepare(desired, self._root, at_boot=keys != MANUAL)
             if encryption.State(self._root).prepare(desired, at_boot=keys != MANUAL):
                 self.reboot_reasons.append("encrypt STATE")
         except ConfigError as error:
-            mirror.withdraw(self._root)
+            mirrored_disk.withdraw(self._root)
             self.fail([error.message])
             return False
         if needs_array:

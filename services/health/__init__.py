@@ -16,7 +16,7 @@ The layers, from top to bottom:
     public_keys            the test keys that a physical machine trusts
     network_files          the lines, addresses and MTUs that systemd-networkd has left out
     arrays, bonds, sysctls   the checks of RAID, of bonded links and of kernel settings
-    mirror                 the check of a mirrored system disk
+    mirrored_disk          the check of a mirrored system disk
     system_units           applies the checks of units to the system's manager
     quadlets, unit_links   Quadlet files without a unit; finds the enabled units
     enabled_units          compares what is enabled with what runs

@@ -10,11 +10,11 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from services.health import mirror
+from services.health import mirrored_disk
 from services.health.service_manager import TIMEOUT_S
 from services.lib import proc
-from services.lib.disk.mirror import ROOT_COPIES
-from services.lib.disk.mirror import array as system_array
+from services.lib.disk.mirrored_disk import ROOT_COPIES
+from services.lib.disk.mirrored_disk import array as system_array
 from services.lib.machine.problems import Problem, Severity
 
 KIND = "array-degraded"
@@ -27,7 +27,9 @@ def collect_unprivileged(root: Path) -> Iterator[Problem]:
         md = root / "sys/block" / name / "md"
         if name == system:
             width = int(_text(md / "raid_disks").split()[0])
-            yield from mirror.problems(root, name, width, _percentage(_text(md / "sync_completed")))
+            yield from mirrored_disk.problems(
+                root, name, width, _percentage(_text(md / "sync_completed"))
+            )
         elif name.startswith("md"):
             yield from _md_array(md, _device_path(root, name))
     for uuid in _names(root / "sys/fs/btrfs"):

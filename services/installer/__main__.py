@@ -29,7 +29,7 @@ from services.installer.decision import Action, DiskFacts
 from services.installer.settings import Settings
 from services.lib import files
 from services.lib.cli.exits import report_errors
-from services.lib.disk import mirror
+from services.lib.disk import mirrored_disk
 from services.lib.errors import StrakeError
 from services.lib.proc import run
 from services.lib.secureboot import boot_entry
@@ -150,7 +150,7 @@ def _partitions(disk: Path) -> list[dict[str, Any]]:
 def _inspect(disk: Path) -> DiskFacts:
     partitions = _partitions(disk)
     paths = {row["partlabel"]: Path(row["path"]) for row in partitions}
-    state = paths.get("STATE") or paths.get(mirror.LABEL)
+    state = paths.get("STATE") or paths.get(mirrored_disk.LABEL)
     receipt = ""
     if "ESP" in paths:
         with suppress(StrakeError, OSError), _mounted(paths["ESP"], "ro") as esp:

@@ -7,7 +7,7 @@ The layers, from top to bottom:
     push                 what `./strake push` sends to a machine and runs there; no image has it
     agent                the service: checks, the update server's orders, and the reboot
     install, locksmith   stage one release; take and release the cluster's reboot lock
-    mirror               a mirrored system disk: its array, and the copies of the slots and the ESP
+    mirrored_disk        a mirrored system disk: its array, and the copies of the slots and the ESP
     history              earlier releases that stay on the machine
     extensions           system extensions that follow updates
     repository           where releases are fetched from; `services.lib.trust` verifies them

@@ -4,7 +4,7 @@ The parts, from top to bottom:
 
     device, device_sources
                       a vendor's shipped device takes three more releases; their files
-    mirror, mirror_server
+    mirrored_disk, mirrored_server
                       the life of a mirrored system disk; the server that has it
     power_cuts        cuts the power during updates, and checks that an intact release boots and the
                       update completes

@@ -16,7 +16,7 @@ from tests.storage import encryption as encrypted_state
 from tests.storage import metal as metal_flavor
 from tests.storage.encryption import PARTS
 from tests.storage.metal import Medium
-from tests.updates import mirror as mirrored_disk
+from tests.updates import mirrored_disk
 from tools.workspace import repo_root
 
 _BUILT = CallerPath(file_okay=False, exists=True)

@@ -17,7 +17,7 @@ The parts, from top to bottom:
     nodes, reloads             plan files, directories and links; the commands that make them take
                                effect
     disks, arrays, volumes     plan partitions and file systems; RAID arrays; encrypted volumes
-    mirror                     mirrors the system disk
+    mirrored_disk              mirrors the system disk
     system_disk, separate_var  plan changes to the system disk; a file system for /var
     record, once               store the result; keep actions from being repeated
     steps                      the step types

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
-from services.config.apply import arrays, mirror, separate_var, system_disk
+from services.config.apply import arrays, mirrored_disk, separate_var, system_disk
 from services.config.apply.steps import (
     ConfigureState,
     EnsureArray,
@@ -56,7 +56,7 @@ def plan(desired: DesiredState, machine: MachineView, refusals: list[str]) -> Di
     repartitioned = desired.disks if any(step != _GROW_STATE for step in before) else ()
     before += _arrays(desired, machine, repartitioned, refusals)
     mapped = {path for array in desired.arrays for path in array.paths}
-    before += mirror.steps(desired)
+    before += mirrored_disk.steps(desired)
     if desired.state_volume:
         before.insert(0, ConfigureState(desired.state_volume))
     for luks in desired.volumes:

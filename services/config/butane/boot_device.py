@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from services.config.ignition import merge, mirror
+from services.config.ignition import merge, mirrored_disk
 from services.config.ignition.report import Path, Report
 
 Tree = dict[str, Any]
@@ -37,7 +37,7 @@ def desugar(tree: Tree, report: Report) -> dict[Path, Path]:
         return origins
     volume = {
         "clevis": {key: luks[key] for key in ("tang", "threshold", "tpm2") if key in luks},
-        "device": mirror.ARRAY if mirrors else "/dev/disk/by-partlabel/root",
+        "device": mirrored_disk.ARRAY if mirrors else "/dev/disk/by-partlabel/root",
         **({"discard": luks["discard"]} if "discard" in luks else {}),
         "label": "luks-root",
         "name": "root",
@@ -54,7 +54,7 @@ def desugar(tree: Tree, report: Report) -> dict[Path, Path]:
 
 
 def _mirror_entries(devices: list[str]) -> list[Entry]:
-    """Return as much of Butane's entries as `ignition.mirror` needs."""
+    """Return as much of Butane's entries as `ignition.mirrored_disk` needs."""
     labels = [f"root-{number}" for number in range(1, len(devices) + 1)]
     disks = [
         {"device": device, "partitions": [{"label": label}], "wipeTable": True}

@@ -55,7 +55,7 @@ def _parser() -> argparse.ArgumentParser:
     erase.add_argument("--yes", action="store_true", help="do not ask for confirmation")
     mount = command("mount", "mount a file system, now and at every boot")
     mount.add_argument("path", help="an empty or new directory, such as /var/mnt/data")
-    join = command("mirror", "erase a disk, and let it replace a lost disk of the system mirror")
+    join = command("mirror", "erase a disk, and let it replace a lost half of the mirrored disk")
     join.add_argument("--yes", action="store_true", help="do not ask for confirmation")
     command("unmount", "unmount a file system, and no longer mount it at boot")
     return parser

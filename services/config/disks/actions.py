@@ -18,7 +18,7 @@ from services.config.encryption import cryptsetup, volumes
 from services.config.errors import ConfigError
 from services.config.machine import Volume
 from services.lib import proc
-from services.lib.disk import mirror
+from services.lib.disk import mirrored_disk
 
 _MAX_LABEL_BYTES = 16
 _SELINUX_LABEL = "security.selinux"
@@ -123,8 +123,8 @@ def unmount(host: Host, name: str, expect: str = "") -> dict[str, str]:
 
 
 def check_mirror(host: Host, name: str, expect: str) -> Device:
-    """Return the disk that would join the system mirror. Raises ConfigError if it is refused."""
-    if mirror.array(host.root) is None:
+    """Return the disk that would join the mirrored disk. Raises ConfigError if it is refused."""
+    if mirrored_disk.array(host.root) is None:
         raise ConfigError(
             "the system disk of this machine is not mirrored",
             "install the machine with `boot_device.mirror`, or with `coreos-install -m`",
@@ -136,7 +136,7 @@ def check_mirror(host: Host, name: str, expect: str) -> Device:
 
 
 def join_mirror(host: Host, name: str, expect: str) -> dict[str, str]:
-    """Erase a disk, and take it into the system mirror. Return its `device`."""
+    """Erase a disk, and take it into the mirrored disk. Return its `device`."""
     with host.locked():
         device = check_mirror(host, name, expect)
         _run_mirror("take-in", device)
@@ -144,7 +144,7 @@ def join_mirror(host: Host, name: str, expect: str) -> dict[str, str]:
 
 
 def _run_mirror(command: str, device: Device) -> None:
-    done = proc.run([mirror.PROGRAM, command, device.path], check=False)
+    done = proc.run([mirrored_disk.PROGRAM, command, device.path], check=False)
     if done.returncode:
         message, _, hint = done.stderr.decode(errors="replace").strip().partition("\nhint: ")
         raise ConfigError(message.removeprefix("error: "), hint)

@@ -18,7 +18,8 @@ The parts, from top to bottom:
     jsontext     a JSON parser that records positions, with the error messages of Go's parser, as in
                  Ignition
     kernel       validates and converts `kernelArguments`, and the add-ons among `storage.files`
-    mirror       recognizes and validates a mirrored system disk
+    mirrored_disk
+                 recognizes and validates a mirrored system disk
     raid         validates the entries of `storage.raid`, and converts them
     schema       the Ignition schema for spec 2 and spec 3, and a filter that checks a tree against
                  it

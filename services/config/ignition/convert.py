@@ -11,7 +11,7 @@ from services.config.apply import core_ids
 from services.config.apply.presets import FROM_IGNITION
 from services.config.desired import DesiredState, Transport
 from services.config.hostnames import HOSTNAME
-from services.config.ignition import kernel, luks, mirror, raid, system_disk, values
+from services.config.ignition import kernel, luks, mirrored_disk, raid, system_disk, values
 from services.config.ignition.content import content_of
 
 Object = Mapping[str, Any]
@@ -25,7 +25,11 @@ def convert(tree: Object, transport: Transport) -> DesiredState:
     passwd = tree.get("passwd", {})
     state = luks.state_entries(tree)
     omitted = [*state, *luks.state_filesystems(tree), *luks.enrolling_units(tree)]
-    omitted += [*kernel.addon_files(tree), *system_disk.var_units(tree), *mirror.entries(tree)]
+    omitted += [
+        *kernel.addon_files(tree),
+        *system_disk.var_units(tree),
+        *mirrored_disk.entries(tree),
+    ]
     units = [_unit(u) for u in tree.get("systemd", {}).get("units", ()) if u not in omitted]
     files = [_file(file, transport) for file in storage.get("files", ()) if file not in omitted]
     hostname = _hostname(files)
@@ -39,7 +43,7 @@ def convert(tree: Object, transport: Transport) -> DesiredState:
         users=tuple(_user(user) for user in passwd.get("users", ())),
         disks=tuple(convert_disk(d) for d in storage.get("disks", ()) if d not in omitted),
         arrays=tuple(raid.convert(a) for a in storage.get("raid", ()) if a not in omitted),
-        mirror=mirror.devices(tree),
+        mirror=mirrored_disk.devices(tree),
         volumes=tuple(
             luks.convert(entry, transport)
             for entry in storage.get("luks", ())

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from services.config.desired import Luks, Remote, Tang, Transport
-from services.config.ignition import content, mirror, system_disk, values
+from services.config.ignition import content, mirrored_disk, system_disk, values
 from services.config.ignition.content import ContentError
 from services.config.ignition.report import Path, Report
 
@@ -37,7 +37,7 @@ def state_entries(tree: Object) -> list[Object]:
     storage = tree.get("storage", {})
     created = system_disk.created_labels(tree)
     found = ((e, _ROOT.fullmatch(e.get("device", ""))) for e in storage.get("luks", ()))
-    arrays = (mirror.ARRAY,) if mirror.devices(tree) else ()
+    arrays = (mirrored_disk.ARRAY,) if mirrored_disk.devices(tree) else ()
     return [
         entry
         for entry, match in found

@@ -12,7 +12,7 @@ from typing import Any
 
 from services.config import ssh_keys, writable_paths
 from services.config.desired import BOOT_DISK
-from services.config.ignition import kernel, luks, mirror, raid, schema, system_disk, values
+from services.config.ignition import kernel, luks, mirrored_disk, raid, schema, system_disk, values
 from services.config.ignition.convert import convert_disk
 from services.config.ignition.report import Path, Report
 from services.lib.release import flavors
@@ -110,11 +110,11 @@ def check(tree: Object, cmdline: str, report: Report) -> None:
     kernel.check(tree, cmdline, report)
     system_disk.check_var(tree, bool(luks.state_entries(tree)), report)
     is_metal = flavors.of_command_line(cmdline) == flavors.METAL
-    mirror.check(tree, is_metal, report)
+    mirrored_disk.check(tree, is_metal, report)
     limits = _LIMITS if is_metal else {**_LIMITS, **_METAL_ONLY}
     checked = [*luks.state_entries(tree), *luks.state_filesystems(tree), *kernel.addon_files(tree)]
     checked += [*system_disk.state_partitions(tree), *system_disk.var_units(tree)]
-    checked += mirror.entries(tree)
+    checked += mirrored_disk.entries(tree)
     for kind, path, value in schema.objects(tree, schema.SPEC_3):
         if value in checked:
             continue

@@ -3,7 +3,7 @@
 The parts, from top to bottom:
 
     luks             reads the tokens of a LUKS2 header, which say how its key slots are unlocked
-    mirror           what a machine with a mirrored system disk shows of it
+    mirrored_disk    what a machine with a mirrored system disk shows of it
     addon            writes and reads UKI add-ons: PE files whose `.cmdline` systemd-stub appends to
                      the UKI's own
     live_gpt         changes a partition's UUID on a disk that is in use, safely across power cuts

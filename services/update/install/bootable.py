@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from services.lib.disk import mirror, pe
+from services.lib.disk import mirrored_disk, pe
 from services.lib.release import architectures, flavors
 from services.lib.release.variants import Variant
 from services.lib.release.version import Version
@@ -50,7 +50,7 @@ def require_bootable(machine: BootDisk, uki: Path, version: Version) -> None:
                 )
     if machine.is_mirrored:
         with uki.open("rb") as image:
-            if not mirror.is_supported_by(command_line(image)):
+            if not mirrored_disk.is_supported_by(command_line(image)):
                 raise UnsupportedError(
                     f"{version} cannot boot this machine: its system disk is mirrored, and that"
                     " release does not support a mirror",

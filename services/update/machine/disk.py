@@ -19,7 +19,7 @@ from typing import BinaryIO
 from uuid import UUID
 
 from services.lib import files
-from services.lib.disk import mirror
+from services.lib.disk import mirrored_disk
 from services.lib.disk.live_gpt import PartitionTable
 from services.lib.release import development, flavors
 from services.lib.release.running_version import booted_version
@@ -257,7 +257,7 @@ def this_machine(command_line: Path = Path("/proc/cmdline"), esp: Path = ESP) ->
     if disk is None or "dm-mod.create=" not in arguments:
         raise _no_slots()
     disk.require_mounted(esp)
-    update_mirror = _update_mirror if mirror.array() else None
+    update_mirror = _update_mirror if mirrored_disk.array() else None
     paths = DiskPaths(disk.device, disk.partition, esp, ROOT, Firmware(), update_mirror)
     return BootDisk(paths, arguments)
 

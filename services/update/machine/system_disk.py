@@ -11,7 +11,7 @@ import os
 from pathlib import Path
 from typing import NamedTuple
 
-from services.lib.disk import mirror
+from services.lib.disk import mirrored_disk
 from services.update.errors import UnsupportedError
 
 SYSFS = Path("/sys")
@@ -69,7 +69,7 @@ class SystemDisk(NamedTuple):
 
 def find(sysfs: Path = SYSFS) -> SystemDisk | None:
     """Return the system disk, or None if the machine does not run from a partition."""
-    if primary := mirror.primary(sysfs.parent):
+    if primary := mirrored_disk.primary(sysfs.parent):
         return SystemDisk((sysfs / "block" / primary).resolve(), sysfs)
     for partition in (sysfs / "block" / _ROOT_DEVICE / "slaves").glob("*"):
         if (partition / "partition").exists():

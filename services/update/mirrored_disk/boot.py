@@ -12,18 +12,18 @@ from pathlib import Path
 from uuid import UUID
 
 from services.lib import proc
-from services.lib.disk import mirror
+from services.lib.disk import mirrored_disk
 from services.lib.errors import StrakeError
 from services.lib.secureboot.firmware import LOADER, Firmware
 from services.lib.systemd import systemctl
 from services.update.errors import UpdateError
 from services.update.machine import system_disk
 from services.update.machine.disk import DiskPaths
-from services.update.mirror import array, copying, disks, members, steps
-from services.update.mirror.array import Array
-from services.update.mirror.copying import DISK_ERRORS
-from services.update.mirror.disks import alert
-from services.update.mirror.members import Member, Selection
+from services.update.mirrored_disk import array, copying, disks, members, steps
+from services.update.mirrored_disk.array import Array
+from services.update.mirrored_disk.copying import DISK_ERRORS
+from services.update.mirrored_disk.disks import alert
+from services.update.mirrored_disk.members import Member, Selection
 
 _DISK_TIMEOUT_S = 30
 """How long to wait for a disk that was in the array when it last ran."""
@@ -48,8 +48,8 @@ def start() -> None:
     known = array.read_survivor(firmware)
     survivor = members.survivor_after(selection.current, known, is_degraded=started.is_degraded)
     array.write_survivor(firmware, survivor)
-    mirror.set_primary(primary)
-    mirror.set_array(started.name)
+    mirrored_disk.set_primary(primary)
+    mirrored_disk.set_array(started.name)
     if started.is_degraded:
         alert("the mirrored system disk lacks a disk, or one is stale: see `strakectl health`")
 
@@ -114,7 +114,7 @@ def _booted_disk(firmware: Firmware, names: Sequence[str], running: UUID) -> str
     # A disk that has lost its superblock is still a stale disk of a mirror.
     if (name := _loader_disk(firmware, disks.candidates())) and _entry(
         name, disks.MEMBER, "NAME"
-    ) == mirror.LABEL:
+    ) == mirrored_disk.LABEL:
         return name
     # GRUB names no disk, but it has noted this boot on its own disk while boots are counted.
     entry = re.search(r"strake\.entry=(\S+)", Path("/proc/cmdline").read_text())

@@ -1,7 +1,7 @@
 from dataclasses import replace
 from uuid import UUID
 
-from services.update.mirror.members import Member, Survivor, may_rejoin, select
+from services.update.mirrored_disk.members import Member, Survivor, may_rejoin, select
 
 ARRAY = UUID(int=7)
 

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from services.lib import proc
-from services.lib.disk.mirror import ROOT_COPIES
+from services.lib.disk.mirrored_disk import ROOT_COPIES
 
 _REGION_SECTORS = 1 << 17
 

@@ -8,7 +8,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from services.lib import proc
-from services.lib.disk import mirror
+from services.lib.disk import mirrored_disk
 from services.update.delta.hashtree import VerityParams
 from services.update.machine.disk import DiskPaths
 from services.update.machine.system_disk import SYSFS, SystemDisk
@@ -52,7 +52,7 @@ def running_root() -> VerityParams:
 def mounted(name: str) -> Iterator[DiskPaths]:
     """Mount the ESP of a disk. A mount on /boot shares the file system, and so its options."""
     disk = named(name)
-    place = Path(tempfile.mkdtemp(prefix="esp-", dir=mirror.DIRECTORY.parent))
+    place = Path(tempfile.mkdtemp(prefix="esp-", dir=mirrored_disk.DIRECTORY.parent))
     try:
         options = "umask=0077,noexec,nosuid,nodev"
         proc.run(["mount", "-t", "vfat", "-o", options, disk.partition(ESP), place])

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import Path
 
-from services.lib.disk import mirror
+from services.lib.disk import mirrored_disk
 from services.lib.machine.problems import Problem
 
 KIND = "mirror-degraded"
@@ -13,9 +13,9 @@ KIND = "mirror-degraded"
 
 def problems(root: Path, array: str, width: int, progress: str) -> Iterator[Problem]:
     """Yield a problem for each of the `width` disks that does not have all the data."""
-    members = [member for member in mirror.member_states(array, root) if member.is_working]
+    members = [member for member in mirrored_disk.member_states(array, root) if member.is_working]
     by_role = {member.role: member for member in members}
-    names = mirror.disk_names(root)
+    names = mirrored_disk.disk_names(root)
     whole = " and ".join(f"/dev/{member.disk}" for member in members if member.is_in_sync)
     for role in range(width):
         subject = f"disk {role + 1}"

@@ -2,7 +2,7 @@
 
 import random
 
-from services.update.mirror.testkit import search
+from services.update.mirrored_disk.testkit import search
 
 
 def test_2000_histories():

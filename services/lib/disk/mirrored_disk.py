@@ -1,4 +1,4 @@
-"""What a machine with a mirrored system disk shows of it. See `services.update.mirror`.
+"""What a machine with a mirrored system disk shows of it. See `services.update.mirrored_disk`.
 
 The array and the primary disk are each named by the one file in a directory, because udev's rules
 can test for a file, and a shell can list it without starting a program.

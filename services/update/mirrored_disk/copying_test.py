@@ -4,7 +4,7 @@ from services.update.errors import UnsupportedError
 from services.update.install.bootable import require_bootable
 from services.update.machine import slots
 from services.update.machine.disk import BootDisk, DiskPaths
-from services.update.mirror import copying
+from services.update.mirrored_disk import copying
 from services.update.testkit import SmallMachine, small_release
 
 SUPPORTED = " strake.mirror=1"

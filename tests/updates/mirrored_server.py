@@ -37,7 +37,7 @@ def path_of(serial: str) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class MirrorServer:
+class MirroredServer:
     """The server. Its disks, TPM and firmware variables are in the directory of `setup`."""
 
     context: Context

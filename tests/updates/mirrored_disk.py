@@ -21,7 +21,7 @@ from tests.harness.scenario.shell import expect_output, output, retry
 from tests.harness.under_test import METAL
 from tests.storage import metal_server
 from tests.storage.encrypted_machine import wait_console, with_tpm
-from tests.updates.mirror_server import DISK_BYTES, MirrorServer, path_of
+from tests.updates.mirrored_server import DISK_BYTES, MirroredServer, path_of
 from tests.updates.progress import RunningUpdate
 from tools.vm import Image, VirtualMachine
 from tools.vm.firmware import uefi
@@ -58,7 +58,7 @@ _TAKEOVER_S = 30
 @dataclass(frozen=True, slots=True)
 class _Scenario:
     context: Context
-    server: MirrorServer
+    server: MirroredServer
     versions: tuple[Version, ...]
     seed: int
     power_cuts: int
@@ -162,7 +162,7 @@ class _Scenario:
         ).with_disk("added", DISK_BYTES)
         boot_device = {"luks": {"tpm2": True}, "mirror": {"devices": devices}}
         setup = with_tpm(setup, "image", {"boot_device": boot_device})
-        server = MirrorServer(self.context, setup, "image")
+        server = MirroredServer(self.context, setup, "image")
         with setup.machine("image", fresh=True) as machine:
             server.wait_booted(machine)
             self._expect_grown(machine)
@@ -227,7 +227,7 @@ def run(
             secure_boot=_variables(context, directory),
         )
     versions = tuple(release.version for release in releases)
-    scenario = _Scenario(context, MirrorServer(context, setup), versions, seed, power_cuts)
+    scenario = _Scenario(context, MirroredServer(context, setup), versions, seed, power_cuts)
     for name, part in PARTS.items():
         if name in parts:
             context.log(f"part {name}")

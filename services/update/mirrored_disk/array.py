@@ -10,12 +10,12 @@ from pathlib import Path
 from uuid import UUID
 
 from services.lib import proc
-from services.lib.disk import mirror
+from services.lib.disk import mirrored_disk
 from services.lib.secureboot.firmware import Firmware
 from services.update.errors import UpdateError
 from services.update.machine.system_disk import SYSFS
-from services.update.mirror import disks
-from services.update.mirror.members import Member, Survivor
+from services.update.mirrored_disk import disks
+from services.update.mirrored_disk.members import Member, Survivor
 
 _NAME = "STATE"
 _BITMAP_CHUNK = "--bitmap-chunk=1G"
@@ -34,7 +34,7 @@ class Array:
     @classmethod
     def of_this_machine(cls) -> Array:
         """Return the array that preinit has started. Raises UpdateError."""
-        if (name := mirror.array()) is None:
+        if (name := mirrored_disk.array()) is None:
             raise UpdateError(
                 "the system disk of this machine is not mirrored",
                 "install the machine with `boot_device.mirror`, or with `coreos-install -m`",
@@ -103,9 +103,9 @@ class Array:
         return (room - min(room // 100, _MAX_MARGIN)) >> 20 << 20
 
     @property
-    def members(self) -> list[mirror.MemberState]:
+    def members(self) -> list[mirrored_disk.MemberState]:
         """The members, including those that have failed."""
-        return mirror.member_states(self.name)
+        return mirrored_disk.member_states(self.name)
 
     def add(self, disk: str) -> None:
         """Add a member. md copies only what a former member has missed."""
@@ -115,7 +115,7 @@ class Array:
         """Stop using a member. md refuses that for the last one."""
         _mdadm(self.device, "--fail", _member(disk))
 
-    def remove(self, member: mirror.MemberState) -> None:
+    def remove(self, member: mirrored_disk.MemberState) -> None:
         """Forget a member that has failed, or whose disk is gone."""
         state = self._directory / f"dev-{member.partition}/state"
         if member.is_gone:

@@ -9,8 +9,8 @@ from uuid import UUID
 from services.lib.release.version import parse_version
 from services.update.machine import slots
 from services.update.machine.slots import UNFINISHED, Entry, Slot
-from services.update.mirror import members, steps
-from services.update.mirror.members import Member
+from services.update.mirrored_disk import members, steps
+from services.update.mirrored_disk.members import Member
 
 ARRAY = UUID(int=7)
 LOADER = "EFI/BOOT/BOOTX64.EFI"

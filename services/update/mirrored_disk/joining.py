@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from services.lib import files, proc
-from services.lib.disk import mirror
+from services.lib.disk import mirrored_disk
 from services.lib.disk.gpt import Partition
 from services.lib.disk.live_gpt import PartitionTable, sector_size
 from services.lib.text.sizes import mebibytes
@@ -21,8 +21,8 @@ from services.update.delta import uki
 from services.update.errors import UpdateError
 from services.update.machine import system_disk
 from services.update.machine.disk import UKI_DIR, read_entries
-from services.update.mirror import array, copying, disks, upkeep
-from services.update.mirror.array import Array
+from services.update.mirrored_disk import array, copying, disks, upkeep
+from services.update.mirrored_disk.array import Array
 
 _RAID_TYPE = "a19d880f-05fc-4d3b-a006-743f0f84911e"
 _SUPERBLOCK_BYTES = 8 << 10
@@ -34,8 +34,8 @@ def request(devices: Sequence[Path]) -> None:
 
     A mirror that has had that many disks is left alone, even if it lacks one now.
     """
-    if mirror.array():
-        mirror.REQUEST.unlink(missing_ok=True)
+    if mirrored_disk.array():
+        mirrored_disk.REQUEST.unlink(missing_ok=True)
         running = Array.of_this_machine()
         if running.width < len(devices):
             _complete(running, [_name(device) for device in devices])
@@ -52,7 +52,7 @@ def request(devices: Sequence[Path]) -> None:
     for name in names:
         if name != own:
             _check(name, own, size)
-    files.write(mirror.REQUEST, f"{size}\n".encode())
+    files.write(mirrored_disk.REQUEST, f"{size}\n".encode())
 
 
 def convert(size: int) -> None:
@@ -64,7 +64,7 @@ def convert(size: int) -> None:
         for entry in read_entries(disk.esp):
             path = disk.esp / UKI_DIR / entry.file
             with path.open("rb") as image:
-                is_supported = mirror.is_supported_by(uki.command_line(image))
+                is_supported = mirrored_disk.is_supported_by(uki.command_line(image))
             if not is_supported:
                 disks.alert(f"removing {entry.file}: that release cannot boot from a mirror")
                 path.unlink()
@@ -141,12 +141,12 @@ def _keeps_partitions(running: Array, name: str) -> bool:
     member = array.examine(name) if name in disks.candidates() else None
     in_sync = (array.examine(state.disk) for state in running.members if state.is_in_sync)
     is_former = member is not None and any(own and own.array == member.array for own in in_sync)
-    return name == mirror.primary() or (is_former and bool(_uses(name)))
+    return name == mirrored_disk.primary() or (is_former and bool(_uses(name)))
 
 
 def _join(running: Array, name: str) -> None:
     """The boot files come first, so that a member with all the data can boot the machine."""
-    primary = mirror.primary() or ""
+    primary = mirrored_disk.primary() or ""
     keeps_partitions = _keeps_partitions(running, name)
     if not keeps_partitions:
         _check(name, primary, running.size)
@@ -216,7 +216,7 @@ def _create(name: str, size: int) -> Array:
 
 
 def _label(name: str) -> None:
-    _change_member(disks.named(name).device, f"type={_RAID_TYPE}, name={mirror.LABEL}")
+    _change_member(disks.named(name).device, f"type={_RAID_TYPE}, name={mirrored_disk.LABEL}")
 
 
 def _change_member(device: Path, fields: str) -> None:

@@ -13,12 +13,12 @@ from services.config.apply.steps import Run
 from services.config.commands import run
 from services.config.desired import DesiredState
 from services.config.errors import ConfigError
-from services.lib.disk import luks, mirror
+from services.lib.disk import luks, mirrored_disk
 
 
 def prepare(desired: DesiredState, root: Path, *, at_boot: bool) -> bool:
     """Request the array, if a config needs one. Return whether to reboot. Raises ConfigError."""
-    if not desired.mirror or mirror.array(root):
+    if not desired.mirror or mirrored_disk.array(root):
         return False
     try:
         if not at_boot:
@@ -28,7 +28,7 @@ def prepare(desired: DesiredState, root: Path, *, at_boot: bool) -> bool:
         for flag in ("volatile", "mirror-failed"):
             if (path := root / "run/strake" / flag).exists():
                 raise ConfigError(" ".join(path.read_text(errors="replace").split()))
-        run(mirror.PROGRAM, "request", *desired.mirror)
+        run(mirrored_disk.PROGRAM, "request", *desired.mirror)
     except ConfigError as error:
         reason = error.message.removeprefix("error: ")
         raise ConfigError(f"cannot mirror the system disk: {reason}") from error
@@ -37,9 +37,9 @@ def prepare(desired: DesiredState, root: Path, *, at_boot: bool) -> bool:
 
 def withdraw(root: Path) -> None:
     """Take back the request of a config that is rejected after all."""
-    (root / mirror.REQUEST.relative_to("/")).unlink(missing_ok=True)
+    (root / mirrored_disk.REQUEST.relative_to("/")).unlink(missing_ok=True)
 
 
 def steps(desired: DesiredState) -> list[Run]:
     """Return the step that takes in the disks that the mirror has never had."""
-    return [Run((mirror.PROGRAM, "request", *desired.mirror))] if desired.mirror else []
+    return [Run((mirrored_disk.PROGRAM, "request", *desired.mirror))] if desired.mirror else []

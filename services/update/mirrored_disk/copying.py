@@ -18,8 +18,8 @@ from services.update.errors import IntegrityError, UpdateError
 from services.update.machine import slots
 from services.update.machine.disk import UKI_DIR, DiskPaths, read_entries, read_slots, rename_uki
 from services.update.machine.write_behind import open_slot
-from services.update.mirror import steps
-from services.update.mirror.steps import Contents, Step
+from services.update.mirrored_disk import steps
+from services.update.mirrored_disk.steps import Contents, Step
 
 BIOS_ATTEMPTS = "loader/bios.env"
 """GRUB notes in this file what it has tried on its own disk."""

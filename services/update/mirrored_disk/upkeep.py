@@ -8,7 +8,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 
 from services.lib import files, proc
-from services.lib.disk import mirror
+from services.lib.disk import mirrored_disk
 from services.lib.disk.live_gpt import PartitionTable
 from services.lib.release import architectures
 from services.lib.secureboot import boot_entry
@@ -16,13 +16,13 @@ from services.lib.secureboot.firmware import Firmware
 from services.lib.systemd import systemctl
 from services.update.errors import UpdateError
 from services.update.machine.disk import DiskPaths
-from services.update.mirror import array, copying, disks, members, root
-from services.update.mirror.array import Array
-from services.update.mirror.copying import DISK_ERRORS, SourceError
-from services.update.mirror.disks import alert
-from services.update.mirror.members import Member
+from services.update.mirrored_disk import array, copying, disks, members, root
+from services.update.mirrored_disk.array import Array
+from services.update.mirrored_disk.copying import DISK_ERRORS, SourceError
+from services.update.mirrored_disk.disks import alert
+from services.update.mirrored_disk.members import Member
 
-_NOTED = mirror.DIRECTORY / "noted"
+_NOTED = mirrored_disk.DIRECTORY / "noted"
 """Names the members for which `note_members` has run in this boot."""
 _NEW_ARRAY_BYTES = 1 << 30
 _ESP_WRITERS = ("systemd-bless-boot.service", "strake-boot-chain.service")
@@ -46,7 +46,7 @@ def tend(running: Array) -> None:
 def copy_boot_files(running: Array) -> None:
     """Copy the primary's boot files to the other members, and fail those that cannot take them."""
     for member in running.members:
-        if member.is_working and member.disk != mirror.primary():
+        if member.is_working and member.disk != mirrored_disk.primary():
             try:
                 follow_primary(member.disk)
             except SourceError:
@@ -58,7 +58,7 @@ def copy_boot_files(running: Array) -> None:
 
 def follow_primary(name: str) -> None:
     """Make the boot files of a disk a copy of the primary's."""
-    primary = mirror.primary() or ""
+    primary = mirrored_disk.primary() or ""
     with ExitStack() as stack:
         try:
             source = stack.enter_context(disks.mounted(primary))
@@ -70,7 +70,7 @@ def follow_primary(name: str) -> None:
 
 def replace_lost_primary(running: Array) -> None:
     """Move /boot and the updates to another disk, if the primary has failed."""
-    primary = mirror.primary() or ""
+    primary = mirrored_disk.primary() or ""
     has_failed = any(member.disk == primary and not member.is_working for member in running.members)
     if not has_failed and primary in disks.candidates():
         return
@@ -78,7 +78,7 @@ def replace_lost_primary(running: Array) -> None:
     if successor is None:
         raise UpdateError("every disk of the mirror has failed")
     alert(f"/dev/{primary} has failed: /boot and updates now use /dev/{successor}")
-    mirror.set_primary(successor)
+    mirrored_disk.set_primary(successor)
     proc.run(["udevadm", "trigger", "--settle", "--subsystem-match=block"], check=False)
     # A dead file system may not let go, and the automounts take the new disk at the next access.
     if systemctl.run("stop", "boot.mount", "oem.mount", check=False).returncode:
@@ -102,7 +102,7 @@ def _take_back(running: Array) -> None:
         if not (vacancies and is_own and members.may_rejoin(member, in_array)):
             continue
         try:
-            if member.disk != mirror.primary():
+            if member.disk != mirrored_disk.primary():
                 disks.check_esp(member.disk)
                 follow_primary(member.disk)
             running.add(member.disk)
@@ -129,10 +129,10 @@ def note_members(running: Array) -> None:
         array.write_survivor(firmware, survivor)
     for member in states:
         _offer_to_firmware(firmware, member.disk)
-    names = mirror.disk_names()
+    names = mirrored_disk.disk_names()
     names |= {m.role: disks.describe(m.disk) for m in states if m.role is not None}
     with suppress(OSError):  # STATE may be full.
-        files.write(mirror.DISK_NAMES, json.dumps({"format": 1, "disks": names}).encode())
+        files.write(mirrored_disk.DISK_NAMES, json.dumps({"format": 1, "disks": names}).encode())
     _NOTED.write_text(noted)
 
 

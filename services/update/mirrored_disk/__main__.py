@@ -10,18 +10,18 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from services.lib.cli.exits import report_errors
-from services.lib.disk import mirror
+from services.lib.disk import mirrored_disk
 from services.lib.runtime import locks
 from services.update.errors import UpdateError
-from services.update.mirror import boot, joining, upkeep
-from services.update.mirror.array import Array
+from services.update.mirrored_disk import boot, joining, upkeep
+from services.update.mirrored_disk.array import Array
 
 
 @report_errors(subject="the mirror")
 def main(arguments: Sequence[str]) -> int:
     """Run a command, and return the exit status."""
-    mirror.DIRECTORY.parent.mkdir(exist_ok=True)
-    with locks.held(mirror.DIRECTORY.with_suffix(".lock"), create=0o600):
+    mirrored_disk.DIRECTORY.parent.mkdir(exist_ok=True)
+    with locks.held(mirrored_disk.DIRECTORY.with_suffix(".lock"), create=0o600):
         _dispatch(arguments)
     return 0
 

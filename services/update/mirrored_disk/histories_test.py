@@ -1,7 +1,7 @@
 import pytest
 
-from services.update.mirror import members, steps
-from services.update.mirror.testkit import live, search
+from services.update.mirrored_disk import members, steps
+from services.update.mirrored_disk.testkit import live, search
 
 
 @pytest.mark.costly
