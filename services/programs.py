@@ -23,7 +23,7 @@ class Program:
 
 PROGRAMS: Final[Mapping[str, Program]] = MappingProxyType(
     {
-        "etcd": Program("services.etcd.entry_point", "Run an etcd member.", True),
+        "etcd": Program("services.etcd.entry_point", "Run an etcd member.", compiled=True),
         "etcdutl": Program("services.etcd.utl.__main__", "Inspect and restore etcd data offline."),
         "etcdctl": Program("services.etcd.ctl.__main__", "The command-line client for etcd."),
         "discovery": Program("services.etcd.discovery.__main__", "Run an etcd discovery service."),

@@ -80,15 +80,19 @@ class MemberClient:
         """
         hosts = self._hosts()
         errors: dict[str, str] = {}
-        while found := await self._connect([h for h in hosts if h not in errors], errors):
-            host, connection = found
+        while True:
+            untried = [host for host in hosts if host not in errors]
+            connected = await self._connect(untried, errors)
+            if connected is None:
+                break
+            host, connection = connected
             try:
                 async with asyncio.timeout(timeout):
                     response = await connection.send(request, max_body_bytes=None)
                     if response.status not in skipped:
                         self._preferred = host
                         return response, connection
-                    await _read(response, connection)
+                    await _read(response, connection)  # This raises the member's error.
             except MemberError as error:
                 errors[host] = error.message
             except OSError as error:
@@ -126,6 +130,7 @@ class MemberClient:
             try:
                 await cancel(*attempts)
             finally:
+                # Close the connections of the other attempts that have succeeded too.
                 for attempt in attempts:
                     if not (attempt.cancelled() or attempt.exception()):
                         attempt.result().close()
@@ -139,6 +144,7 @@ class MemberClient:
         return AsyncConnection(reader, writer)
 
     def _hosts(self) -> list[str]:
+        """Return the members' hosts, in the order in which to try them."""
         try:
             own = identity.load(self._paths)
         except identity.IdentityError as error:
@@ -154,6 +160,7 @@ class MemberClient:
 
 async def _read(response: Response, connection: AsyncConnection) -> Json:
     try:
-        return wire.decode(wire.checked(response._replace(body=await connection.read_body())).body)
+        complete = response._replace(body=await connection.read_body())
+        return wire.decode(wire.checked(complete).body)
     except ApiError as error:
         raise MemberError(error) from None

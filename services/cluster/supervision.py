@@ -32,13 +32,15 @@ async def supervise(name: str, work: Callable[[], Awaitable[None]]) -> None:
         try:
             return await work()
         except Exception as raised:  # It is logged below.
-            if (task := asyncio.current_task()) and task.cancelling():
+            task = asyncio.current_task()
+            if task and task.cancelling():  # The error has replaced a cancellation.
                 raise asyncio.CancelledError from raised
             if loop.time() - started > _RECOVERED_S:
                 delays = _BACKOFF.delays()
                 logged = set()
             error = _first(raised)
-            if (cause := _MEMBER.sub("", str(error))) not in logged:
+            cause = _MEMBER.sub("", str(error))
+            if cause not in logged:
                 logged.add(cause)
                 log_failure(f"{name} has failed and is retrying", error)
         await asyncio.sleep(next(delays))

@@ -46,14 +46,14 @@ class Remote:
                 yield from iter(lambda: file.read(_BLOCK), b"")
 
         expected = files.sha256(path)
-        found = hashlib.sha256()
+        downloaded = hashlib.sha256()
         with self._request("PUT", name, Body(path.stat().st_size, blocks), expected):
             pass
         try:
             with self._request("GET", name) as response:
                 for chunk in response.chunks():
-                    found.update(chunk)
-            if found.hexdigest() != expected:
+                    downloaded.update(chunk)
+            if downloaded.hexdigest() != expected:
                 raise BackupError(f"{self._destination} returns other contents than it was sent")
         except StrakeError:
             with suppress(StrakeError):  # Otherwise each retry would leave another file.

@@ -62,19 +62,19 @@ def run(snapshot: Path, member_seed: MemberSeed, prefix: str, work: Path) -> Con
     # A real member has this option too. Without it, etcd's JSON gateway refuses a client
     # certificate that names a user.
     options.append("--strict-cert-auth")
-    for side in ("--", "--peer-"):
+    for side in ("--", "--peer-"):  # The same TLS options for clients and for peers.
         options += [f"{side}cert-file={paths.certificate}", f"{side}key-file={paths.key}"]
         options += [f"{side}trusted-ca-file={paths.ca}", f"{side}client-cert-auth"]
     tls = str(paths.ca), str(paths.root_certificate), str(paths.key)
     config = GatewayConfig((client_url,), 60.0, *tls)
     log = work / "etcd.log"
-    end = time.monotonic() + _START_TIMEOUT_S
+    deadline = time.monotonic() + _START_TIMEOUT_S
     with _etcd(options, log) as etcd:
         while True:
             try:
                 return asyncio.run(_read(config, prefix, member_seed))
             except StoreError as error:
-                if etcd.poll() is not None or time.monotonic() > end:
+                if etcd.poll() is not None or time.monotonic() > deadline:
                     lines = log.read_text(errors="replace").splitlines()
                     has_ended = etcd.poll() is not None
                     cause = lines[-1] if has_ended and lines else error.message

@@ -66,6 +66,7 @@ def _to_directory(
     """
     directory = Path(schedule.destination)
     existing = next(folder for folder in (directory, *directory.parents) if folder.exists())
+    # `paths.directory` is on the member's own disk.
     is_mounted = existing.stat().st_dev != paths.directory.stat().st_dev
     # `schedule.mounted` says that the directory was on another file system, such as NFS, when the
     # schedule was set. If that is not mounted now, the backup would end up on the very disk whose
@@ -77,13 +78,14 @@ def _to_directory(
     outcome = Outcome(name, manifest.seed.ca_fingerprint, mounted=is_mounted)
     pattern = re.compile(rf"{re.escape(cluster)}-\d{{8}}T\d{{6}}Z\.backup")
     try:
-        found = sorted(path.name for path in directory.iterdir() if pattern.fullmatch(path.name))
+        # The names contain the time, so they sort by age.
+        names = sorted(path.name for path in directory.iterdir() if pattern.fullmatch(path.name))
         ours = [
             other
-            for other in found
+            for other in names
             if other < name and (other in stored or _is_ours(directory / other, manifest, schedule))
         ]
-        spared = [other for other in found if other not in (*ours, name)]
+        spared = [other for other in names if other not in (*ours, name)]
         for old in surplus(ours, name, schedule.keep):
             (directory / old).unlink()
             ours.remove(old)
@@ -161,9 +163,9 @@ def _describe(error: StrakeError | OSError) -> str:
 
 
 if __name__ == "__main__":
-    given = json.load(sys.stdin)
-    given |= {
-        "schedule": Schedule.from_json(given["schedule"]),
-        "paths": Paths(Path(given["paths"])),
+    arguments = json.load(sys.stdin)
+    arguments |= {
+        "schedule": Schedule.from_json(arguments["schedule"]),
+        "paths": Paths(Path(arguments["paths"])),
     }
-    sys.stdout.buffer.write(run(**given).encode())
+    sys.stdout.buffer.write(run(**arguments).encode())

@@ -58,7 +58,8 @@ async def prepare(
         # Step 2: give the workers time to learn the address.
         lease = await store.grant(grace) if grace else 0
         puts = []
-        for item in (await store.read("machines/"))[0]:
+        registrations, _ = await store.read("machines/")
+        for item in registrations:
             # An enrollment is the CA's record of a machine, with its role and address.
             enrollment = active.get(item.key.removeprefix("machines/"))
             if enrollment and enrollment.role == WORKER and item.value:
@@ -69,8 +70,9 @@ async def prepare(
         if grace and puts:
             await store.commit(puts)
     # Step 3: let the agents notice the restore.
-    if markers := [Change(deletes=(item.key,)) for item in (await store.read("seen/"))[0]]:
-        await store.commit(markers)
+    seen_keys, _ = await store.read("seen/")
+    if seen_keys:
+        await store.commit([Change(deletes=(item.key,)) for item in seen_keys])
     # Step 4: tell service discovery. `MARKER` has a random value that identifies the registry. It
     # is deleted, so that the machines notice the replacement, and keep the DNS records that they
     # have. `PUBLISHER` is deleted, so that a machine can be elected to publish the records.

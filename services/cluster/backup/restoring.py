@@ -61,7 +61,8 @@ def local_seed() -> MemberSeed | None:
     if own and own.is_member:
         member_seed = seed.of_running(own, Trust(PATHS.ca.read_text(), members=own.members))
         return replace(member_seed, bootstrap=seed.load_bootstrap())
-    return given if isinstance(given := seed.load(), MemberSeed) else None
+    configured = seed.load()
+    return configured if isinstance(configured, MemberSeed) else None
 
 
 def choose_ca(manifest: Manifest, local: MemberSeed | None, origin: str) -> MemberSeed:
@@ -92,7 +93,7 @@ def look_around(member_seed: MemberSeed, hosts: Sequence[str], address: str) -> 
 @contextmanager
 def workspace() -> Iterator[Path]:
     """Yield a private directory on the file system of etcd's data."""
-    directory = system.etcd_directories()[0]
+    directory, _ = system.etcd_directories()
     directory.mkdir(0o700, parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(prefix=".restore-", dir=directory) as work:
         yield Path(work)
@@ -183,10 +184,8 @@ def restore(
         """Return whether fleet lists etcd's voters as members, and has registered this machine."""
         value, _ = etcd.get(prefix + records.TRUST) or (b"{}", 0)
         members = json.loads(value).get("members", ())
-        is_current = set(members) == {
-            peer.address for peer in etcd.members() if not peer.is_learner
-        }
-        return is_current and bool(etcd.get(f"{prefix}machines/{machine_id}"))
+        voters = {peer.address for peer in etcd.members() if not peer.is_learner}
+        return set(members) == voters and bool(etcd.get(f"{prefix}machines/{machine_id}"))
 
     _wait(is_published, "fleet has not taken over the cluster", "journalctl -u fleet")
     return restored
@@ -211,7 +210,8 @@ def join(member_seed: MemberSeed, address: str, network: bool, say: Say) -> None
     def has_joined() -> bool:
         nonlocal shown
         if (problem := system.shown_problem(PATHS)) and problem != shown:
-            say(shown := problem)
+            shown = problem
+            say(problem)
         if markers.JOINING.get(PATHS):
             # The join is unfinished. The start above has done nothing if an earlier run of the
             # unit was just ending, so start it again.

@@ -63,20 +63,23 @@ class Backups:
         now = time.time()
         issuer = (await records.read(self._store, records.TRUST)).trust.issuer
         schedule = report.schedule
-        problem = status.problem(report, issuer, now, (await self._scheduler.own_etcd()).is_full)
+        own_etcd = await self._scheduler.own_etcd()
+        problem = status.problem(report, issuer, now, own_etcd.is_full)
+        shown_schedule = None
+        if schedule:
+            shown_schedule = {
+                "destination": schedule.destination,
+                "everySeconds": schedule.every,
+                "keep": schedule.keep,
+                "encrypted": bool(schedule.passphrase),
+                "next": wire.timestamp(status.due(report, issuer, now) or 0),
+            }
         return reply(
             {
-                "schedule": schedule
-                and {
-                    "destination": schedule.destination,
-                    "everySeconds": schedule.every,
-                    "keep": schedule.keep,
-                    "encrypted": bool(schedule.passphrase),
-                    "next": wire.timestamp(status.due(report, issuer, now) or 0),
-                },
+                "schedule": shown_schedule,
                 "last": _describe(report.last),
                 "lastGood": _describe(report.last_good),
-                "problem": problem and problem._asdict(),
+                "problem": problem._asdict() if problem else None,
             }
         )
 
@@ -92,29 +95,30 @@ class Backups:
             # This read also makes the member's own etcd catch up with all acknowledged writes.
             trust = (await records.read(store, records.TRUST)).trust
             now = time.time()
-            found = seed.of_running(self._own, trust)
+            member_seed = seed.of_running(self._own, trust)
             network = bool(await GatewayStore(etcd, "").get([NETWORK_CONFIG]))
             messages = etcd.stream("maintenance/snapshot", {})
-            first = await anext(await cleanup.enter_async_context(aclosing(messages)))
+            await cleanup.enter_async_context(aclosing(messages))
+            first = await anext(messages)
             # The CA in the manifest must be one that the snapshot trusts. The snapshot is fixed
             # once its first message has arrived, so check now that no rotation has come in between.
             is_same = (await records.read(store, records.TRUST)).trust.cas == trust.cas
-            if not is_same or found.ca_fingerprint not in trust.cas:
+            if not is_same or member_seed.ca_fingerprint not in trust.cas:
                 raise RequestError(503, "the cluster's CA has just changed", "try again")
             blob = b64decode(first.get("blob", ""))
             # etcd's count leaves out the SHA-256 with which the snapshot ends.
-            left = int(first.get("remaining_bytes", 0)) + _DIGEST_BYTES
+            bytes_left = int(first.get("remaining_bytes", 0)) + _DIGEST_BYTES
             fields = {
                 "format": status.FORMAT,
                 "time": now,
-                "seed": json.loads(found.encode()),
+                "seed": json.loads(member_seed.encode()),
                 "retired": trust.retired,
                 "network": network,
-                "size": len(blob) + left,
+                "size": len(blob) + bytes_left,
             }
             head = json.dumps(fields).encode() + b"\n" + blob
             # The response outlives this function, so `_body` takes over closing the connection.
-            body = _body(head, messages, left, cleanup.pop_all())
+            body = _body(head, messages, bytes_left, cleanup.pop_all())
         return HttpResponse(200, (("content-type", "application/octet-stream"),), body)
 
     async def _saved(self, request: Request) -> HttpResponse:

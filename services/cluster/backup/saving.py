@@ -47,13 +47,14 @@ def save(options: Options, path: Path, passphrase: str) -> Manifest:
                     "the member has sent no backup", "see `journalctl -u fleet` there"
                 )
             head += part
-        line, _, first = head.partition(b"\n")
+        line, _, snapshot_start = head.partition(b"\n")
         fields = json.loads(line)
-        snapshot = itertools.chain((first,), body)
+        snapshot = itertools.chain((snapshot_start,), body)
         archive.write(file, Manifest.from_json(fields), fields["size"], snapshot, passphrase)
         file.flush()
         with temporary.open("rb") as written:
-            return archive.read(written, path.name, lambda: passphrase)[0]
+            manifest, _ = archive.read(written, path.name, lambda: passphrase)
+            return manifest
 
 
 def _request(options: Options, cleanup: ExitStack) -> Iterator[bytes]:
@@ -69,10 +70,11 @@ def _request(options: Options, cleanup: ExitStack) -> Iterator[bytes]:
         request = client.request("POST", "cluster/backup/contents", {})
     for url in filter(None, map(str.strip, options.endpoint.split(","))):
         try:
-            sock = cleanup.enter_context(endpoint.dial(options, urlsplit(url), cleanup)())
+            open_socket = endpoint.dial(options, urlsplit(url), cleanup)
+            sock = cleanup.enter_context(open_socket())
             parser = ResponseParser(None)
             body = _receive(sock, request, parser)
-            first = next(body)
+            first = next(body)  # With the body's first part, the status has arrived too.
             assert parser.response is not None
             if parser.response.status != 200:
                 # This raises ApiError with the message in the body.

@@ -64,7 +64,7 @@ class Scheduler:
         self._store = store
         self._own = own
         self._lease = lease
-        self._etcd = replace(etcd, servers=etcd.servers[:1])
+        self._etcd = replace(etcd, servers=etcd.servers[:1])  # The first is this member's own.
         self._local_lock = asyncio.Lock()
         self._unrecorded: list[Attempt] = []
         """The attempts not yet written to etcd: the last good one, a later failed one, or both."""
@@ -100,14 +100,15 @@ class Scheduler:
         if etcd.leads or not etcd.is_full:
             async with self._turn(etcd):
                 # Ask again, because another member may have made the backup during the wait.
-                if (report := await self._due()) and report.schedule:
+                report = await self._due()
+                if report and report.schedule:
                     await self._attempt(report.schedule, report)
 
     async def own_etcd(self) -> OwnEtcd:
         with suppress(StoreError), closing(GatewayClient(self._etcd)) as etcd:
-            found = await etcd.call("maintenance/status", {})
-            is_full = any("NOSPACE" in error for error in found.get("errors", ()))
-            return OwnEtcd(is_full, found.get("leader") == found["header"]["member_id"])
+            answer = await etcd.call("maintenance/status", {})
+            is_full = any("NOSPACE" in error for error in answer.get("errors", ()))
+            return OwnEtcd(is_full, leads=answer.get("leader") == answer["header"]["member_id"])
         return OwnEtcd()
 
     async def report(self) -> Report:
@@ -125,8 +126,8 @@ class Scheduler:
         if destination := self._uploaded.destination:
             known = (report.stored or Stored()).at(destination)
             names = dict.fromkeys((*known, *self._uploaded.names))
-            left = tuple(name for name in names if name not in self._deleted)
-            report = replace(report, stored=Stored(destination, left))
+            remaining = tuple(name for name in names if name not in self._deleted)
+            report = replace(report, stored=Stored(destination, remaining))
         return report
 
     async def run_now(self) -> Outcome:
@@ -154,10 +155,11 @@ class Scheduler:
                 await self._put(replace(schedule, mounted=outcome.mounted))
                 await self._store.commit([Change(deletes=(status.PAUSED,))])
                 await self._record(schedule, outcome, report)
-                if (old := report.stored) and old.names and not old.at(schedule.destination):
+                old = report.stored
+                if old and old.names and not old.at(schedule.destination):
                     # The destination has changed, and backups are left at the earlier one.
-                    left = f"the schedule no longer deletes its backups in {old.destination}"
-                    return replace(outcome, warning=outcome.warning or left)
+                    warning = f"the schedule no longer deletes its backups in {old.destination}"
+                    return replace(outcome, warning=outcome.warning or warning)
             return outcome
 
     async def remove_schedule(self) -> None:
@@ -170,7 +172,7 @@ class Scheduler:
             report = await self.report()
             if report.paused:
                 puts = ((status.SCHEDULE, report.paused.encode()),)
-                await self._store.commit([Change((), puts, (status.PAUSED,))])
+                await self._store.commit([Change(puts=puts, deletes=(status.PAUSED,))])
             if schedule := report.paused or report.schedule:
                 return schedule
         hint = "set one with `fleetctl backup schedule DESTINATION`"
@@ -259,7 +261,8 @@ class Scheduler:
         if before.scheduled not in self._unrecorded:
             self._superseded = before.scheduled
         if outcome.error:
-            self._unrecorded = [*(good for good in self._unrecorded if not good.error), attempt]
+            successes = [pending for pending in self._unrecorded if not pending.error]
+            self._unrecorded = [*successes, attempt]
         else:
             self._unrecorded = [attempt]
             self._uploaded = Stored(schedule.destination, outcome.stored)
@@ -284,8 +287,12 @@ class Scheduler:
             self._uploaded = Stored()
 
     async def _put(self, schedule: Schedule | None) -> None:
-        puts = ((status.SCHEDULE, schedule.encode()),) if schedule else ()
-        await self._store.commit([Change((), puts, () if schedule else (status.SCHEDULE,))])
+        """Store the schedule, or delete it if it is None."""
+        if schedule:
+            change = Change(puts=((status.SCHEDULE, schedule.encode()),))
+        else:
+            change = Change(deletes=(status.SCHEDULE,))
+        await self._store.commit([change])
 
     def _turn(self, etcd: OwnEtcd) -> AbstractAsyncContextManager[None]:
         """Return the cluster's lock, or only this member's if etcd is too full to take it."""
@@ -300,16 +307,15 @@ class Scheduler:
         If this member has failed to release the lock last time, the key still has its address. It
         then takes the lock again without waiting.
         """
-        own = self._own.address.encode()
+        address = self._own.address.encode()
         is_free = Guard(status.RUNNING, exists=False)
-        is_own = Guard(status.RUNNING, own)
+        is_own = Guard(status.RUNNING, address)
 
         async def take(guard: Guard) -> bool:
             if not (lease := self._lease()):
                 raise StoreError("this member has not registered")
-            return await records.commit(
-                self._store, Change((guard,), ((guard.key, own),), (), lease)
-            )
+            change = Change(guards=(guard,), puts=((status.RUNNING, address),), lease=lease)
+            return await records.commit(self._store, change)
 
         async with self._local_lock:
             while not (await take(is_free) or await take(is_own)):
@@ -323,6 +329,6 @@ class Scheduler:
         """Release the lock, with retries, because no other member can make a backup until then."""
         for _ in range(_RELEASE_ATTEMPTS):
             with suppress(StoreError):
-                await self._store.commit([Change((is_own,), deletes=(is_own.key,))])
+                await self._store.commit([Change(guards=(is_own,), deletes=(is_own.key,))])
                 return
             await asyncio.sleep(_LOCK_POLL_S)

@@ -32,8 +32,9 @@ SCHEDULED = "backup/scheduled"
 STORED = "backup/stored"
 RUNNING = "backup/running"
 PAUSED = "backup/paused"
-SOURCE_FAILED, PROCESS_FAILED = "cannot read the cluster's data", "its process has failed"
-"""How an attempt's error begins if the member is at fault, and not the destination."""
+# How an attempt's error begins if the member is at fault, and not the destination.
+SOURCE_FAILED = "cannot read the cluster's data"
+PROCESS_FAILED = "its process has failed"
 RESUME_HINT = "unless this cluster is a rehearsal, run `fleetctl backup schedule --resume`"
 RETRY_S = 300.0
 """A failed backup is tried again after this time, or after its interval if that is shorter."""
@@ -144,7 +145,8 @@ class Problem(NamedTuple):
 
 async def read(store: Store) -> Report:
     """Raises StoreError."""
-    values = {item.key: item.value for item in (await store.read(PREFIX))[0]}
+    items, _revision = await store.read(PREFIX)
+    values = {item.key: item.value for item in items}
 
     def decode(kind: type[_R], key: str) -> _R | None:
         with suppress(ValueError):

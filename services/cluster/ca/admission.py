@@ -60,7 +60,7 @@ class Admissions:
     def __init__(self, member: Member) -> None:
         self._member = member
         self._directory = member.directory
-        self._logged_refusals = RateLimit(0.2, 10)
+        self._logged_refusals = RateLimit(per_second=0.2, burst=10)
         self._committing = asyncio.Lock()
         """Machines that share a token take turns, because each changes the token's record."""
 
@@ -198,9 +198,8 @@ def user_lifetime(enrollment: Enrollment, now: float) -> float:
 
     It ends no later than the person's access does, at `until`. An `until` of 0 means never.
     """
-    return min(
-        records.USER_LIFETIME_S, enrollment.until - now if enrollment.until else float("inf")
-    )
+    access_left_s = enrollment.until - now if enrollment.until else float("inf")
+    return min(records.USER_LIFETIME_S, access_left_s)
 
 
 def check_join(
@@ -323,14 +322,16 @@ def check_renewal(state: State, name: str, proof: str, now: float) -> Enrollment
 
 def _token(state: State, token_id: str, secret: str) -> JoinToken | None:
     """Return the token with this ID, if the secret is right."""
-    found = state.tokens.get(token_id)
-    return found if token.matches(secret, found.hash if found else "") else None
+    join_token = state.tokens.get(token_id)
+    expected_hash = join_token.hash if join_token else ""
+    return join_token if token.matches(secret, expected_hash) else None
 
 
 def _enrollment(state: State, name: str, proof: str) -> Enrollment | None:
     """Return the enrollment for a common name, if the proof is right."""
-    found = state.enrollment(name)
-    return found if token.matches(proof, found.proof if found else "") else None
+    enrollment = state.enrollment(name)
+    expected_hash = enrollment.proof if enrollment else ""
+    return enrollment if token.matches(proof, expected_hash) else None
 
 
 def _edit_overrides(stored: bytes | None, *, drop: Set[str], add: Mapping[str, str]) -> bytes:

@@ -48,7 +48,8 @@ async def run(member: Member) -> None:
 
 async def update_workers(member: Member) -> None:
     """Give the workers the permissions that this release has added. Raises StoreError."""
-    for machine_id, enrollment in (await records.read(member.store)).machines.items():
+    state = await records.read(member.store)
+    for machine_id, enrollment in state.machines.items():
         if enrollment.role == WORKER and not enrollment.revoked:
             await member.update_etcd_user(MACHINE_PREFIX + machine_id)
 
@@ -87,7 +88,7 @@ async def _store_seed(member: Member, seed: Bootstrap) -> None:
     if seed.network is not None:
         put = (NETWORK_CONFIG, changes.dump(seed.network))
         absent = Guard(NETWORK_CONFIG, exists=False)
-        await records.commit(GatewayStore(member.etcd, ""), Change((absent,), (put,)))
+        await records.commit(GatewayStore(member.etcd, ""), Change(guards=(absent,), puts=(put,)))
     # A grant lets the applications on workers use the etcd keys below a prefix.
     for prefix in seed.grants:
         try:
@@ -141,9 +142,9 @@ async def _register(member: Member) -> None:
         previous = state.enrollment(name)
         if previous and previous.has_valid_certificate(state.trust, time.time()):
             _check_id_is_free(previous, enrollment)
-        if previous == enrollment or await records.commit(
-            member.store, state.change({key: enrollment})
-        ):
+        if previous == enrollment:
+            break
+        if await records.commit(member.store, state.change({key: enrollment})):
             break
     await member.update_etcd_user(name)
 

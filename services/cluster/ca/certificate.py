@@ -29,17 +29,20 @@ class Certificate:
 
     @property
     def common_name(self) -> str:
+        # A name is a sequence of sets of (OID, value). `der.elements` yields (tag, content).
         for _, attributes in der.elements(self.subject):
             for _, attribute in der.elements(attributes):
-                (_, kind), (_, value) = der.elements(attribute)
-                if kind == _COMMON_NAME_OID:
+                (_, oid), (_, value) = der.elements(attribute)
+                if oid == _COMMON_NAME_OID:
                     return value.decode(errors="replace")
         return ""
 
     def issuer_in(self, bundle: str) -> str:
         """Return the fingerprint of the CA in `bundle` that is named as the issuer, or ""."""
-        cas = token.fingerprints(bundle)
-        return next((found for found, pem in cas.items() if read(pem).subject == self.issuer), "")
+        for fingerprint, pem in token.fingerprints(bundle).items():
+            if read(pem).subject == self.issuer:
+                return fingerprint
+        return ""
 
 
 def read(text: str) -> Certificate:

@@ -71,21 +71,21 @@ class Credentials:
 
     async def _join_again(self, members: list[str], key: bytes) -> Admission | None:
         """Join with the seed's token. Return None if there is none, or if that fails."""
-        found = seed.load(self._seeds)
-        if not isinstance(found, Token) or found == self._refused:
+        seed_token = seed.load(self._seeds)
+        if not isinstance(seed_token, Token) or seed_token == self._refused:
             return None
         public_key = await self._signer.call("public_key", str(self.paths.directory))
-        token = replace(found, members=tuple(members))
+        token = replace(seed_token, members=tuple(members))
         try:
             admission = await _in_thread(
                 partial(joining.join, token, self.machine_id, key, public_key, self._dial)
             )
         except JoinError as error:
             if error.permanent:
-                self._refused = found
-                log.warning("cannot join again with the token %s: %s", found.id, error)
+                self._refused = seed_token
+                log.warning("cannot join again with the token %s: %s", seed_token.id, error)
             return None
-        log.info("joined the cluster again with the token %s", found.id)
+        log.info("joined the cluster again with the token %s", seed_token.id)
         return admission
 
     def _successor(self, loop: asyncio.AbstractEventLoop, bundle: str, succession: str) -> str:

@@ -73,7 +73,8 @@ class Directory:
 
     def _changed(self, access: bool) -> None:
         """Wake the waiters. `access` says that somebody's role may have changed."""
-        event, self.next_change = self.next_change, asyncio.Event()
+        event = self.next_change
+        self.next_change = asyncio.Event()
         event.set()
         if access:
             self._on_access_change()
@@ -82,7 +83,7 @@ class Directory:
         """Wait briefly until `state` shows `name` as revoked, so that this member refuses it."""
         with suppress(TimeoutError):
             async with asyncio.timeout(_CATCH_UP_S):
-                while (found := self.state.enrollment(name)) and not found.revoked:
+                while (enrollment := self.state.enrollment(name)) and not enrollment.revoked:
                     await self.next_change.wait()
 
     def limit_lookups(self) -> None:
@@ -103,11 +104,13 @@ class Directory:
         name = peer.common_name
         if name == ADMIN_NAME:
             return Role.ADMIN
-        found = self.state.enrollment(name)
+        enrollment = self.state.enrollment(name)
         key = records.enrollment_key(name)
-        would_be_refused = found is None or found.revoked
+        would_be_refused = enrollment is None or enrollment.revoked
         # Another member may have admitted the caller a moment ago, so read etcd before refusing.
         # `key` is "" if the name is neither a machine's nor a person's, and has no enrollment.
         if would_be_refused and key and self._lookups.allow():
-            found = (await records.read(self._store, key)).enrollment(name)
-        return Role.NONE if found is None or found.revoked else _ROLES.get(found.role, Role.NONE)
+            enrollment = (await records.read(self._store, key)).enrollment(name)
+        if enrollment is None or enrollment.revoked:
+            return Role.NONE
+        return _ROLES.get(enrollment.role, Role.NONE)

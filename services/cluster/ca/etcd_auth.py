@@ -39,12 +39,12 @@ class EtcdAuth:
 
     async def ensure_user(self, name: str, roles: Iterable[str]) -> None:
         """Create a user without a password if it is missing, and add `roles` to it."""
-        found = await self._call("user/get", {"name": name}, _NO_USER)
-        if not found:
+        user = await self._call("user/get", {"name": name}, _NO_USER)
+        if not user:
             request = {"name": name, "options": {"no_password": True}}
             await self._call("user/add", request, "already exists")
         for role in roles:
-            if role not in found.get("roles", ()):
+            if role not in user.get("roles", ()):
                 await self._call("user/grant", {"user": name, "role": role})
 
     async def revoke_role(self, name: str, role: str) -> None:
@@ -70,7 +70,8 @@ class EtcdAuth:
 
     async def permissions(self, role: str) -> list[Permission] | None:
         """Return a role's permissions, or None if it does not exist."""
-        if not (found := await self._call("role/get", {"role": role}, _NO_ROLE)):
+        response = await self._call("role/get", {"role": role}, _NO_ROLE)
+        if not response:
             return None
         return [
             Permission(
@@ -78,7 +79,7 @@ class EtcdAuth:
                 b64decode(entry.get("key", "")),
                 b64decode(entry.get("range_end", "")),
             )
-            for entry in found.get("perm", ())
+            for entry in response.get("perm", ())
         ]
 
     async def grant(self, role: str, permission: Permission, *harmless: str) -> None:

@@ -140,8 +140,8 @@ async def clear(member: Member, machine_id: str, evicted_at: float) -> bool:
         # `alone` marks the assignment of a unit that must never run twice.
         if any(changes.load(item.value or b"{}").get("alone") for item in placed):
             return False
-    gone = registration, f"changed/{machine_id}", records.role_order_key(machine_id)
-    await member.store.commit([Change(deletes=gone)])
+    last_keys = registration, f"changed/{machine_id}", records.role_order_key(machine_id)
+    await member.store.commit([Change(deletes=last_keys)])
     return await _release_reboot_lock(GatewayStore(member.etcd, _REBOOT_LOCK), machine_id)
 
 
@@ -153,7 +153,8 @@ async def _release_reboot_lock(store: GatewayStore, machine_id: str) -> bool:
     is malformed, or does not list the machine, is left alone.
     """
     releases = []
-    for item in (await store.read(""))[0]:
+    items, _ = await store.read("")
+    for item in items:
         group, _, name = item.key.rpartition("/")
         with suppress(ValueError, KeyError, TypeError, AttributeError, RecursionError):
             if name == "semaphore":
@@ -161,7 +162,7 @@ async def _release_reboot_lock(store: GatewayStore, machine_id: str) -> bool:
                 document["holders"].remove(machine_id)
                 document["semaphore"] += 1
                 guard = Guard(item.key, revision=item.revision)
-                put = changes.dump(document)
-                details = f"{group}/holders/{machine_id}".removeprefix("/")
-                releases.append(Change((guard,), ((item.key, put),), (details,)))
+                put = (item.key, changes.dump(document))
+                holder_key = f"{group}/holders/{machine_id}".removeprefix("/")
+                releases.append(Change(guards=(guard,), puts=(put,), deletes=(holder_key,)))
     return all(await store.commit(releases))

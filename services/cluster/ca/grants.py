@@ -42,7 +42,9 @@ def covering(prefix: str, granted: Mapping[str, bool], *, writable: bool = False
     `writable`.
     """
     wider = [other for other in granted if prefix.startswith(other) and other != prefix]
-    return min((other for other in wider if not (writable and granted[other])), default="")
+    if writable:
+        wider = [other for other in wider if not granted[other]]
+    return min(wider, default="")  # A prefix sorts before the longer ones.
 
 
 def check_overlaps(prefix: str, read_only: bool, granted: Mapping[str, bool]) -> None:
@@ -77,18 +79,18 @@ async def add(auth: EtcdAuth, prefix: str, read_only: bool = False) -> None:
 
 async def listed(auth: EtcdAuth) -> dict[str, bool]:
     """Return whether each granted prefix is read-only. Raises StoreError."""
-    found = await auth.permissions(ROLE) or ()
-    return {grant.key.decode(errors="replace"): grant.kind == "READ" for grant in found}
+    granted = await auth.permissions(ROLE) or ()
+    return {grant.key.decode(errors="replace"): grant.kind == "READ" for grant in granted}
 
 
 async def revoke(auth: EtcdAuth, prefix: str) -> None:
     """Raises GrantError or StoreError."""
-    found = [
+    matching = [
         grant
         for grant in await auth.permissions(ROLE) or ()
         if grant.key.decode(errors="replace") == prefix
     ]
-    if not found:
+    if not matching:
         raise GrantError(f"{prefix} is not granted", command="fleetctl grant list")
-    for permission in found:
+    for permission in matching:
         await auth.revoke(ROLE, permission)

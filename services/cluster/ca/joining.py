@@ -139,9 +139,10 @@ def renew(
             return member.admission("renew", request, bundle)
         except _OtherCa:
             succession = member.unverified_trust().succession
-            if not (later := succession and successor(bundle, succession)):
+            later_cas = successor(bundle, succession) if succession else ""
+            if not later_cas:
                 raise
-        return member.admission("renew", request, later)
+        return member.admission("renew", request, later_cas)
 
     return _first_answer(members, dial, attempt)
 
@@ -163,7 +164,7 @@ def _first_answer(members: Sequence[str], dial: Dial, attempt: Callable[[_Member
                 raise
             errors.append(error)
     if errors and all(isinstance(error, _OtherCa) for error in errors):
-        raise JoinError(errors[0].message, errors[0].hint, 400)
+        raise JoinError(errors[0].message, errors[0].hint, status=400)
     # A member's answer says more than a failure to reach another member.
     raise max(
         errors,
@@ -239,7 +240,7 @@ class _Member:
 
 
 def _skew(answer: Json) -> float:
-    there = answer.get("time")
-    if not isinstance(there, float):
+    member_time = answer.get("time")
+    if not isinstance(member_time, float):
         raise ValueError("no time")
-    return there - time.time()
+    return member_time - time.time()

@@ -62,7 +62,8 @@ class Leader:
         Some progress changes no record, such as the end of a timeout, and so has to be polled for.
         """
         etcd_addresses = await etcd_members.addresses(self._member.etcd)
-        if (members := tuple(etcd_addresses.values())) != state.trust.members:
+        members = tuple(etcd_addresses.values())
+        if members != state.trust.members:
             await self._commit(state.change({records.TRUST: replace(state.trust, members=members)}))
             return True
         busy = await self._finish_evictions(state)
@@ -85,9 +86,8 @@ class Leader:
         """
         busy = False
         now = time.time()
-        oldest_token = min(
-            (join_token.created for join_token in state.tokens.values()), default=now
-        )
+        token_times = [join_token.created for join_token in state.tokens.values()]
+        forget_before = min(now - _FORGET_S, min(token_times, default=now))
         for machine_id, enrollment in state.machines.items():
             key = records.MACHINES + machine_id
             # `revoked` is the time of the eviction, or 0 for a machine that was not evicted.
@@ -96,7 +96,7 @@ class Leader:
                 if await eviction.clear(self._member, machine_id, enrollment.revoked):
                     await self._release(machine_id)
                     await self._commit(state.change({key: replace(enrollment, cleared=True)}))
-            elif 0 < enrollment.revoked < min(now - _FORGET_S, oldest_token):
+            elif 0 < enrollment.revoked < forget_before:
                 if not enrollment.has_valid_certificate(state.trust, now):
                     await self._commit(state.change({key: None}))
         return busy
@@ -116,9 +116,8 @@ class Leader:
         for token_id in state.tokens:
             gone: dict[str, Record | None] = {records.TOKENS + token_id: None}
             await self._commit(state.change(gone))
-        lagging_workers = rotation.lagging_workers(
-            state, await rotation.live_machines(self._member)
-        )
+        live = await rotation.live_machines(self._member)
+        lagging_workers = rotation.lagging_workers(state, live)
         if state.tokens or rotation.lagging_members(state, etcd_addresses):
             self._progress = ("", 0)
             return

@@ -45,8 +45,8 @@ def adopt(
     if owners_ca is None:
         raise PkiError("the CA's key does not belong to its certificate")
     chain = _path_from(owners_ca, chain)
-    _check(chain, now, below=0 if dedicated else 1)
-    above = pki.encode_certificates(chain)
+    _check(chain, now, levels_below=0 if dedicated else 1)
+    chain_pem = pki.encode_certificates(chain)
     if dedicated:
         # The owner's CA may be an intermediate one, but servers accept only a self-signed
         # certificate as the end of a chain. So the cluster trusts a self-signed copy, with the same
@@ -55,10 +55,10 @@ def adopt(
         key_id = pki.extension(owners_ca, x509.SubjectKeyIdentifier)
         anchor = self_sign(owners_ca.subject, private, now, key_id)
         intermediate = owners_ca.issuer != owners_ca.subject
-        return ClusterCa(anchor, pki.encode_key(private), above if intermediate else "")
+        return ClusterCa(anchor, pki.encode_key(private), chain_pem if intermediate else "")
     new = new_ca(cluster, now)
     cross_signed = cross_sign(new.certificate, owners_ca, private, now)
-    return ClusterCa(new.certificate, new.key, cross_signed + above)
+    return ClusterCa(new.certificate, new.key, cross_signed + chain_pem)
 
 
 def has_name_constraints(certificates: str) -> bool:
@@ -89,14 +89,14 @@ def _path_from(own: x509.Certificate, others: list[x509.Certificate]) -> list[x5
     return path
 
 
-def _check(chain: list[x509.Certificate], now: float, below: int) -> None:
+def _check(chain: list[x509.Certificate], now: float, levels_below: int) -> None:
     """Check that every certificate of a chain is a valid CA now. Raises PkiError.
 
-    The chain begins with the owner's CA, followed by its issuers. `below` is the number of levels
-    of CAs that will be under the owner's: 1 if the cluster gets a CA of its own, and otherwise 0.
-    The path length of each CA must allow for those levels and for the CAs before it in the chain.
+    The chain begins with the owner's CA, followed by its issuers. `levels_below` counts the CAs
+    that will be under the owner's: 1 if the cluster gets a CA of its own, and otherwise 0. The path
+    length of each CA must allow for those levels and for the CAs before it in the chain.
     """
-    for depth, certificate in enumerate(chain, below):
+    for depth, certificate in enumerate(chain, start=levels_below):
         name = certificate.subject.rfc4514_string()
         constraints = pki.extension(certificate, x509.BasicConstraints)
         usage = pki.extension(certificate, x509.KeyUsage)

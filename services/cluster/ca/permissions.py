@@ -59,7 +59,8 @@ class Permission(NamedTuple):
 def under(kind: Kind, prefix: str) -> Permission:
     """Return a permission for all keys that start with `prefix`, which must not be empty."""
     start = prefix.encode()
-    return Permission(kind, start, start[:-1] + bytes((start[-1] + 1,)))
+    end = start[:-1] + bytes((start[-1] + 1,))  # The first key after those with the prefix.
+    return Permission(kind, start, end)
 
 
 def shared(prefix: str) -> list[Permission]:
@@ -76,11 +77,11 @@ def own(prefix: str, machine_id: str) -> list[Permission]:
     # etcd stores one permission per range of keys. `states/ID/` is the same range in both lists,
     # so it gets only READWRITE. `seen/ID` is a prefix for reading but a single key for writing, so
     # it gets both permissions.
-    reads, writes = (
-        [prefix + name.format(machine_id) for name in names] for names in (_OWN_READS, _OWN_WRITES)
-    )
+    reads = [prefix + name.format(machine_id) for name in _OWN_READS]
+    writes = [prefix + name.format(machine_id) for name in _OWN_WRITES]
+    written_prefixes = [key for key in writes if key.endswith("/")]
     return [
-        *(under("READ", key) for key in reads if key not in writes or not key.endswith("/")),
+        *(under("READ", key) for key in reads if key not in written_prefixes),
         *(
             under("READWRITE", key) if key.endswith("/") else Permission("READWRITE", key.encode())
             for key in writes

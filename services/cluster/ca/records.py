@@ -85,6 +85,7 @@ def _like(default: object, value: object, name: str) -> Any:
     match default, value:
         case (str(), str()) | (bool(), bool()) | (int(), int()):
             return value
+        # The floats are times, in seconds since the epoch. 1e11 is beyond the year 5000.
         case float(), int() | float() if abs(value) < 1e11 and math.isfinite(value):
             return float(value)
         case tuple(), list() if all(isinstance(entry, str) for entry in value):
@@ -279,7 +280,8 @@ class State:
 
     def enrollment(self, common_name: str) -> Enrollment | None:
         prefix, slash, name = enrollment_key(common_name).rpartition("/")
-        return {MACHINES: self.machines, USERS: self.users}.get(prefix + slash, {}).get(name)
+        tables = {MACHINES: self.machines, USERS: self.users}
+        return tables.get(prefix + slash, {}).get(name)
 
     def has(self, key: str) -> bool:
         return key in self._revisions
@@ -292,9 +294,9 @@ class State:
         """
         keys = dict.fromkeys((*values, *also_unchanged))
         return Change(
-            tuple(Guard(key, revision=self._revisions.get(key, 0)) for key in keys),
-            tuple((key, record.encode()) for key, record in values.items() if record),
-            tuple(key for key, record in values.items() if not record),
+            guards=tuple(Guard(key, revision=self._revisions.get(key, 0)) for key in keys),
+            puts=tuple((key, record.encode()) for key, record in values.items() if record),
+            deletes=tuple(key for key, record in values.items() if not record),
         )
 
 
@@ -307,7 +309,10 @@ def _decode(kind: type[Record], item: Item) -> Any:
 
 async def read(store: Store, *keys: str) -> State:
     """Read `keys`, or all keys below cluster/ if none are given. Raises StoreError."""
-    return State((await store.get(keys)).values() if keys else (await store.read(PREFIX))[0])
+    if keys:
+        return State((await store.get(keys)).values())
+    items, _revision = await store.read(PREFIX)
+    return State(items)
 
 
 async def commit(store: Store, change: Change) -> bool:

@@ -51,7 +51,8 @@ def renewal_time(current: Certificate, lifetime: float, now: float, jitter: floa
     """
     if now < current.starts or current.expires - now > 2 * lifetime:
         return now  # The clock has been set back, or the lifetime has been shortened.
-    return current.expires - lifetime * (1 / 2 - jitter / 6)
+    share_left = 1 / 2 - jitter / 6  # From a half down to a third.
+    return current.expires - lifetime * share_left
 
 
 class Renewal:
@@ -118,7 +119,7 @@ class Renewal:
             elif time.monotonic() >= checked_at + check_delay:
                 self._must_check_access = True
                 checked_at = time.monotonic()
-                checks = checks + 1
+                checks += 1
                 self._wakeup.set()
             await asyncio.sleep(_MIN_RETRY_S)
 
@@ -137,9 +138,9 @@ class Renewal:
                 failures = 0
                 self._succeed()
             except (StrakeError, OSError, ValueError) as error:
-                longest = max(_MIN_RETRY_S, min(_MAX_RETRY_S, own.certificate_lifetime / 20))
+                max_pause = max(_MIN_RETRY_S, min(_MAX_RETRY_S, own.certificate_lifetime / 20))
                 failures += 1
-                pause = Backoff(_MIN_RETRY_S, longest).delay(failures) * random.uniform(1, 1.5)
+                pause = Backoff(_MIN_RETRY_S, max_pause).delay(failures) * random.uniform(1, 1.5)
                 self._fail(error)
             if not await self._report():
                 pause = min(pause, 2 * _MIN_RETRY_S)
@@ -169,7 +170,8 @@ class Renewal:
             if own.is_member:
                 await self._adopt_new_ca(trust)
         if self._seconds_to_renewal(own, trust) <= 0:
-            if (wait := self._not_before - time.monotonic()) > 0:
+            wait = self._not_before - time.monotonic()
+            if wait > 0:
                 return wait
             await self._renew(own)
             own = _identity(self._paths)
@@ -234,8 +236,9 @@ class Renewal:
             files.write(self._paths.certificate, admission.certificate.encode(), mode=0o644)
             lifetime = int(admission.settings["certificate_lifetime"])
             metadata = dict(admission.settings["metadata"])
-            if (new := replace(own, certificate_lifetime=lifetime, metadata=metadata)) != own:
-                new.save()
+            updated = replace(own, certificate_lifetime=lifetime, metadata=metadata)
+            if updated != own:
+                updated.save()
         return admission
 
     def _install(self, own: Identity, trust: Trust) -> Identity:

@@ -70,7 +70,7 @@ async def progress(member: Member, request: Request) -> HttpResponse:
 async def withdraw(member: Member, request: Request) -> HttpResponse:
     """Withdraw the order to change a machine's role, unless it has been accepted."""
     role_order, unchanged = await _read_order(member, request.name)
-    change = Change((unchanged,), deletes=(unchanged.key,))
+    change = Change(guards=(unchanged,), deletes=(unchanged.key,))
     if role_order.accepted or not await records.commit(member.store, change):
         raise RequestError(409, "the machine has begun to change its role")
     return no_content()
@@ -100,7 +100,7 @@ async def accept(member: Member, request: Request) -> HttpResponse:
     # enrollment, the order or the list of trusted CAs (`TRUST`) has changed since it was read.
     change = state.change({records.MACHINES + machine_id: enrollment}, records.TRUST)
     put = unchanged.key, replace(role_order, accepted=True).encode()
-    change = Change((*change.guards, unchanged), (*change.puts, put))
+    change = Change(guards=(*change.guards, unchanged), puts=(*change.puts, put))
     if not await records.commit(member.store, change):
         raise RequestError(409, "the cluster has changed meanwhile", "try again")
     if role_order.role == MEMBER:
@@ -175,8 +175,9 @@ async def _read_order(member: Member, machine_id: str) -> tuple[RoleOrder, Guard
     If there is no valid order, the result is an empty one with `until=0`, which counts as expired.
     """
     key = records.role_order_key(machine_id)
-    found = RoleOrder()
+    role_order = RoleOrder()
     item = (await member.store.get([key])).get(key)
-    with suppress(ValueError):
-        found = RoleOrder.decode(item.value or b"" if item else b"")
-    return found, Guard(key, revision=item.revision if item else 0)
+    if item and item.value:
+        with suppress(ValueError):
+            role_order = RoleOrder.decode(item.value)
+    return role_order, Guard(key, revision=item.revision if item else 0)

@@ -96,7 +96,7 @@ def _describe(state: State, machine_id: str, live: FleetMachine | None, member: 
     enrollment = state.machines[machine_id]
     # If the machine has not reported a status yet, use the last certificate that it was issued.
     status = state.statuses.get(machine_id) or Status(enrollment.expires, enrollment.issuer)
-    left = status.expires - time.time()
+    seconds_left = status.expires - time.time()
     problem = ""
     if enrollment.revoked:
         # `cleared` means that all of the machine's data in etcd has been removed.
@@ -104,17 +104,18 @@ def _describe(state: State, machine_id: str, live: FleetMachine | None, member: 
         status = Status()
     else:
         condition = "up" if live else "down"
+        overdue_below_s = member.identity.certificate_lifetime * _OVERDUE
         if status.error:
             problem = drop_unprintable(status.error[:_MAX_ERROR])
-        elif status.expires and left <= 0:
+        elif status.expires and seconds_left <= 0:
             problem = "the certificate has expired"
         elif status.issuer and status.issuer != state.trust.issuer:
             problem = "the certificate is from an earlier CA"
-        elif live and status.expires and left < member.identity.certificate_lifetime * _OVERDUE:
+        elif live and status.expires and seconds_left < overdue_below_s:
             problem = "the renewal is overdue"
     return {
         "id": machine_id,
-        "address": enrollment.address if enrollment.role == MEMBER or not live else live.address,
+        "address": live.address if live and enrollment.role != MEMBER else enrollment.address,
         "hostname": (live.hostname if live else "") or enrollment.hostname,
         "role": enrollment.role,
         "state": condition,
@@ -129,14 +130,15 @@ async def _member_seed(member: Member, request: Request) -> HttpResponse:
     request.require_json()
     state = await records.read(member.store)
     rotation.require_none(state)
-    found = seed.of_running(member.identity, state.trust)
-    return reply({"seed": found.encode(), "network": await admission.has_network(member)})
+    member_seed = seed.of_running(member.identity, state.trust)
+    return reply({"seed": member_seed.encode(), "network": await admission.has_network(member)})
 
 
 async def _list_grants(member: Member, _request: Request) -> HttpResponse:
     """List the key prefixes in etcd that are granted to workers."""
-    found = (await grants.listed(member.auth)).items()
-    return reply({"grants": [{"prefix": prefix, "readOnly": flag} for prefix, flag in found]})
+    granted = await grants.listed(member.auth)
+    rows = [{"prefix": prefix, "readOnly": read_only} for prefix, read_only in granted.items()]
+    return reply({"grants": rows})
 
 
 async def _add_grant(member: Member, request: Request) -> HttpResponse:

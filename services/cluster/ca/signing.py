@@ -33,7 +33,8 @@ def issue(directory: str, name: str, public_key: str, lifetime: float) -> dict[s
     authority = _authority(directory)
     now = time.time()
     if name.startswith(MACHINE_PREFIX):
-        issued = authority.issue_worker(public_key, name[len(MACHINE_PREFIX) :], now, lifetime)
+        machine_id = name.removeprefix(MACHINE_PREFIX)
+        issued = authority.issue_worker(public_key, machine_id, now, lifetime)
     else:
         issued = authority.issue_user(public_key, name, now, lifetime)
     return {"certificate": issued, "issuer": authority.fingerprint}
@@ -95,16 +96,16 @@ def successor(bundle: str, succession: str) -> str:
     Both are PEM texts. If a client trusts CA 1, and `succession` has CA 2 signed by CA 1 and CA 3
     signed by CA 2, the result has CA 2 and CA 3.
     """
-    found: list[x509.Certificate] = []
+    successors: list[x509.Certificate] = []
     with suppress(pki.PkiError):
         trusted = pki.load_certificates(bundle)
         for candidate in pki.load_certificates(succession):
-            for issuer in (*trusted, *found):
+            for issuer in (*trusted, *successors):
                 with suppress(ValueError, TypeError, InvalidSignature):
                     candidate.verify_directly_issued_by(issuer)
-                    found.append(candidate)
+                    successors.append(candidate)
                     break
-    return pki.encode_certificates(found)
+    return pki.encode_certificates(successors)
 
 
 def _authority(directory: str) -> ClusterCa:

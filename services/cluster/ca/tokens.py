@@ -36,7 +36,8 @@ async def create(member: Member, request: Request) -> HttpResponse:
     async for state in member.attempts():
         rotation.require_none(state)  # No token is made while the CA is being rotated.
         new = token.generate(state.trust.issuer, state.trust.members)
-        stored = JoinToken(new.hash, now, now + ttl if ttl else 0.0, metadata, limit)
+        expires = now + ttl if ttl else 0.0
+        stored = JoinToken(new.hash, created=now, expires=expires, metadata=metadata, limit=limit)
         values = {records.TOKENS + new.id: stored}
         if await records.commit(member.store, state.change(values, records.TRUST)):
             break
@@ -52,10 +53,10 @@ async def create(member: Member, request: Request) -> HttpResponse:
 
 async def list_all(member: Member, _request: Request) -> HttpResponse:
     """List the join tokens."""
-    found = (await records.read(member.store)).tokens
+    tokens = (await records.read(member.store)).tokens
     now = time.time()
-    ordered = sorted(found, key=lambda token_id: found[token_id].created)
-    return reply({"tokens": [_describe(token_id, found[token_id], now) for token_id in ordered]})
+    ordered = sorted(tokens, key=lambda token_id: tokens[token_id].created)
+    return reply({"tokens": [_describe(token_id, tokens[token_id], now) for token_id in ordered]})
 
 
 async def revoke(member: Member, request: Request) -> HttpResponse:

@@ -70,12 +70,11 @@ def ssh_keys(flags: Arguments) -> list[str]:
     keys = []
     for name in flags.ssh_key:
         lines = [line.strip() for line in read_file(name).splitlines()]
-        found = [line for line in lines if line and not line.startswith("#")]
-        if not found or not all(
-            re.search(r"(^| )(ssh|ecdsa|sk)-\S+ +AAAA", line) for line in found
-        ):
+        entries = [line for line in lines if line and not line.startswith("#")]
+        are_keys = all(re.search(r"(^| )(ssh|ecdsa|sk)-\S+ +AAAA", line) for line in entries)
+        if not entries or not are_keys:
             raise FleetError(f"{name} is not a file of public SSH keys")
-        keys += found
+        keys += entries
     return keys
 
 
