@@ -46,12 +46,15 @@ def steps(
     notes: list[str],
     store: KeyStore,
 ) -> Iterator[Step]:
-    """Yield the steps for groups, users, memberships, passwords, sudo rules and keys."""
+    """Yield the steps for groups, users, memberships, passwords, sudo rules and keys.
+
+    The `exists` field of a user or a group says whether the config wants it to exist.
+    """
     users = _folded(desired.users)
     new_groups: set[str] = set()
     new_users: set[str] = set()
 
-    def exists(name: str) -> bool:
+    def has_account(name: str) -> bool:
         return name in new_users or machine.uid(name) is not None
 
     yield from core_ids.steps(desired, machine)
@@ -61,7 +64,7 @@ def steps(
         if group.exists:
             new_groups.add(group.name)
     for user in users:
-        is_new = not exists(user.name)
+        is_new = not has_account(user.name)
         if user.keys_only or (is_new and not user.exists):
             continue
         if user.exists and (is_new or desired.first_boot_only):
@@ -78,12 +81,12 @@ def steps(
             yield from _change_steps(user, machine, first_boot_only=desired.first_boot_only)
     for group in desired.groups:
         for member in group.members:
-            if exists(member):
+            if has_account(member):
                 yield Run(("usermod", "--append", "--groups", group.name, member))
             else:
                 refusals.append(f"{member} is not added to {group.name}: no such user")
-    users = [user for user in users if user.exists and exists(user.name)]
-    yield from privileges.password_steps(desired, machine, exists, refusals, notes)
+    users = [user for user in users if user.exists and has_account(user.name)]
+    yield from privileges.password_steps(desired, machine, has_account, refusals, notes)
     yield from privileges.sudo_steps(users, machine, store.name, prune=store.prune)
     yield from _key_steps(users, machine, refusals, store)
 
@@ -134,21 +137,23 @@ def _missing_groups(user: User, machine: MachineView, new_groups: set[str]) -> l
 
 
 def _group_steps(group: Group, machine: MachineView) -> Iterator[Step]:
-    existing = machine.gid(group.name)
+    current_gid = machine.gid(group.name)
+    is_new = current_gid is None
     if not group.exists:
-        if existing is not None:
+        if not is_new:
             yield Run(("groupdel", group.name))
         return
-    argv = ["groupadd" if existing is None else "groupmod"]
-    if group.gid not in (None, existing):
-        argv += ["--gid", str(group.gid)]
+    options: list[str] = []
+    if group.gid not in (None, current_gid):
+        options += ["--gid", str(group.gid)]
     if group.password is not None:
-        argv += ["--password", group.password]
-    if existing is None and group.system:
-        argv.append("--system")
-    if existing is None or len(argv) > 1:
-        undo = ("groupdel", group.name) if existing is None else ()
-        yield Run((*argv, group.name), secret=group.password is not None, undo=undo)
+        options += ["--password", group.password]
+    if is_new and group.system:
+        options.append("--system")
+    if is_new or options:
+        program = "groupadd" if is_new else "groupmod"
+        undo = ("groupdel", group.name) if is_new else ()
+        yield Run((program, *options, group.name), secret=group.password is not None, undo=undo)
 
 
 def _creation_steps(user: User, machine: MachineView, new_groups: set[str]) -> Iterator[Step]:
@@ -156,9 +161,9 @@ def _creation_steps(user: User, machine: MachineView, new_groups: set[str]) -> I
         user = replace(user, primary_group=user.name)  # useradd fails if the group exists
     elif not user.primary_group and user.create_user_group:
         new_groups.add(user.name)
-    home = () if machine.node(user.home or f"/home/{user.name}") else ("--remove",)
-    undo = ("userdel", *home, user.name)
-    yield Run(("useradd", *_options(user, None), user.name), secret=True, undo=undo)
+    home_exists = machine.node(user.home or f"/home/{user.name}")
+    undo = ("userdel", user.name) if home_exists else ("userdel", "--remove", user.name)
+    yield Run(("useradd", *_options(user, current_uid=None), user.name), secret=True, undo=undo)
     if "sudo" in (user.primary_group, *user.groups) and user.sudo_rules is None:
         # As on CoreOS, sudo needs no password. This file grants no rights; the group does.
         path = f"{privileges.SUDOERS}/00-{privileges.sudoers_name(user.name)}"
@@ -177,30 +182,33 @@ def _change_steps(user: User, machine: MachineView, *, first_boot_only: bool) ->
     options = _options(user, machine.uid(user.name))
     if user.home and machine.node(user.home) is None:  # usermod fails if the new home exists
         options.append("--move-home")
-        if machine.node(parent := posixpath.dirname(user.home.rstrip("/"))) is None:
+        parent = posixpath.dirname(user.home.rstrip("/"))
+        if machine.node(parent) is None:
             yield MakeDirectory(parent)
     if options:
         yield Run(("usermod", *options, user.name), secret=True)
 
 
-def _options(user: User, existing: int | None) -> list[str]:
+def _options(user: User, current_uid: int | None) -> list[str]:
     """Return the options for useradd, or for usermod if the user exists."""
-    shell = user.shell or (None if user.system or existing is not None else SHELL)
+    is_new = current_uid is None
+    default_shell = SHELL if is_new and not user.system else None
+    default_password = "*" if is_new else None
     options: list[str] = []
     for option, value in (
-        ("--uid", None if user.uid in (None, existing) else str(user.uid)),
+        ("--uid", None if user.uid in (None, current_uid) else str(user.uid)),
         ("--comment", user.comment),
         ("--home", user.home),
         ("--gid", user.primary_group),
         ("--groups", ",".join(dict.fromkeys(user.groups)) or None),
-        ("--shell", shell),
+        ("--shell", user.shell or default_shell),
         ("--expiredate", user.expires),
         ("--inactive", None if user.inactive_days is None else str(user.inactive_days)),
-        ("--password", user.password if user.password is not None or existing is not None else "*"),
+        ("--password", default_password if user.password is None else user.password),
     ):
         if value is not None:
             options += [option, value]
-    if existing is not None:
+    if not is_new:
         return options
     options.append("--create-home" if user.create_home else "--no-create-home")
     if user.system:

@@ -40,7 +40,6 @@ def plan(desired: DesiredState, machine: MachineView, refusals: list[str]) -> Di
     A filesystem that has a path is mounted there while files are written.
     """
     before: list[Step] = []
-    after: list[Step] = []
     separate_var.check(desired, machine, refusals)
     for disk in desired.disks:
         volume = machine.volume(disk.device)
@@ -49,12 +48,15 @@ def plan(desired: DesiredState, machine: MachineView, refusals: list[str]) -> Di
         elif volume.system:
             before += _system_partitions(disk, volume, refusals)
         elif steps := list(partition_steps(disk, volume, refusals)):
-            before += [arrays.release(disk.device)] if disk.wipe or desired.arrays else []
+            if disk.wipe or desired.arrays:
+                before.append(arrays.release(disk.device))
             before += steps
     if refusals:
         return DiskPlan()  # do not wait for the partitions of a missing disk
-    repartitioned = desired.disks if any(step != _GROW_STATE for step in before) else ()
+    changes_partitions = any(step != _GROW_STATE for step in before)
+    repartitioned = desired.disks if changes_partitions else ()
     before += _arrays(desired, machine, repartitioned, refusals)
+    # A device that an earlier step creates cannot be examined yet; its own step does that.
     mapped = {path for array in desired.arrays for path in array.paths}
     before += mirrored_disk.steps(desired)
     if desired.state_volume:
@@ -66,24 +68,29 @@ def plan(desired: DesiredState, machine: MachineView, refusals: list[str]) -> Di
         before.append(EnsureVolume(luks))
     mapped |= {path for luks in desired.volumes for path in Luks.paths(luks.name)}
     for filesystem in desired.filesystems:
-        if filesystem.device in mapped or any(is_on(filesystem.device, d) for d in repartitioned):
+        device = filesystem.device
+        if device in mapped or any(is_on(device, disk) for disk in repartitioned):
             before.append(EnsureFilesystem(filesystem))
         else:
-            before += format_steps(filesystem, machine.volume(filesystem.device), refusals)
+            before += format_steps(filesystem, machine.volume(device), refusals)
+    mounts = _temporary_mounts(desired)
+    return DiskPlan((*before, *mounts.before), mounts.after)
+
+
+def _temporary_mounts(desired: DesiredState) -> DiskPlan:
+    """Plan to mount the filesystems that have a path, parents first, and to unmount them again."""
+    before: list[Step] = []
+    after: list[Step] = []
     for filesystem in sorted(desired.filesystems, key=lambda entry: entry.path):
-        if filesystem.path not in ("", separate_var.PATH) and filesystem.kind not in (
-            "none",
-            "swap",
-        ):
-            options = (
-                ("--options", ",".join(filesystem.mount_options))
-                if filesystem.mount_options
-                else ()
-            )
-            mount = ("mount", *options, filesystem.device, filesystem.path)
-            umount = ("umount", filesystem.path)
-            before += (MakeDirectory(filesystem.path), Run(mount, undo=umount))
-            after.insert(0, Run(umount, undo=mount))
+        if filesystem.path in ("", separate_var.PATH) or filesystem.kind in ("none", "swap"):
+            continue
+        options = (
+            ("--options", ",".join(filesystem.mount_options)) if filesystem.mount_options else ()
+        )
+        mount = ("mount", *options, filesystem.device, filesystem.path)
+        umount = ("umount", filesystem.path)
+        before += (MakeDirectory(filesystem.path), Run(mount, undo=umount))
+        after.insert(0, Run(umount, undo=mount))
     return DiskPlan(tuple(before), tuple(after))
 
 
@@ -94,12 +101,15 @@ def _arrays(
     refusals: list[str],
 ) -> Iterator[EnsureArray]:
     """Yield a step for each array. Devices that exist already are checked before any change."""
-    nested = {path for array in desired.arrays for path in array.paths}
+    array_paths = {path for array in desired.arrays for path in array.paths}
     for array in desired.arrays:
-        disks = [next((d for d in repartitioned if is_on(x, d)), None) for x in array.devices]
-        if not any(disks) and nested.isdisjoint(array.devices):
-            found = [machine.volume(device) for device in array.devices]
-            arrays.commands(array, found, refusals, overwrite=False)
+        disks = [
+            next((disk for disk in repartitioned if is_on(device, disk)), None)
+            for device in array.devices
+        ]
+        if not any(disks) and array_paths.isdisjoint(array.devices):
+            members = [machine.volume(device) for device in array.devices]
+            arrays.commands(array, members, refusals, overwrite=False)  # only for its refusals
         yield EnsureArray(array, overwrite=all(disk and disk.wipe for disk in disks))
 
 
@@ -111,11 +121,12 @@ def is_on(device: str, disk: Disk) -> bool:
 
 def _system_partitions(disk: Disk, volume: Volume, refusals: list[str]) -> list[Step]:
     """Return the commands for the system disk. It is in use, so partx updates the kernel."""
-    size, added = system_disk.divide(disk, volume, refusals)
+    state_mib, added = system_disk.divide(disk, volume, refusals)
     sfdisk = (*_SFDISK, "--no-reread", "--no-tell-kernel")
     steps: list[Step] = []
-    if size:
-        steps.append(Run((*sfdisk, "-N", str(STATE_NUMBER), disk.device), stdin=f",{size}MiB\n"))
+    if state_mib:
+        resize = (*sfdisk, "-N", str(STATE_NUMBER), disk.device)
+        steps.append(Run(resize, stdin=f",{state_mib}MiB\n"))
     steps += partition_steps(
         added, replace(volume, partitions=volume.partitions[STATE_NUMBER:]), refusals, sfdisk
     )
@@ -171,6 +182,7 @@ def replaced(disk: Disk, volume: Volume) -> Iterator[tuple[int, str]]:
     """Yield the number and the label of each partition that `wipe_partition_entry` deletes."""
     present = {_partition_number(entry): entry for entry in volume.partitions}
     for part in disk.partitions:
+        # A partition is deleted exactly if it would be refused without that permission.
         refusals: list[str] = []
         alone = Disk(disk.device, False, (replace(part, replace=False),))
         list(partition_steps(alone, volume, refusals))
@@ -246,7 +258,7 @@ def format_steps(
         return
     if filesystem.kind == "none":
         return
-    program, label, uuid, flags = {
+    program, label_option, uuid_option, flags = {
         "ext4": ("mkfs.ext4", "-L", "-U", ("-q", "-F")),
         "btrfs": ("mkfs.btrfs", "-L", "-U", ("--quiet", "--force")),
         "xfs": ("mkfs.xfs", "-L", "-m", ("-q", "-f")),
@@ -255,10 +267,10 @@ def format_steps(
     }[filesystem.kind]
     argv = [program, *flags, *filesystem.options]
     if filesystem.label:
-        argv += [label, filesystem.label]
+        argv += [label_option, filesystem.label]
     if filesystem.uuid:
         prefix = "uuid=" if filesystem.kind == "xfs" else ""
-        argv += [uuid, prefix + _canonical_uuid(filesystem.kind, filesystem.uuid)]
+        argv += [uuid_option, prefix + _canonical_uuid(filesystem.kind, filesystem.uuid)]
     yield Run((*argv, filesystem.device))
 
 

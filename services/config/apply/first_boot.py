@@ -36,6 +36,7 @@ def remaining(desired: DesiredState, machine: MachineView, used: wipes.UsedWipes
     """Adapt a config to what an earlier attempt, or an earlier config, has done already."""
     desired = wipes.without_used(desired, machine, used)
     if machine.node(_APPLIED + _STAGED):  # the attempt was interrupted, and so not rolled back
+        # Do not append twice, and do not refuse the hard links that the attempt has made.
         desired = replace(
             desired,
             files=tuple(replace(file, once=file.keep_existing) for file in desired.files),

@@ -55,7 +55,10 @@ _OTHER_DEFAULTS = re.compile(
         |bash\.bashrc|bindresvport\.blacklist|debian_version|issue\.net|skel/\.profile|sub[gu]id)""",
     re.VERBOSE,
 )
-"""Where the image has files that one of those systems lacks. They give way while unchanged."""
+"""Other files of the image that Flatcar or Fedora CoreOS lacks.
+
+They can be replaced without `overwrite` as long as they have not been changed on this machine.
+"""
 _CHANGES_TO_ETC = "/state/etc/upper"
 _LINKED_AT_BOOT = ("/etc/default/locale", "/etc/vconsole.conf")
 """systemd-tmpfiles makes these links, so they are among the changes of every machine."""
@@ -96,9 +99,9 @@ def steps(desired: DesiredState, machine: MachineView, refusals: list[str]) -> I
 def _without_selinux_files(desired: DesiredState) -> DesiredState:
     return replace(
         desired,
-        directories=tuple(one for one in desired.directories if not within(one.path, SELINUX)),
-        files=tuple(one for one in desired.files if not within(one.path, SELINUX)),
-        links=tuple(one for one in desired.links if not within(one.path, SELINUX)),
+        directories=tuple(item for item in desired.directories if not within(item.path, SELINUX)),
+        files=tuple(item for item in desired.files if not within(item.path, SELINUX)),
+        links=tuple(item for item in desired.links if not within(item.path, SELINUX)),
     )
 
 
@@ -121,10 +124,9 @@ def pending_files(desired: DesiredState, machine: MachineView) -> tuple[File, ..
         if (file.once or all_once) and not file.fingerprint:
             file = replace(file, once=True, fingerprint=_fingerprint(file))
         entry = once.Entry(desired.instance.id, file.fingerprint)
-        if not (
-            file.once and machine.node(file.path) and once.is_done(machine, _marker(file), entry)
-        ):
-            pending.append(file)
+        if file.once and machine.node(file.path) and once.is_done(machine, _marker(file), entry):
+            continue
+        pending.append(file)
     return tuple(pending)
 
 
@@ -195,7 +197,8 @@ def _file(
     fragments = [_bytes(part) for part in item.append]
     if item.keep_existing and item.once:
         fragments = _missing(fragments, present or b"", again=bool(machine.node(_marker(item))))
-    content = (present or b"" if item.keep_existing else _bytes(item.content)) + b"".join(fragments)
+    start = (present or b"") if item.keep_existing else _bytes(item.content)
+    content = start + b"".join(fragments)
     for env_file in variables:
         content = _with_variables(content, env_file)
     is_for_root = item.path in _SETTINGS_FOR_ROOT and item.mode in (None, 0o644) and not item.group
@@ -204,7 +207,8 @@ def _file(
     entry = once.Entry(instance.id, item.fingerprint)
     marker = once.marker(_marker(item), [entry]) if item.once else None
     if node and present == content and _has_mode_and_owner(item, node, machine):
-        yield from [WriteMarker(marker)] if marker else []
+        if marker:
+            yield WriteMarker(marker)
     elif node and present != content and not (item.keep_existing or _may_replace(item, machine)):
         refusals.append(f"{item.path} exists and `overwrite` is not set")
     else:
@@ -248,8 +252,10 @@ def _missing(fragments: list[bytes], present: bytes, *, again: bool) -> list[byt
     """
     if present.endswith(b"".join(fragments)):
         return []
-    lines = b"\n" + present
-    return [part for part in fragments if not (again and b"\n" + part in lines)]
+    if not again:
+        return fragments
+    lines = b"\n" + present  # with the newlines, a fragment matches only at the start of a line
+    return [part for part in fragments if b"\n" + part not in lines]
 
 
 def _unmounted_file(item: File) -> Write:
@@ -323,6 +329,7 @@ def _link(item: Link, machine: MachineView, refusals: list[str]) -> Iterator[Ste
 
 
 def _with_variables(content: bytes, env_file: EnvFile) -> bytes:
+    """Set each variable in its first line, or in a new last line, and drop its other lines."""
     lines = content.decode("utf-8", "surrogateescape").splitlines()
     for key, value in env_file.values:
         indexes = [n for n, line in enumerate(lines) if line.partition("=")[0].strip() == key]

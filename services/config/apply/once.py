@@ -28,9 +28,8 @@ class Entry(NamedTuple):
 
     def matches(self, other: Entry) -> bool:
         """Return whether both are the same action. An unknown ID may be any instance."""
-        same_instance = not (self.instance_id and other.instance_id) or (
-            self.instance_id == other.instance_id
-        )
+        is_unknown = not self.instance_id or not other.instance_id
+        same_instance = is_unknown or self.instance_id == other.instance_id
         return same_instance and self.fingerprint == other.fingerprint
 
 
@@ -63,7 +62,8 @@ def history(machine: MachineView, path: str) -> list[Entry]:
 
 def is_done(machine: MachineView, path: str, entry: Entry) -> bool:
     """Return whether `entry` is the last action that the marker records."""
-    return any(last.matches(entry) for last in history(machine, path)[-1:])
+    entries = history(machine, path)
+    return bool(entries) and entries[-1].matches(entry)
 
 
 def marker(path: str, entries: Sequence[Entry]) -> Marker:

@@ -71,7 +71,8 @@ def perform(steps: Iterable[Step], *, atomic: bool, root: Path = Path("/")) -> t
             except (OSError, LookupError, ValueError, OverflowError, StrakeError) as error:
                 reason = error.message if isinstance(error, StrakeError) else _reason(error)
                 text = f"cannot {step}: {reason}"
-                if atomic and not (isinstance(step, Run) and not step.critical):
+                is_critical = step.critical if isinstance(step, Run) else True
+                if atomic and is_critical:
                     raise ConfigError(text) from error
                 failures.append(text)
         undo.pop_all()
@@ -210,12 +211,13 @@ def _systemctl(*words: str) -> proc.Completed:
     """Run systemctl. If a unit's start times out and systemd restarts it, wait for that result."""
     done = systemctl.run(*words, check=False)
     for _ in range(_RESTARTS_AFTER_TIMEOUT):
-        timed_out = len(words) == 2 and b"a timeout was exceeded" in done.stderr
-        if not (timed_out and words[0].endswith("start")):
+        starts_one_unit = len(words) == 2 and words[0].endswith("start")
+        if not starts_one_unit or b"a timeout was exceeded" not in done.stderr:
             break
-        if systemctl.value(words[1], "ActiveState", check=False) not in ("activating", "active"):
+        unit = words[1]
+        if systemctl.value(unit, "ActiveState", check=False) not in ("activating", "active"):
             break
-        done = systemctl.run("start", words[1], check=False)
+        done = systemctl.run("start", unit, check=False)
     return done
 
 
@@ -231,7 +233,8 @@ def _write(step: Write, path: Path, undo: ExitStack | None) -> None:
     if previous and step.exclusive and path.read_bytes() != step.content:
         raise ConfigError("the file exists and `overwrite` is not set")
     kept = path.read_bytes() if previous and step.append else b""
-    content = kept if step.resumed and kept.endswith(step.content) else kept + step.content
+    is_appended_already = step.resumed and kept.endswith(step.content)
+    content = kept if is_appended_already else kept + step.content
     _remember(path, undo)
     default_mode = stat.S_IMODE(previous.st_mode) if previous else 0o644
     with files.atomic_writer(path, mode=default_mode if step.mode is None else step.mode) as file:
@@ -266,7 +269,8 @@ def _link(step: MakeLink, root: Path, undo: ExitStack | None) -> None:
 
 def _make_parents(path: Path, undo: ExitStack | None, owner: Owner = _ROOT) -> None:
     """Create a directory and its missing parents, durably."""
-    for directory in reversed([*takewhile(lambda p: not p.is_dir(), (path, *path.parents))]):
+    missing = list(takewhile(lambda ancestor: not ancestor.is_dir(), (path, *path.parents)))
+    for directory in reversed(missing):
         directory.mkdir(0o755)
         if undo:
             undo.callback(_remove_if_empty, directory)

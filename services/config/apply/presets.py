@@ -19,7 +19,7 @@ FROM_IGNITION = "/etc/systemd/system-preset/05-ignition.preset"
 
 
 def rules(text: str) -> Iterator[tuple[str, str, list[str]]]:
-    """Yield the verb, the unit pattern and the instances of each rule."""
+    """Yield the verb, the unit pattern and the instances of each rule: `enable a@.service x y`."""
     for words in (line.split() for line in text.lstrip("\ufeff").splitlines()):
         if len(words) > 1 and not words[0].startswith(("#", ";")):
             yield words[0], words[1], words[2:]
@@ -44,12 +44,16 @@ def selection(scope: str, steps: Sequence[Step], machine: MachineView) -> dict[s
     names = {name for directory in directories for name in machine.listdir(directory)}
     names |= {path.rpartition("/")[2] for path in writes if path.rpartition("/")[0] in directories}
     units = sorted(name for name in names if not name.endswith((".d", ".wants", ".requires")))
-    decided: dict[str, bool | None] = {}
+    decided: dict[str, bool | None] = {}  # None: the first matching rule is not applied
     for path in sorted(presets, key=lambda path: path.rpartition("/")[2]):
         for verb, pattern, instances in rules(writes[path].decode(errors="replace")):
+            decision = (verb == "enable") if is_applied(verb, pattern) else None
             for name in (name for name in units if fnmatchcase(name, pattern)):
-                for each in [name.replace("@.", f"@{i}.") for i in instances] or [name]:
-                    decided.setdefault(
-                        each, verb == "enable" if is_applied(verb, pattern) else None
-                    )
-    return {name: on for name, on in decided.items() if on is not None and "@." not in name}
+                instance_names = [name.replace("@.", f"@{instance}.") for instance in instances]
+                for unit in instance_names or [name]:
+                    decided.setdefault(unit, decision)
+    return {
+        name: enabled
+        for name, enabled in decided.items()
+        if enabled is not None and "@." not in name
+    }

@@ -32,7 +32,8 @@ def sudo_steps(
             wanted.add(name)
         if user.sudo_rules:
             path = f"{SUDOERS}/{name}"
-            quoted = user.name if user.name.islower() else f'"{user.name}"'  # or it is an alias
+            # sudo takes an unquoted name in capitals for an alias.
+            quoted = user.name if user.name.islower() else f'"{user.name}"'
             content = "".join(f"{quoted} {rule}\n" for rule in user.sudo_rules).encode()
             if machine.node(path) is None or machine.content(path) != content:
                 yield Write(path, content, 0o440, validate=_VISUDO)
@@ -66,7 +67,7 @@ def password_steps(
             yield WriteMarker(once.marker(path, [entry]))
         elif machine.uid(name) is None or not once.is_done(machine, path, entry):
             runs = [run for item in group for run in _commands(item, desired.instance)]
-            # The marker goes with the step that matters most, so that a failure is retried.
+            # The marker goes with the last chpasswd, if there is one, so that a failure is retried.
             main = next((run for run in reversed(runs) if run.stdin), runs[-1])
             marker = once.marker(path, [entry])
             yield from (replace(run, marker=marker) if run is main else run for run in runs)

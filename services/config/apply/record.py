@@ -135,7 +135,8 @@ def note_adoption(root: Path = Path("/")) -> None:
     )
     if markers.exists() or not (state.exists() and runtime.exists()):
         return
-    if state.stat().st_mtime < runtime.stat().st_mtime - 1 and not (state / APPLIED.name).exists():
+    is_from_earlier_boot = state.stat().st_mtime < runtime.stat().st_mtime - 1
+    if is_from_earlier_boot and not (state / APPLIED.name).exists():
         files.write(adopted, b"")
     markers.mkdir()
     files.sync_directory(state)

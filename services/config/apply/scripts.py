@@ -89,24 +89,26 @@ def _once(
         yield WriteMarker(Marker(failure_path(path), f"{notes[-1]}\n".encode()))
         yield WriteMarker(once.marker(path, entries))
         return
-    is_settled = any(
+    has_had_its_run = any(
         group[0].frequency is Frequency.MACHINE
-        or not earlier.fingerprint
+        or not earlier.fingerprint  # the marker is damaged
         or (instance.id and earlier.instance_id == instance.id)
         for earlier in history
     )
     recorded = list(history)
     for script, entry in zip(group, entries, strict=True):
         if any(earlier.matches(entry) for earlier in history):
-            if entry.instance_id and not is_settled:
+            if entry.instance_id and not has_had_its_run:
+                # It ran while the instance ID was unknown. Record it under the present one.
                 recorded = [entry if earlier.matches(entry) else earlier for earlier in recorded]
                 yield WriteMarker(once.marker(path, recorded))
-        elif is_settled:
+        elif has_had_its_run:
             notes.append(f"{name} is new or has changed, but runs only once: {again}")
         else:
             recorded.append(entry)
             yield RunScript(script, instance.id, once.marker(path, recorded))
-    if history and len(recorded) == len(history) and machine.node(failure_path(path)):
+    runs_nothing = len(recorded) == len(history)
+    if history and runs_nothing and machine.node(failure_path(path)):
         failures = machine.content(failure_path(path)).decode(errors="replace").splitlines()
         notes += (f"on an earlier run, {failure}" for failure in failures)
 

@@ -33,7 +33,8 @@ def check(desired: DesiredState, machine: MachineView, refusals: list[str]) -> N
     if not (filesystem := _filesystem(desired)):
         return
     reasons = [reason for flag, reason in _OBSTACLES.items() if machine.node(flag)]
-    reasons += [_OBSTACLES[_ENCRYPTED]] if desired.state_volume else []
+    if desired.state_volume:
+        reasons.append(_OBSTACLES[_ENCRYPTED])
     if machine.node(_RECORD):
         volume = machine.volume(filesystem.device)
         if not volume or volume.uuid.encode() not in machine.content(_RECORD).split()[:1]:

@@ -45,11 +45,7 @@ def run(step: RunScript, root: Path) -> list[str]:
     script.parent.mkdir(parents=True, exist_ok=True)
     quoted = {"script": shlex.quote(str(script)), "results": shlex.quote(str(results))}
     statements = list(_statements(commands))
-    text = step.script.program or "#!/bin/sh\n" + _RECORD.format(**quoted) + "".join(
-        # `&& :` keeps `set -e` from ending the script where it would not have ended.
-        f"{statement.text}\n" + (f"_record {index} && :\n" if is_complete else "")
-        for index, (statement, is_complete) in enumerate(statements)
-    )
+    text = step.script.program or _script_text(statements, quoted["results"])
     files.write(script, text.encode(), mode=0o700)
     files.write(launcher, _LAUNCHER.format(**quoted).encode(), mode=0o700)
     files.write(results, b"", mode=0o600)
@@ -66,6 +62,17 @@ def run(step: RunScript, root: Path) -> list[str]:
     if process.returncode and not failures:
         failures = [" ".join(process.stderr.split()[:30]) or "it was interrupted"]
     return [f"{name} failed: {failure}; see journalctl -u {name}" for failure in failures]
+
+
+def _script_text(statements: Sequence[tuple[Command, bool]], results: str) -> str:
+    """Return a script that records the status of each complete statement in the file `results`."""
+    text = "#!/bin/sh\n" + _RECORD.format(results=results)
+    for index, (statement, is_complete) in enumerate(statements):
+        text += f"{statement.text}\n"
+        if is_complete:
+            # `&& :` keeps `set -e` from ending the script where it would not have ended.
+            text += f"_record {index} && :\n"
+    return text
 
 
 def _start_command(step: RunScript, launcher: Path) -> tuple[str, ...]:
@@ -94,10 +101,12 @@ def _statements(commands: Sequence[Command]) -> Iterator[tuple[Command, bool]]:
         if pending:
             command = Command(f"{pending.text}\n{command.text}", pending.line)
         elif all(line.lstrip()[:1] in ("", "#") for line in command.text.split("\n")):
-            continue
-        pending = None if _is_complete(command.text) else command
-        if not pending:
+            continue  # only comments and blank lines
+        if _is_complete(command.text):
+            pending = None
             yield command, True
+        else:
+            pending = command
     if pending:
         yield pending, False
 
@@ -115,8 +124,12 @@ def _parses(text: str) -> bool:
 
 
 def _failures(results: str, statements: Sequence[Command]) -> Iterator[str]:
-    """Describe the failures in a results file. They never quote arguments, which may be secret."""
-    statuses = dict(line.partition(" ")[::2] for line in results.splitlines())
+    """Describe the failures in a results file. They never quote arguments, which may be secret.
+
+    The line "2 127" gives the exit status of statement 2, and "end 1" that of the whole script.
+    """
+    rows = (line.partition(" ") for line in results.splitlines())
+    statuses = {key: value for key, _, value in rows}
     end = statuses.pop("end", "0")
     for index, statement in enumerate(statements):
         status = statuses.get(str(index))

@@ -113,20 +113,24 @@ class Run:
     def processes(self) -> list[tuple[tuple[str, ...], str]]:
         """Return the arguments and the input of each process that carries out the step.
 
-        A password hash goes to standard input: the journal records the arguments of whatever logs.
+        A password hash goes to the standard input of a second process, because the journal records
+        the arguments of every process that logs.
         """
         if not (self.secret and "--password" in self.argv[:-2]):
             return [(self.argv, self.stdin)]
         at = self.argv.index("--password")
+        program = self.argv[0]
         name = self.argv[-1]
         hashed = self.argv[at + 1]
-        rest = (*self.argv[:at], *self.argv[at + 2 :])
+        without_password = (*self.argv[:at], *self.argv[at + 2 :])
         if not re.fullmatch(r"[^:\n]{4,}", hashed):  # no hash, or one for the program to refuse
             return [(self.argv, self.stdin)]
-        setter = "chgpasswd" if rest[0].startswith("group") else "chpasswd"
-        is_needed = rest[0].endswith("add") or len(rest) > 2
+        setter = "chgpasswd" if program.startswith("group") else "chpasswd"
         set_password = ((setter, "--encrypted"), f"{name}:{hashed}\n")
-        return [(rest, ""), set_password] if is_needed else [set_password]
+        has_other_options = len(without_password) > 2
+        if program.endswith("add") or has_other_options:
+            return [(without_password, ""), set_password]
+        return [set_password]
 
 
 @dataclass(frozen=True, slots=True)

@@ -32,7 +32,8 @@ def problems(disk: Disk) -> Iterator[str]:
         if part.label in _FIXED_LABELS or (not part.label and 0 < part.number <= STATE_NUMBER):
             yield f"its partition {part.label or part.number} cannot be changed"
     created = [part for part in added if part.exists]
-    if created and not (state and state.size) and not all(part.start for part in created[:1]):
+    has_state_size = state and state.size
+    if created and not has_state_size and not created[0].start:
         yield "set the size of STATE first, as in {label: root, size_mib: 8192, resize: true}"
 
 
@@ -49,24 +50,27 @@ def divide(disk: Disk, volume: Volume, refusals: list[str]) -> tuple[int | None,
     state, added = _split(disk)
     if any(0 < part.number <= STATE_NUMBER for part in added):  # numbers of another layout
         added = [replace(part, number=0) if part.label else part for part in added]
-    found = [*problems(disk)]
+    reasons = [*problems(disk)]
     names = [entry.get("name") for entry in volume.partitions]
     if names[STATE_NUMBER - 1 : STATE_NUMBER] != ["STATE"]:
         refusals.append(f"{disk.device} is the system disk and cannot be repartitioned")
         return None, replace(disk, partitions=())
-    start, size = (
+    start_mib, size_mib = (
         int(str(volume.partitions[STATE_NUMBER - 1][key])) * volume.sector_size // _MIB
         for key in ("start", "size")
     )
-    starts = [part.start - start for part in added if part.exists and part.start]
-    wanted = state.size if state and state.size else min(starts, default=size)
-    if wanted < size and len(names) == STATE_NUMBER:
-        found.append(f"STATE has {size} MiB and cannot shrink; provision a new installation")
-    needed = start + wanted + sum(part.size or 1 for part in added if part.exists) + _MARGIN_MIB
-    if volume.size and needed * _MIB > volume.size and len(names) == STATE_NUMBER:
-        found.append(f"it has {mebibytes(volume.size)}, and the partitions need {needed} MiB")
-    refusals += [f"{disk.device} is the system disk: {problem}" for problem in found]
-    return (wanted if wanted > size else None), replace(disk, partitions=tuple(added))
+    # Without a size of its own, STATE extends to the first added partition.
+    offsets_mib = [part.start - start_mib for part in added if part.exists and part.start]
+    wanted_mib = state.size if state and state.size else min(offsets_mib, default=size_mib)
+    state_is_last = len(names) == STATE_NUMBER
+    if state_is_last and wanted_mib < size_mib:
+        reasons.append(f"STATE has {size_mib} MiB and cannot shrink; provision a new installation")
+    added_mib = sum(part.size or 1 for part in added if part.exists)
+    needed_mib = start_mib + wanted_mib + added_mib + _MARGIN_MIB
+    if state_is_last and volume.size and needed_mib * _MIB > volume.size:
+        reasons.append(f"it has {mebibytes(volume.size)}, and the partitions need {needed_mib} MiB")
+    refusals += [f"{disk.device} is the system disk: {reason}" for reason in reasons]
+    return (wanted_mib if wanted_mib > size_mib else None), replace(disk, partitions=tuple(added))
 
 
 def _split(disk: Disk) -> tuple[Partition | None, list[Partition]]:

@@ -38,7 +38,8 @@ def start(desired: DesiredState) -> Iterator[Step]:
     """Yield the steps that hand the open volumes to systemd, which closes them at shutdown."""
     if desired.volumes:
         yield Run(systemctl.command("daemon-reload"), critical=False)
-        yield Run(systemctl.command("--no-block", "start", *map(_unit, desired.volumes)), False)
+        units = map(_unit, desired.volumes)
+        yield Run(systemctl.command("--no-block", "start", *units), critical=False)
 
 
 def _unit(volume: Luks) -> str:

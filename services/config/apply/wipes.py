@@ -41,8 +41,10 @@ class UsedWipes:
 
     def covers(self, entry: Entry, found: Volume | None) -> bool:
         """Return whether an entry has used its permission."""
-        is_known = self.is_incomplete or bool(found and found.uuid in self.names)
-        return _digest(entry) in self.names or (is_known and _matches(entry, found))
+        if _digest(entry) in self.names:
+            return True
+        has_recorded_uuid = found is not None and found.uuid in self.names
+        return (has_recorded_uuid or self.is_incomplete) and _matches(entry, found)
 
 
 def wiping(desired: DesiredState) -> tuple[Entry, ...]:
@@ -188,6 +190,7 @@ def _matches(entry: Entry, found: Volume | None) -> bool:
     if isinstance(entry, Luks):
         return not volumes.obstacle(replace(entry, wipe=False), found)
     refusals: list[str] = []
+    # The steps are planned only to see whether they are refused without the wipe.
     if isinstance(entry, Filesystem):
         list(disks.format_steps(replace(entry, wipe=False), found, refusals))
     elif entry.partitions:

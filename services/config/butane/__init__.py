@@ -122,13 +122,13 @@ def _translate(
     if parsed.next_line:
         line = parsed.next_line
         report.add(Finding(Level.WARNING, line, "only the first document of the file is used"))
-    variant, name, version = _version(parsed.tree, report)
-    spec = schema.schema_of(variant, name)
+    variant, butane_version, version = _version(parsed.tree, report)
+    spec = schema.schema_of(variant, butane_version)
     # Discard schema findings if the version is unknown, because they may be wrong.
     is_readable = not report.failed
-    notes = report if is_readable else Report(report.lines)
+    schema_report = report if is_readable else Report(report.lines)
     schema_filter = SchemaFilter(
-        spec, version, notes, budget, document.scalar, lambda since: _name(variant, since)
+        spec, version, schema_report, budget, document.scalar, lambda since: _name(variant, since)
     )
     filtered = (
         schema_filter.apply(parsed.tree, "Config", ()) if isinstance(parsed.tree, dict) else {}
@@ -161,10 +161,12 @@ def _version(tree: Any, report: Report) -> tuple[str, str, Version]:
     variant = header["variant"]
     version = header["version"]
     if not variant:
-        old = isinstance(tree, dict) and (
+        is_container_linux = isinstance(tree, dict) and (
             _CONTAINER_LINUX_KEYS & tree.keys() or _uses_enable_key(tree)
         )
-        kind = "this is a Container Linux Config, whose keys have other names; " if old else ""
+        kind = ""
+        if is_container_linux:
+            kind = "this is a Container Linux Config, whose keys have other names; "
         report.error((), f"error parsing variant; must be specified: {kind}{_VARIANT_HINT}")
     elif variant not in schema.VARIANTS:
         known = ", ".join(schema.VARIANTS)

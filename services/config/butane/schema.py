@@ -32,6 +32,7 @@ VARIANTS: Mapping[str, Mapping[str, Version]] = {
     },
 }
 
+# "str 3.4" is a string that exists from Ignition spec 3.4 on, and "[Tree]" is a list of trees.
 _SHORTHANDS: Schema = {
     "Dropin": {"contentsLocal": "str 3.4"},
     "Filesystem": {"withMountUnit": "bool 3.1"},
@@ -93,7 +94,7 @@ def schema_of(variant: str, version: str) -> Schema:
     if variant != "fcos":
         tables |= _BOOT
         tables["Config"]["bootDevice"] = _BOOT_KEYS["bootDevice"]
-    elif version != "1.2.0":
+    elif version != "1.2.0":  # it has the Ignition spec of 1.3.0, but not its boot keys
         tables |= _BOOT
         tables["Config"] |= _BOOT_KEYS
     return {

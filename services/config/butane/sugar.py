@@ -79,9 +79,9 @@ class DesugaredConfig:
         units = list(mounts.values())
         for index, spec in enumerate(trees):
             self._add_tree(spec, storage, ("storage", "trees", index))
-        named = {"ignition": {**tree.get("ignition", {}), "version": schema.version_name(version)}}
+        header = {"ignition": {**tree.get("ignition", {}), "version": schema.version_name(version)}}
         self.tree = merge.merge(
-            {"systemd": {"units": units}}, {**tree, **named, "storage": storage}
+            {"systemd": {"units": units}}, {**tree, **header, "storage": storage}
         )
         self._find_units(mounts, tree.get("systemd", {}).get("units", []))
 
@@ -129,7 +129,7 @@ class DesugaredConfig:
     def _source(self, data: bytes, compression: str) -> Tree:
         """Return the shortest data URL for `data`.
 
-        `compression` is set if it is already compressed.
+        `compression` names the format of `data` if it is already compressed, and is "" otherwise.
         """
         if not self._compress:  # nobody sees the URL, so use the encoding that is fastest
             return {"source": "data:;base64," + _base64(data), "compression": compression}
@@ -179,7 +179,7 @@ class DesugaredConfig:
 
     def _mount_units(self, storage: Tree) -> dict[Path, Tree]:
         """Generate the units for `with_mount_unit`, indexed by the config path of that key."""
-        encrypted = {
+        unlocked_over_network = {
             f"/dev/{place}{device.get('name')}"
             for device in storage.get("luks", [])
             if device.get("clevis", {}).get("tang")
@@ -202,11 +202,8 @@ class DesugaredConfig:
                     "path is required if with_mount_unit is true and format is not swap",
                 )
             else:
-                unit = (
-                    _swap_unit(filesystem)
-                    if swap
-                    else _mount_unit(filesystem, filesystem["device"] in encrypted)
-                )
+                remote = filesystem["device"] in unlocked_over_network
+                unit = _swap_unit(filesystem) if swap else _mount_unit(filesystem, remote)
                 units[*path, "withMountUnit"] = {**unit, "enabled": True}
         return units
 
@@ -220,9 +217,7 @@ class DesugaredConfig:
             self.origins["systemd", "units", index] = origins[unit.get("name", "")]
 
     def _add_tree(self, spec: Tree, storage: Tree, path: Path) -> None:
-        """Add a `trees` entry's files and symlinks, and its directories if it sets owner
-        or mode.
-        """
+        """Add a tree's files and symlinks, and its directories if it sets an owner or a mode."""
         if not spec.get("local"):
             self._report.error(path, "local is required")
             return
@@ -260,12 +255,13 @@ class DesugaredConfig:
     def _add_node(self, storage: Tree, key: str, new: Tree, path: Path) -> None:
         """Append a node to `storage[key]`, or fill in an existing entry that has no content."""
         nodes = storage.setdefault(key, [])
+        # Every entry has a path, so an existing directory is always a conflict.
         content_key = {"directories": "path", "files": "contents", "links": "target"}[key]
-        for other in ("directories", "files", "links"):
-            for node in storage.get(other, []):
+        for other_key in ("directories", "files", "links"):
+            for node in storage.get(other_key, []):
                 if node.get("path") != new["path"]:
                     continue
-                if other != key or node.get(content_key):
+                if other_key != key or node.get(content_key):
                     self._report.error(
                         path,
                         f"{new['path']}: matching filesystem node has existing contents or "

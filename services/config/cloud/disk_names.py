@@ -26,9 +26,12 @@ _ADMIN_COMMAND = 0xC0484E41  # NVME_IOCTL_ADMIN_CMD
 _COMMAND = struct.Struct("=B3xI16xQ4xII28x")
 """struct nvme_admin_cmd, with the fields opcode, nsid, addr, data_len and cdw10."""
 _IDENTIFY = 0x06
+_ABOUT_NAMESPACE = 0
+_ABOUT_CONTROLLER = 1
 _IDENTIFY_BYTES = 4096
 _CONTROLLER_VENDOR_DATA = 3072
 _NAMESPACE_VENDOR_DATA = 384
+_EBS_NAME_BYTES = 32
 _EBS_NAME = re.compile(r"(?:/dev/)?((?:sd|xvd)[a-z]+[0-9]*)")
 _GOOGLE_LOCAL_SSD = re.compile(r"nvme_card([0-9]*)")
 _AZURE_KEYS = ("type", "index", "lun", "name")
@@ -39,9 +42,9 @@ _SAFE = re.compile(r"\w[\w.-]*", re.ASCII)
 def identify(device: str, namespace: int) -> bytes:
     """Send the Identify command. Raises OSError."""
     data = array("B", bytes(_IDENTIFY_BYTES))
-    command = _COMMAND.pack(
-        _IDENTIFY, namespace, data.buffer_info()[0], len(data), 0 if namespace else 1
-    )
+    address, length = data.buffer_info()
+    subject = _ABOUT_NAMESPACE if namespace else _ABOUT_CONTROLLER
+    command = _COMMAND.pack(_IDENTIFY, namespace, address, length, subject)
     with open(device, "rb", buffering=0) as file:
         if status := int(fcntl.ioctl(file, _ADMIN_COMMAND, bytearray(command))):
             raise OSError(f"the Identify command failed with the status {status:#x}")
@@ -56,7 +59,8 @@ def properties(model: str, namespace: int, query: Identify) -> Iterator[tuple[st
         ValueError: the disk's response is malformed.
     """
     if model == "Amazon Elastic Block Store":
-        if name := _EBS_NAME.fullmatch(_text(query(0)[_CONTROLLER_VENDOR_DATA:][:32])):
+        vendor_data = query(0)[_CONTROLLER_VENDOR_DATA:]
+        if name := _EBS_NAME.fullmatch(_text(vendor_data[:_EBS_NAME_BYTES])):
             yield "EC2_DISK_NAME", name[1]
     elif model == "nvme_card-pd":
         details = json.loads(_text(query(namespace)[_NAMESPACE_VENDOR_DATA:]))
@@ -76,7 +80,7 @@ def _azure(model: str, namespace: int, query: Identify) -> Iterator[tuple[str, s
         yield "AZURE_DISK_TYPE", "os"
     else:
         yield "AZURE_DISK_TYPE", "data"
-        yield "AZURE_DISK_LUN", str(namespace - 2)
+        yield "AZURE_DISK_LUN", str(namespace - 2)  # LUN 0 is namespace 2
     for pair in _text(query(namespace)[_NAMESPACE_VENDOR_DATA:]).split(","):
         key, _, value = pair.partition("=")
         if key in _AZURE_KEYS:

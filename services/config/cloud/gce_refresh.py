@@ -94,8 +94,10 @@ def main() -> int:
         aliases = is_true(os.environ.get("IP_ALIASES", "yes"))
         routes = online.local_routes.items()
         problems += _update_routes([net for net, kind in routes if aliases or kind != gce.ALIASES])
-    for note in metadata.notes if metadata.complete else ():
-        print(f"<5>{note}")
+    # The prefixes are the journal's priorities: 5 is a notice, and 3 is an error.
+    if metadata.complete:
+        for note in metadata.notes:
+            print(f"<5>{note}")
     for problem in problems:
         print(f"<3>{problem}")
     return 1 if problems else 0

@@ -70,7 +70,7 @@ def _read(text: str, context: Context, report: Report) -> ParseResult:
     try:
         document = yamltext.parse(text, report.budget)
     except yamltext.YamlError as error:
-        report.error(error.line, error.message + (error.hint and f": {error.hint}"))
+        report.error(error.line, f"{error.message}: {error.hint}" if error.hint else error.message)
         return ParseResult(None)
     if document.next_line:
         report.remark(document.next_line, "a second YAML document starts here and is ignored")
@@ -101,14 +101,13 @@ def _desired(
     ]
     # A generated file replaces the config's own file of that path, but gets what it appends.
     paths = {file.path for file in generated}
-    generated += [file for file in own if file.keep_existing and file.path in paths]
-    written = [
-        *(file for file in own if not (file.keep_existing and file.path in paths)),
-        *generated,
-    ]
+    appended = [file for file in own if file.keep_existing and file.path in paths]
+    others = [file for file in own if not (file.keep_existing and file.path in paths)]
+    written = [*others, *generated, *appended]
     env_files = list(services.env_files(coreos, report))
     environment = addresses.environment(context.addresses)
-    if environment and all(file.keep_existing or file.path != environment.path for file in written):
+    replaced_paths = {file.path for file in written if not file.keep_existing}
+    if environment and environment.path not in replaced_paths:
         env_files.append(environment)
     accounts = users.read(config, core_keys, report)
     return DesiredState(
@@ -143,9 +142,9 @@ def _unit_doubts(unit: Record) -> Iterator[str]:
     for part in (unit, *unit.records("drop_ins")):
         if "name" in part.duplicates:
             yield '"name" is given twice: is a "-" missing before the second one?'
-        yield from (
-            d.reason for d in part.unclear_fields.values() if d.intended in _DECISIVE_UNIT_KEYS
-        )
+        for unclear in part.unclear_fields.values():
+            if unclear.intended in _DECISIVE_UNIT_KEYS:
+                yield unclear.reason
 
 
 def _check_misplaced_keys(root: yamltext.Node, report: Report) -> None:

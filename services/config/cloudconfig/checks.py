@@ -25,7 +25,7 @@ def check(config: Record, text: str, report: Report) -> None:
     ]
     mentions = Counter(match[0] for match in _PATH.finditer(text if needed else ""))
     for name, line, path in needed:
-        if mentions[path] == 1:
+        if mentions[path] == 1:  # only the EnvironmentFile= line itself names the file
             report.remark(
                 line, f"{name} needs {path}, which this config does not write", Level.INFO
             )

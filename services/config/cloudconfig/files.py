@@ -69,19 +69,19 @@ def read(config: Record, report: Report) -> list[File]:
 
 def _with_cut_off(records: Sequence[Record], config: Record) -> Iterator[tuple[Record, bool]]:
     """Yield each entry, and whether a stray dash or wrong indentation cut off some of its keys."""
-    for index, record in enumerate(records, 1):
-        if index < len(records):
-            following = records[index]
-            yield record, bool(following.values) and "path" not in following.lines
-        else:
-            yield (
-                record,
-                not config.unclear_fields.keys().isdisjoint(("append", "content", "source")),
+    for index, record in enumerate(records):
+        if index + 1 < len(records):
+            following = records[index + 1]
+            is_cut_off = bool(following.values) and "path" not in following.lines
+        else:  # the keys of the last entry would be at the top level
+            is_cut_off = any(
+                key in config.unclear_fields for key in ("append", "content", "source")
             )
+        yield record, is_cut_off
 
 
 def _check_understood(record: Record, mode: int | None, is_cut_off: bool) -> None:
-    """Raise _SkipError unless every key of the entry can be carried out."""
+    """Raise _SkippedEntryError unless every key of the entry can be carried out."""
     unclear_fields = record.unclear_fields | record.record("source").unclear_fields
     for key, unclear in unclear_fields.items():
         if not _ANNOTATION.fullmatch(key):
@@ -100,11 +100,13 @@ def _check_understood(record: Record, mode: int | None, is_cut_off: bool) -> Non
 
 def _file(record: Record, path: str, inline: bytes, mode: int | None, report: Report) -> File:
     user, separator, group = map(_owner_name, record.text("owner").partition(":"))
+    if separator and not group:  # "core:" stands for "core:core"
+        group = user
     has_source = "source" in record.values
     content = _source(record, inline, report) if has_source else inline
     if "content" in record.lines and "content" not in record.values and not has_source:
         report.remark(record.line_of("content"), f'"content" has no value, so {path} will be empty')
-    file = File(path, content, mode, user, group or (user if separator else ""), once=has_source)
+    file = File(path, content, mode, user, group, once=has_source)
     file = replace(file, own_parents=bool(file.user or file.group))
     if not record.flag("append"):
         return file
@@ -140,9 +142,8 @@ def _headers(source: Record) -> Iterator[tuple[str, str]]:
             raise _SkippedEntryError('"headers" must map names to values')
         for entry in node.entries:
             value = entry.value.text.strip() if isinstance(entry.value, yamltext.Scalar) else ""
-            if problem := validators.header_name_problem(
-                entry.key
-            ) or validators.header_value_problem(value):
+            name_problem = validators.header_name_problem(entry.key)
+            if problem := name_problem or validators.header_value_problem(value):
                 raise _SkippedEntryError(problem)
             yield entry.key, value
 
@@ -151,7 +152,9 @@ def _decoded(record: Record, encoding: str, report: Report) -> bytes:
     """Return the decoded content of an entry. Raises ValueError or LimitError."""
     scalar = record.scalar("content")
     kinds = [] if encoding.lower() in _PLAIN else encoding.lower().split("+")
-    if encoding not in ("", "text/plain") and (encoding != encoding.lower() or not kinds):
+    is_miscased = encoding != encoding.lower()
+    is_alias_of_plain = not kinds and encoding not in ("", "text/plain")
+    if is_miscased or is_alias_of_plain:
         interpretation = "+".join(kinds) or "plain text"
         report.warning(
             record.line_of("encoding"), f"invalid value {encoding}: read as {interpretation}"
@@ -184,8 +187,8 @@ def _mode(record: Record, report: Report) -> int | None:
         return 0o644
     text = scalar.text.strip().replace("0o", "0", 1)
     octal = int(text, 8) if _OCTAL.fullmatch(text) else None
-    is_decimal = re.fullmatch("[1-9][0-9]{2}", text) and validators.is_plausible_mode(int(text))
-    if is_decimal and (octal is None or not validators.is_plausible_mode(octal)):
+    may_be_decimal = re.fullmatch("[1-9][0-9]{2}", text) and validators.is_plausible_mode(int(text))
+    if may_be_decimal and (octal is None or not validators.is_plausible_mode(octal)):
         usual = f'"0{int(text):o}"'
         if scalar.plain:
             report.remark(
@@ -194,7 +197,7 @@ def _mode(record: Record, report: Report) -> int | None:
             return int(text)
         if octal is not None:
             report.remark(line, f"unreasonable mode 0{text}: did you mean {usual}?")
-    elif is_decimal and scalar.plain:
+    elif may_be_decimal and scalar.plain:
         report.remark(
             line, f'permissions {text} is read as octal: write "0{text}" or "0{int(text):o}"'
         )
@@ -216,8 +219,8 @@ def _path(record: Record, report: Report) -> str:
     if not written:
         report.skip(line, "a file without a path")
         return ""
-    is_directory = "it is the path of a directory" if written.endswith("/") else ""
-    if problem := validators.path_length_problem(written) or is_directory:
+    directory_problem = "it is the path of a directory" if written.endswith("/") else ""
+    if problem := validators.path_length_problem(written) or directory_problem:
         report.skip(line, written[:100], problem)
         return ""
     path = _normalized(written)

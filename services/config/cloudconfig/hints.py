@@ -70,4 +70,4 @@ def hint(name: str, known: Mapping[str, Key]) -> str:
         if name in names.split() and (known is keys.CLOUD_CONFIG or name not in _SYNONYMS):
             return advice
     suggestion = intended(name, known)
-    return suggestion and f'did you mean "{suggestion}"?'
+    return f'did you mean "{suggestion}"?' if suggestion else ""

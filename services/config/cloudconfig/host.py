@@ -58,7 +58,8 @@ def hosts(config: Record, name: str, report: Report) -> Iterator[File]:
         report.remark(line, f"invalid value {value}: want localhost or true", Level.ERROR)
         return
     fqdn = config.text("fqdn").strip()
-    names = " ".join(dict.fromkeys(filter(None, (_HOSTNAME.fullmatch(fqdn) and fqdn, name))))
+    valid_fqdn = fqdn if _HOSTNAME.fullmatch(fqdn) else ""
+    names = " ".join(dict.fromkeys(filter(None, (valid_fqdn, name))))
     own = f"127.0.0.1 {names}\n" if names else ""
     yield File("/etc/hosts", f"127.0.0.1 localhost\n::1 localhost\n{own}".encode(), mode=0o644)
 

@@ -38,7 +38,8 @@ def _keys(text: str, prefix: str = "") -> dict[str, Key]:
     for word in text.split():
         name, _, kind = word.partition(":")
         name, _, variable = name.partition("=")
-        variable = variable or (prefix and prefix + name.upper())
+        if prefix and not variable:
+            variable = prefix + name.upper()
         result[name] = Key(kind or "string", variable=variable)
     return result
 

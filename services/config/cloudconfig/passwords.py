@@ -47,7 +47,8 @@ def top_level(config: Record, default_user: str, report: Report) -> Iterator[Pas
         report.skip(config.line_of("chpasswd"), "the change of passwords", unclear.reason)
         return
     entries = list(_entries(section, report))
-    if (password := config.text("password").rstrip("\n")) and not entries:
+    password = config.text("password").rstrip("\n")
+    if password and not entries:
         entries = [(config.line_of("password"), default_user, password, _type_of(password))]
     expired = section.values.get("expire") is not False
     for line, name, secret, kind in entries:
@@ -56,7 +57,7 @@ def top_level(config: Record, default_user: str, report: Report) -> Iterator[Pas
         elif kind == "hash" and not _HASH.fullmatch(secret):
             report.skip(line, f"the password of {name}", "it is not a hash: add `type: text`")
         elif _is_usable(name, secret, line, report):
-            yield Password(name, secret, kind == "hash", expired=expired)
+            yield Password(name, secret, hashed=kind == "hash", expired=expired)
 
 
 def _entries(section: Record, report: Report) -> Iterator[tuple[int, str, str, str]]:

@@ -24,7 +24,8 @@ LOCKSMITH = "locksmithd.service"
 _FLANNEL_OPTIONS = "/run/flannel/options.env"
 _OEM_RELEASE = "/etc/oem-release"
 
-_FLEET_SECRETS, _FLEET_PASSWORD = "/run/fleet-credentials.env", "FLEET_ETCD_PASSWORD"
+_FLEET_PASSWORD = "FLEET_ETCD_PASSWORD"
+_FLEET_SECRETS = "/run/fleet-credentials.env"
 """Every user can see a unit's `Environment=`, so the password has a file of its own."""
 
 FILES = (_FLANNEL_OPTIONS, _FLEET_SECRETS, _OEM_RELEASE)
@@ -124,7 +125,8 @@ def _variables(record: Record, known: Mapping[str, Key], report: Report) -> list
     result = []
     for name, key in known.items():
         value = record.values.get(name)
-        if text := "false" if key.default_on and value is False else _text(value):
+        text = "false" if key.default_on and value is False else _text(value)
+        if text:
             if placeholder := yamltext.placeholder(text):
                 report.remark(record.line_of(name), f'"{name}": {placeholder} was not filled in')
             result.append((key.variable, text))
@@ -132,7 +134,7 @@ def _variables(record: Record, known: Mapping[str, Key], report: Report) -> list
 
 
 def _text(value: Value | None) -> str:
-    """Format a value as Go does."""
+    """Format a value as Go does. None, False and the integer 0 give ""."""
     if isinstance(value, Scalar):
         return " ".join(value.text.split("\n")).strip()
     if isinstance(value, float):

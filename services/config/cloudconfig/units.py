@@ -43,7 +43,8 @@ def _name(record: Record, report: Report) -> str:
 def real_name(record: Record) -> str:
     """Return the name of the unit that an entry means."""
     name = record.text("name").strip()
-    name += "" if name.rpartition(".")[2] in _TYPES else ".service"
+    if name.rpartition(".")[2] not in _TYPES:
+        name += ".service"
     turns_off = record.flag("mask") or record.text("command") == "stop"
     return MISSPELLED.get(name, name) if turns_off else name
 
@@ -65,7 +66,7 @@ def _unit(name: str, record: Record, report: Report) -> Unit:
         content=None if masked else record.text("content") or None,
         drop_ins=tuple(_drop_ins(name, record, report)),
         enabled=True if record.flag("enable") and not network else None,
-        masked=masked or (False if runtime else None),
+        masked=masked if masked or runtime else None,  # False removes an existing mask
         runtime=runtime,
         command=command if command in COMMANDS and not network else "",
     )
