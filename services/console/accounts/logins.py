@@ -28,9 +28,9 @@ class Login:
 
 def logins(entries: Iterable[Mapping[str, object]]) -> list[Login]:
     """Return the logins in journal entries, newest first. One process logs all of a login."""
-    found: list[Login] = []
+    oldest_first: list[Login] = []
     origins: dict[object, str] = {}
-    current: dict[object, int] = {}
+    open_indexes: dict[object, int] = {}
     for entry in sorted(entries, key=_microseconds):
         process = (entry.get("_BOOT_ID"), entry.get("_PID"))
         message = str(entry.get("MESSAGE"))
@@ -38,12 +38,15 @@ def logins(entries: Iterable[Mapping[str, object]]) -> list[Login]:
         time = datetime.fromtimestamp(_microseconds(entry) // 10**6, UTC)
         if accepted := _ACCEPTED.match(message):
             origins[process] = accepted[1]
-        elif (session := _SESSION.match(message)) and session[1] == "opened":
-            current[process] = len(found)
-            found.append(Login(session[2], way, origins.pop(process, way), time))
-        elif session and (index := current.pop(process, None)) is not None:
-            found[index] = replace(found[index], ended=time)
-    return found[::-1]
+        elif session := _SESSION.match(message):
+            event, user = session.groups()
+            if event == "opened":
+                open_indexes[process] = len(oldest_first)
+                oldest_first.append(Login(user, way, origins.pop(process, way), time))
+            elif process in open_indexes:
+                index = open_indexes.pop(process)
+                oldest_first[index] = replace(oldest_first[index], ended=time)
+    return oldest_first[::-1]
 
 
 def last(found: Iterable[Login]) -> Iterator[str]:

@@ -35,25 +35,29 @@ async def listing(etcd: Client, prefix: bytes, ranges: Sequence[Range], start: b
     A folder stands for all keys that share the text up to the next slash. Its keys are skipped and
     not read, so the number of requests does not depend on the size of the store.
     """
-    total = revision = 0
-    for each in ranges:
-        counted = await etcd.kv.do(Get(*each, count_only=True, revision=revision))
-        total = total + counted.count
+    total = 0
+    revision = 0  # The first response fixes the revision of all later requests.
+    for key_range in ranges:
+        counted = await etcd.kv.do(Get(*key_range, count_only=True, revision=revision))
+        total += counted.count
         revision = revision or counted.header.revision
     entries: dict[bytes, Json] = {}
-    following = None
+    next_page_start = None
     async with aclosing(_scan(etcd, prefix, ranges, start, revision)) as scan:
         async for kv, count in scan:
             folder = _folder(prefix, kv.key)
-            if (name := folder or kv.key) not in entries and len(entries) == PAGE_SIZE:
-                following = text.show_key(kv.key)
+            name = folder or kv.key
+            if name not in entries and len(entries) == PAGE_SIZE:
+                next_page_start = text.show_key(kv.key)
                 break
             if folder:
-                entries.setdefault(name, {"key": text.show_key(name), "keys": 0})["keys"] += count
+                folder_row = entries.setdefault(name, {"key": text.show_key(name), "keys": 0})
+                folder_row["keys"] += count
             else:
                 entries[name] = _metadata(kv)
     leaves = [key for key, row in entries.items() if "keys" not in row]
-    async for kv in _values(etcd, [k for k in leaves if not k.startswith(_SECRETS)], revision):
+    to_preview = [key for key in leaves if not key.startswith(_SECRETS)]
+    async for kv in _values(etcd, to_preview, revision):
         value, encoding = text.show_value(kv.value)
         preview = value[:_PREVIEW_LENGTH]
         if len(value) > _PREVIEW_LENGTH:
@@ -61,7 +65,7 @@ async def listing(etcd: Client, prefix: bytes, ranges: Sequence[Range], start: b
         entries[kv.key] |= {"size": len(kv.value), "preview": preview if encoding == "text" else ""}
     return {
         "entries": list(entries.values()),
-        "next": following,
+        "next": next_page_start,
         "total": total,
         "revision": revision,
         "partial": list(ranges) != [Range.under(prefix)],
@@ -71,22 +75,27 @@ async def listing(etcd: Client, prefix: bytes, ranges: Sequence[Range], start: b
 async def _scan(
     etcd: Client, prefix: bytes, ranges: Sequence[Range], start: bytes, revision: int
 ) -> AsyncGenerator[tuple[KeyValue, int]]:
-    """Yield keys, each with the number of keys that it stands for."""
-    for each in ranges:
-        position = max(start, each.start)
+    """Yield keys, each with the number of keys that it stands for.
+
+    If a batch ends inside a folder, the next batch starts after that folder. The batch's last key
+    is then yielded again, with the number of keys that were skipped.
+    """
+    for key_range in ranges:
+        position = max(start, key_range.start)
         unread = 0
         last: KeyValue | None = None
-        while each.ends_after(position):
-            get = Get(position, each.end, limit=_BATCH, keys_only=True, revision=revision)
-            found = await etcd.kv.do(get)
-            if last and unread > found.count:
-                yield last, unread - found.count
-            for kv in found.kvs:
+        while key_range.ends_after(position):
+            get = Get(position, key_range.end, limit=_BATCH, keys_only=True, revision=revision)
+            batch = await etcd.kv.do(get)
+            if last and unread > batch.count:
+                skipped = unread - batch.count
+                yield last, skipped
+            for kv in batch.kvs:
                 yield kv, 1
-            unread = found.count - len(found.kvs)
-            if not found.more:
+            unread = batch.count - len(batch.kvs)
+            if not batch.more:
                 break
-            last = found.kvs[-1]
+            last = batch.kvs[-1]
             folder = _folder(prefix, last.key)
             position = prefix_end(folder) if folder else last.key + b"\0"
         if last and unread:
@@ -97,16 +106,19 @@ async def _values(etcd: Client, keys: Sequence[bytes], revision: int) -> AsyncIt
     budget = _PREVIEW_BUDGET
     for first in range(0, len(keys), _PREVIEW_BATCH):
         batch = keys[first : first + _PREVIEW_BATCH]
-        for found in await asyncio.gather(*(etcd.kv.get(key, revision=revision) for key in batch)):
-            budget -= len(found.kvs[0].value)
-            yield found.kvs[0]
+        for response in await asyncio.gather(
+            *(etcd.kv.get(key, revision=revision) for key in batch)
+        ):
+            budget -= len(response.kvs[0].value)
+            yield response.kvs[0]
         if budget < 0:
             return
 
 
 def _folder(prefix: bytes, key: bytes) -> bytes:
     """Return the folder below `prefix` that a key is in, or b""."""
-    return key[: key.find(b"/", len(prefix)) + 1]
+    slash = key.find(b"/", len(prefix))
+    return key[: slash + 1] if slash >= 0 else b""
 
 
 def _metadata(kv: KeyValue) -> Json:

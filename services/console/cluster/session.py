@@ -74,7 +74,7 @@ class Session:
                 new = Client(config)
                 self._user = user
             finally:
-                await self._replace(new)
+                await self._replace(new)  # Invalid settings also end the old connection.
             return {"endpoints": config.endpoints, "user": self._user}
         if (etcd := self._etcd) is None:
             raise InputError("there is no connection to etcd")
@@ -134,7 +134,10 @@ async def _follow(watches: Sequence[Watch], report: Callable[[Json], None]) -> N
             count += len(batch.events)
 
     async with tasks.running(*map(collect, watches)) as collectors:
-        while not (ended := (await asyncio.wait(collectors, timeout=_REPORT_S))[0]):
+        while True:
+            ended, _ = await asyncio.wait(collectors, timeout=_REPORT_S)
+            if ended:
+                break
             if count:
                 report({"count": count, "changes": [_change(event) for event in latest]})
                 latest.clear()

@@ -30,14 +30,14 @@ def client_config(
         }
     endpoints = words(",".join(chosen["endpoints"].split()))
     if cluster.settings.exists():
-        known = words(cluster.endpoints.read_text())
-        if set(endpoints) <= set(known):
-            endpoints = endpoints or known
+        own_endpoints = words(cluster.endpoints.read_text())
+        if set(endpoints) <= set(own_endpoints):
+            endpoints = endpoints or own_endpoints
             chosen["cacert"] = chosen["cacert"] or str(cluster.ca)
             if not (chosen["cert"] or chosen["key"]):
                 chosen |= _machine_certificate(cluster)
     ca, certificate, key = (
-        Path(chosen[n]) if chosen[n] else None for n in ("cacert", "cert", "key")
+        Path(chosen[field]) if chosen[field] else None for field in ("cacert", "cert", "key")
     )
     user = chosen["user"]
     password = chosen["password"]
@@ -62,7 +62,8 @@ def user_name(config: ClientConfig) -> str:
         subject = x509.load_pem_x509_certificate(config.tls.certificate.read_bytes()).subject
     except ValueError:
         raise ConfigError(f"{config.tls.certificate} is not a certificate in PEM format") from None
-    return "".join(str(n.value) for n in subject.get_attributes_for_oid(x509.OID_COMMON_NAME)[:1])
+    common_names = subject.get_attributes_for_oid(x509.OID_COMMON_NAME)
+    return str(common_names[0].value) if common_names else ""
 
 
 def _machine_certificate(cluster: identity.Paths) -> dict[str, str]:

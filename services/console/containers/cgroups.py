@@ -51,8 +51,12 @@ def usage(unit: Path | None) -> Usage | None:
     if unit is None or not _counters(unit / "cgroup.events").get("populated"):
         return None
     levels = [unit, *(child for child in _children(unit) if _is_container(child))]
-    slices = {it.name: _number(it / "memory.max") for it in unit.parents if it.suffix == ".slice"}
-    shared = _lowest(slices.values())
+    slices = [parent for parent in unit.parents if parent.suffix == ".slice"]
+    slice_limits = {cgroup.name: _number(cgroup / "memory.max") for cgroup in slices}
+    lowest_limit = _lowest(slice_limits.values())
+    lowest_slice = None
+    if lowest_limit:
+        lowest_slice = next(name for name, limit in slice_limits.items() if limit == lowest_limit)
     current = _number(unit / "memory.current")
     stat = _counters(unit / "memory.stat")
     cache = stat.get("active_file", 0) + stat.get("inactive_file", 0)
@@ -65,8 +69,8 @@ def usage(unit: Path | None) -> Usage | None:
             "memory": _lowest(_number(level / "memory.max") for level in levels),
             "cpus": _lowest(map(_cpus, levels)),
         },
-        slice=next((name for name, size in slices.items() if shared and size == shared), None),
-        slice_memory=shared,
+        slice=lowest_slice,
+        slice_memory=lowest_limit,
     )
 
 

@@ -29,20 +29,21 @@ def stored(entry: Workload) -> Limits:
 
 def apply(entry: Workload, wanted: Limits, *, force: bool) -> list[str]:
     """Store limits and apply them at once. Return warnings. Raises StrakeError."""
-    before = _usage(entry)
-    check(entry, wanted, before, force=force)
+    running_usage = _usage(entry)
+    check(entry, wanted, running_usage, force=force)
     if _place(entry) == "unit":
         _set_properties(entry.key, wanted)
-        if before and entry.cgroup != entry.key:
+        if running_usage and entry.cgroup != entry.key:
             _set_properties(str(entry.cgroup), wanted, "--runtime")
     else:
         _require_controllers(wanted)
         _update_container(str(entry.container), wanted)
-        if before and wanted.get("cpus", 1) is None:  # crun leaves the quota of the scope in place.
+        removes_cpu_limit = "cpus" in wanted and wanted["cpus"] is None
+        if running_usage and removes_cpu_limit:  # crun leaves the quota of the scope in place.
             _set_properties(str(entry.cgroup), {"cpus": None}, "--runtime")
     # For a stopped container, podman shows the limits of its last run, and not the stored ones.
     can_be_read = _place(entry) == "unit" or entry.state != "stopped"
-    if can_be_read and (found := stored(entry)) != found | wanted:
+    if can_be_read and not _includes(stored(entry), wanted):
         raise LimitError(f"the limits of {entry.name} were not stored")
     return list(warnings(entry, wanted, _usage(entry)))
 
@@ -66,7 +67,7 @@ def check(entry: Workload, wanted: Limits, usage: Usage | None, *, force: bool) 
 
 def warnings(entry: Workload, wanted: Limits, usage: Usage | None) -> Iterator[str]:
     """Yield the reasons why the stored limits are not the ones that count."""
-    enforced = usage is None or usage.limits == usage.limits | wanted
+    enforced = usage is None or _includes(usage.limits, wanted)
     if entry.lasting and entry.quadlet and entry.quadlet.sets_limits:
         yield f"{entry.quadlet.source} also passes limits to podman. The lower ones apply."
     elif not enforced:
@@ -76,6 +77,11 @@ def warnings(entry: Workload, wanted: Limits, usage: Usage | None) -> Iterator[s
         yield f"All containers in {usage.slice} together get only {shared}."
     if not entry.lasting:
         yield "The container is removed when it stops, and these limits with it."
+
+
+def _includes(actual: Limits, wanted: Limits) -> bool:
+    """Return whether every wanted limit has the same value in `actual`."""
+    return wanted.items() <= actual.items()
 
 
 def _require_controllers(wanted: Limits) -> None:
@@ -100,7 +106,7 @@ def _usage(entry: Workload) -> Usage | None:
 
 
 def _update_container(container: str, wanted: Limits) -> None:
-    """podman stores limits even if it then fails to apply them, so this takes them back."""
+    """Set limits, and restore the old ones on failure: podman stores even those that fail."""
     before = podman.limits(container)
     try:
         podman.update(container, wanted)
@@ -115,7 +121,8 @@ def _set_properties(unit: str, wanted: Limits, *options: str) -> None:
     if "memory" in wanted:
         settings.append(f"MemoryMax={wanted['memory'] or 'infinity'}")
     if "cpus" in wanted:
-        settings.append(f"CPUQuota={cpus:.0%}" if (cpus := wanted["cpus"]) else "CPUQuota=")
+        cpus = wanted["cpus"]
+        settings.append(f"CPUQuota={cpus:.0%}" if cpus else "CPUQuota=")
     systemctl.run("set-property", *options, "--", unit, *settings, timeout=_TIMEOUT_S)
 
 

@@ -82,39 +82,53 @@ def combine(
     gear: Iterable[Mapping[str, Any]],
 ) -> Iterator[Workload]:
     """Join the services, their ActiveState and SubState, and the lists of podman and gear."""
-    others = {
+    unclaimed = {
         container["Id"]: container
         for container in containers
         if not (container.get("IsInfra") or container["Names"][0].startswith(_PLACEHOLDER_PREFIX))
     }
-    by_unit = {_unit_of(container): container for container in others.values()}
-    by_gear = {f"{_GEAR_PREFIX}{entry['Id']}.service": entry for entry in gear}
+    container_by_unit = {_unit_of(container): container for container in unclaimed.values()}
+    gear_by_unit = {f"{_GEAR_PREFIX}{entry['Id']}.service": entry for entry in gear}
     for service in services:
-        container = by_unit.get(service.unit)
-        geared = by_gear.get(service.unit)
+        container = container_by_unit.get(service.unit)
+        gear_entry = gear_by_unit.get(service.unit)
         if container:
-            del others[container["Id"]]
+            del unclaimed[container["Id"]]
         # gear reports the state of the socket while a socket-activated service waits.
-        state = (geared["ActiveState"], geared["SubState"]) if geared else states[service.unit]
+        state = (
+            (gear_entry["ActiveState"], gear_entry["SubState"])
+            if gear_entry
+            else states[service.unit]
+        )
         has_unit_limits = service.contains or service.passes_limits
-        is_gears = geared or service.passes_limits
+        managed_by_gear = gear_entry or service.passes_limits
         name = service.unit.removesuffix(".service")
-        ports = geared["Ports"] if geared else ()
+        ports = gear_entry["Ports"] if gear_entry else ()
+        cgroup = None
+        if service.contains:
+            cgroup = service.unit
+        elif container:
+            cgroup = _scope(container)
+        limits_in: Literal["unit", "podman"] | None = None
+        if has_unit_limits:
+            limits_in = "unit"
+        elif container:
+            limits_in = "podman"
         yield Workload(
             key=service.unit,
-            name=name.removeprefix(_GEAR_PREFIX) if is_gears else name,
-            manager="gear" if is_gears else "Quadlet",
+            name=name.removeprefix(_GEAR_PREFIX) if managed_by_gear else name,
+            manager="gear" if managed_by_gear else "Quadlet",
             state=_service_state(*state),
             image=service.image,
             unit=service.unit,
             container=container["Names"][0] if container else None,
-            cgroup=service.unit if service.contains else _scope(container) if container else None,
-            limits_in="unit" if has_unit_limits else "podman" if container else None,
+            cgroup=cgroup,
+            limits_in=limits_in,
             lasting=has_unit_limits,
             quadlet=service,
             ports=tuple(f"{port['External']} → {port['Internal']}" for port in ports),
         )
-    for container in others.values():
+    for container in unclaimed.values():
         yield Workload(
             key=container["Id"],
             name=container["Names"][0],

@@ -19,6 +19,7 @@ SOCKET = Path("/run/podman/podman.sock")
 _TIMEOUT_S = 120
 _MAX_BODY_BYTES = 64 << 20
 _PERIOD_US = 100_000
+_UNLIMITED = -1
 
 
 class PodmanError(StrakeError):
@@ -46,8 +47,8 @@ def update(container: str, wanted: Limits) -> None:
     resources: dict[str, object] = {}
     if "memory" in wanted:
         size = wanted["memory"]
-        total = _with_swap(size, _host_config(container)) if size else -1
-        resources["memory"] = {"limit": size or -1, "swap": total}
+        total = _with_swap(size, _host_config(container)) if size else _UNLIMITED
+        resources["memory"] = {"limit": size or _UNLIMITED, "swap": total}
     if "cpus" in wanted:
         # crun would turn the usual -1 for "no quota" into a huge number for systemd.
         quota = round((wanted["cpus"] or 0) * _PERIOD_US)
@@ -61,7 +62,8 @@ def _with_swap(size: int, config: dict[str, Any]) -> int:
     total = int(config["MemorySwap"])
     if memory <= 0 or total == 2 * memory:  # podman's default
         return 2 * size
-    return size + total - memory if total > 0 else -1
+    swap = total - memory
+    return size + swap if total > 0 else _UNLIMITED
 
 
 def _host_config(container: str) -> dict[str, Any]:

@@ -58,13 +58,15 @@ def find_gears(directory: Path) -> Iterator[Quadlet]:
 
 def _parse(unit: str, text: str) -> Quadlet:
     def last(key: str) -> str:
-        return str(["", *re.findall(rf"^{key}=(.*)$", text, re.MULTILINE)][-1])
+        values: list[str] = re.findall(rf"^{key}=(.*)$", text, re.MULTILINE)
+        return values[-1] if values else ""
 
     command = last("ExecStart")
+    cgroup_modes = re.findall(r" --cgroups[= ](\S+)", command)
     return Quadlet(
         unit=unit,
         image=last("X-ContainerImage") or last("Image") or last("Rootfs"),
         source=last("SourcePath"),
-        contains=re.findall(r" --cgroups[= ](\S+)", command)[-1:] == ["split"],
+        contains=bool(cgroup_modes) and cgroup_modes[-1] == "split",
         sets_limits=bool(re.search(r' "?--(memory|cpus|cpu-quota)[= ]', command)),
     )

@@ -45,8 +45,8 @@ def main(argv: Sequence[str] | None = None) -> int:
     host = options.address or listener.address or _own_address()
     config = _CONFIG.read_text(errors="replace") if _CONFIG.exists() else ""
     path = link.login_path(user, _issue(user), link.setting(config, "UrlRoot"))
-    behind_proxy = "" if options.address else link.origin(config)
-    url = (behind_proxy or f"https://{link.authority(host, listener.port)}") + path
+    configured_origin = "" if options.address else link.origin(config)
+    url = (configured_origin or f"https://{link.authority(host, listener.port)}") + path
     if options.json:
         report = {"url": url, "path": path, "local": listener.local, "user": user}
         print(json.dumps({**report, "expires_in": LIFETIME_S}, indent=2))
@@ -64,7 +64,8 @@ def account(chosen: str | None, caller: str | None) -> str:
     Raises:
         LoginError: the account does not exist, or is root.
     """
-    name = chosen if chosen is not None else caller if caller and caller != "root" else "core"
+    default = caller if caller and caller != "root" else "core"
+    name = default if chosen is None else chosen
     try:
         entry = pwd.getpwnam(name)
     except (KeyError, ValueError):

@@ -11,7 +11,7 @@ Json = dict[str, Any]
 _LAYERED = frozenset("bond bridge dummy ifb ipip ipvlan macvlan veth vlan vxlan wireguard".split())
 """The kinds of interfaces whose packets either stay in the machine or also pass another one."""
 _COUNTERS = {"received": 0, "sent": 8}
-"""The first of the columns bytes, packets, errs and drop."""
+"""Where each direction's columns start in /proc/net/dev: bytes, packets, errs, drop and so on."""
 
 
 def interfaces(networkd: Mapping[str, Any], counters: str) -> list[Json]:
@@ -48,16 +48,16 @@ def _interface(link: Mapping[str, Any]) -> Json:
         "file": link.get("NetworkFile", ""),
         "addresses": [
             {
-                "address": f"{_address(each['Address'])}/{each['PrefixLength']}",
-                "source": _source(each),
-                "scope": each.get("ScopeString", ""),
+                "address": f"{_address(entry['Address'])}/{entry['PrefixLength']}",
+                "source": _source(entry),
+                "scope": entry.get("ScopeString", ""),
             }
-            for each in sorted(link.get("Addresses", ()), key=lambda each: each["Family"])
-            if _is_present(each)
+            for entry in sorted(link.get("Addresses", ()), key=lambda entry: entry["Family"])
+            if _is_present(entry)
         ],
-        "dns": [_address(each["Address"]) for each in link.get("DNS", ())],
-        "domains": [each["Domain"] for each in link.get("SearchDomains", ())],
-        "ntp": [each.get("Server") or _address(each["Address"]) for each in link.get("NTP", ())],
+        "dns": [_address(entry["Address"]) for entry in link.get("DNS", ())],
+        "domains": [entry["Domain"] for entry in link.get("SearchDomains", ())],
+        "ntp": [entry.get("Server") or _address(entry["Address"]) for entry in link.get("NTP", ())],
     }
 
 
@@ -88,12 +88,12 @@ def _address(octets: Sequence[int] | None) -> str:
 
 
 def _traffic(counters: str) -> dict[str, Json]:
-    found = {}
-    for line in counters.splitlines()[2:]:
+    by_interface = {}
+    for line in counters.splitlines()[2:]:  # The first two lines are headings.
         name, _, rest = line.rpartition(":")
         numbers = [int(word) for word in rest.split()]
-        found[name.strip()] = {
+        by_interface[name.strip()] = {
             direction: {"bytes": numbers[at], "errors": numbers[at + 2], "dropped": numbers[at + 3]}
             for direction, at in _COUNTERS.items()
         }
-    return found
+    return by_interface

@@ -41,8 +41,8 @@ def main(arguments: Sequence[str]) -> int:
         CONFIG.parent.mkdir(exist_ok=True)
         files.write(CONFIG, text.encode(errors="surrogateescape"), mode=mode)
         systemctl.run("try-restart", "locksmithd.service")  # A reboot may be waiting already.
-    values = {name: ["", *re.findall(_line(key), text)][-1] for name, key in _KEYS.items()}
-    print(json.dumps(values | {"strategy": values["strategy"] or _STRATEGIES[0]}))
+    values = {name: _last_value(key, text) for name, key in _KEYS.items()}
+    print(json.dumps(values | {"strategy": values["strategy"] or "best-effort"}))
     return 0
 
 
@@ -65,6 +65,11 @@ def _changed(text: str, values: Mapping[str, str]) -> str:
     ]
     lines += (f'{key}="{values[name]}"' for name, key in _KEYS.items() if values[name])
     return "".join(f"{line}\n" for line in lines)
+
+
+def _last_value(key: str, text: str) -> str:
+    values: list[str] = re.findall(_line(key), text)
+    return values[-1] if values else ""
 
 
 def _line(key: str) -> str:

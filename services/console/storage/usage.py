@@ -27,12 +27,12 @@ _MAX_DIRECTORIES = 2000
 
 def capacity(var: Path) -> dict[str, int]:
     """Return the used and available bytes and inodes, as df counts them."""
-    found = os.statvfs(var)
+    stats = os.statvfs(var)
     return {
-        "used": (found.f_blocks - found.f_bfree) * found.f_frsize,
-        "available": found.f_bavail * found.f_frsize,
-        "inodes_used": found.f_files - found.f_ffree,
-        "inodes_available": found.f_ffree,
+        "used": (stats.f_blocks - stats.f_bfree) * stats.f_frsize,
+        "available": stats.f_bavail * stats.f_frsize,
+        "inodes_used": stats.f_files - stats.f_ffree,
+        "inodes_available": stats.f_ffree,
     }
 
 
@@ -41,22 +41,23 @@ def measure(var: Path) -> list[dict[str, Any]]:
 
     A file counts once, even with hard links. Other disks that are mounted below `var` do not count.
     """
-    known = {var / path: kind for kind, paths in KINDS.items() for path in paths}
-    others = [path for path in (*var.glob("lib/*"), *var.glob("*")) if path not in known]
+    kind_by_path = {var / path: kind for kind, paths in KINDS.items() for path in paths}
+    others = [path for path in (*var.glob("lib/*"), *var.glob("*")) if path not in kind_by_path]
     device = var.stat().st_dev
-    paths = [path for path in (*known, *others) if _is_directory_on(path, device)]
+    paths = [path for path in (*kind_by_path, *others) if _is_directory_on(path, device)]
     # du skips what an earlier argument has covered. It fails if a file vanishes meanwhile.
     argv = ["du", "--summarize", "--one-file-system", "--block-size=1", "--null", "--"]
     output = proc.run([*argv, *paths[:_MAX_DIRECTORIES]], check=False).stdout
     rows: dict[object, dict[str, Any]] = {}
     for line in output.split(b"\0")[:-1]:
         size, _, name = line.partition(b"\t")
-        kind = known.get(Path(os.fsdecode(name)))
-        row = {"kind": kind, "path": name.decode(errors="replace"), "bytes": 0}
-        rows.setdefault(kind or name, row)["bytes"] += int(size)
+        kind = kind_by_path.get(Path(os.fsdecode(name)))
+        empty_row = {"kind": kind, "path": name.decode(errors="replace"), "bytes": 0}
+        # The directories of one kind share a row. Any other directory has its own.
+        rows.setdefault(kind or name, empty_row)["bytes"] += int(size)
     ranked = sorted(rows.values(), key=lambda row: -row["bytes"])
-    large = [row for row in ranked if not row["kind"] and row["bytes"] >= _MIN_OTHER_BYTES]
-    return [row for row in ranked if row["kind"] or row in large[:_MAX_OTHERS]]
+    large_others = [row for row in ranked if not row["kind"] and row["bytes"] >= _MIN_OTHER_BYTES]
+    return [row for row in ranked if row["kind"] or row in large_others[:_MAX_OTHERS]]
 
 
 def _is_directory_on(path: Path, device: int) -> bool:

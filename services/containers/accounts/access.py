@@ -170,7 +170,8 @@ def _prepare_host() -> None:
     for program, package in (("sshd", "openssh-server"), ("sudo", "sudo"), ("useradd", "passwd")):
         if not shutil.which(program, path=proc.FIXED_ENV["PATH"]):
             raise ApiError(f"ssh access needs {program}", f"install the package {package}")
-    if not re.fullmatch(r"[\w./+-]+", program := gear_command()[0]):
+    program = gear_command()[0]
+    if not re.fullmatch(r"[\w./+-]+", program):
         raise ApiError(f"a sudoers file cannot name {program}", "install gear in a plainer path")
     if provide("ssh") and proc.run(["sshd", "-t"], check=False).returncode == 0:
         # A reload ends an sshd that was started by its socket. A restart ends no session.

@@ -24,6 +24,8 @@ _FIELDS = {
     "sk-ecdsa-sha2-nistp256@openssh.com": 4,
 }
 """The key types that sshd accepts, and the number of strings in each one's encoding."""
+_LENGTH_BYTES = 4
+"""Each of those strings is preceded by its length."""
 _OPTION = r'[\w-]+(?:="(?:[^"\\]|\\.)*")?'
 _LINE = re.compile(
     rf"(?:(?P<options>{_OPTION}(?:,{_OPTION})*)\s+)?"
@@ -69,7 +71,11 @@ def parse(text: str, where: str) -> list[Key]:
             f"{where} is not in OpenSSH's format", "convert it with ssh-keygen -i -f FILE"
         )
     lines = enumerate(map(str.strip, textfile.normalize(text).split("\n")), 1)
-    keys = [_parse(line, f"{where}, line {n}") for n, line in lines if line[:1] not in ("", "#")]
+    keys = [
+        _parse(line, f"{where}, line {number}")
+        for number, line in lines
+        if line and not line.startswith("#")
+    ]
     if not keys:
         raise Invalid(f"{where} has no public key")
     return keys
@@ -100,7 +106,8 @@ def _is_complete(kind: str, data: str) -> bool:
     fields = []
     position = 0
     while position < len(blob):
-        start = position + 4
-        position = start + int.from_bytes(blob[position:start])
+        start = position + _LENGTH_BYTES
+        length = int.from_bytes(blob[position:start])
+        position = start + length
         fields.append(blob[start:position])
     return position == len(blob) and len(fields) == _FIELDS[kind] and fields[0] == kind.encode()

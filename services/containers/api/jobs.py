@@ -72,8 +72,8 @@ class Job:
     def last_lines(self) -> list[Event]:
         """Return as much of the end of the progress as is stored with a result."""
         with self._changed:
-            sizes = accumulate(len(str(line)) for line in reversed(self._lines))
-            count = sum(size <= _STORED_CHARACTERS for size in sizes)
+            totals = accumulate(len(str(line)) for line in reversed(self._lines))
+            count = sum(1 for total in totals if total <= _STORED_CHARACTERS)
             return self._last(count)
 
     def replay(self, lines: list[Event]) -> None:
@@ -174,7 +174,7 @@ class Jobs:
         with self._lock:
             active = set(self._active)
         paths = [path for path in self._directory.iterdir() if path.name not in active]
-        if len(paths) > KEPT_RESULTS * 1.1:
+        if len(paths) > KEPT_RESULTS * 1.1:  # The margin avoids sorting after every job.
             for path in sorted(paths, key=lambda path: path.stat().st_mtime_ns)[:-KEPT_RESULTS]:
                 path.unlink(missing_ok=True)
 

@@ -16,6 +16,7 @@ from services.lib import proc
 from services.lib.machine import podman
 
 CHUNK_BYTES = 256 * 1024
+_ERROR_TAIL_BYTES = 4096
 
 
 def output_of(argv: Sequence[str], *, seconds: float | None = None) -> Stream:
@@ -30,7 +31,8 @@ def output_of(argv: Sequence[str], *, seconds: float | None = None) -> Stream:
         poll = select.poll()
         poll.register(process.stdout, select.POLLIN)
         while (remaining := deadline - time.monotonic()) > 0:
-            if not poll.poll(min(remaining, 1) * 1000):
+            wait_ms = min(remaining, 1) * 1000
+            if not poll.poll(wait_ms):
                 yield b""
             elif chunk := os.read(process.stdout.fileno(), CHUNK_BYTES):
                 yield chunk
@@ -43,15 +45,15 @@ def feed(argv: Sequence[str], chunks: Iterable[bytes]) -> None:
     """Run a program with the chunks as its input. Raises ProgramFailed."""
     with _running(argv, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL) as (process, errors):
         assert process.stdin
-        reading = True
+        program_reads = True
         for chunk in chunks:
             try:
-                if reading:
+                if program_reads:
                     process.stdin.write(chunk)
             except BrokenPipeError:
                 # A program may succeed without reading the padding at the end of an archive.
                 _check(argv, process, errors)
-                reading = False
+                program_reads = False
         with suppress(BrokenPipeError):
             process.stdin.close()
         _check(argv, process, errors)
@@ -84,7 +86,8 @@ def _running(
 
 def _check(argv: Sequence[str], process: subprocess.Popen[bytes], errors: IO[bytes]) -> None:
     if status := process.wait():
-        errors.seek(max(0, errors.seek(0, os.SEEK_END) - 4096))
+        size = errors.seek(0, os.SEEK_END)
+        errors.seek(max(0, size - _ERROR_TAIL_BYTES))
         # The error quotes the last line, and tar's last line gives no cause.
         tail = errors.read().decode(errors="replace").partition("tar: Exiting with failure")[0]
         raise proc.ProgramFailed(argv, status, tail)

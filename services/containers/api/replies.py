@@ -22,13 +22,16 @@ class Reply:
     """
 
     def __init__(self, http: BaseHTTPRequestHandler, accept: str = "") -> None:
+        # For example, "text/plain; stream=true, */*" has two ranges.
         ranges = [part.split(";") for part in accept.lower().replace(" ", "").split(",")]
         self._http = http
         self._accepted = [media_type for media_type, *_ in ranges]
         self.follows = accept == events.MEDIA_TYPE or any(
             "stream=true" in parameters for parameters in ranges
         )
-        self._started = self._chunked = False
+        """Whether the client has asked for the progress lines."""
+        self._started = False
+        self._chunked = False
         self.headers: dict[str, str] = {}
 
     def progress(self, event: Event) -> None:
@@ -67,9 +70,12 @@ class Reply:
             self._write(_encode(f"{error.render()}\n"))
 
     def _represent(self, response: Response) -> tuple[str, bytes]:
+        """Return the media type and the body. Both are empty if there is no content."""
         wanted = next((kind for kind in self._accepted if kind in (_JSON, _TEXT)), "")
-        if response.prefer_text and (self.follows or not wanted):
-            if not self.follows and self._http.command != "GET":
+        if response.prefer_text and self.follows:
+            wanted = _TEXT
+        elif response.prefer_text and not wanted:
+            if self._http.command != "GET":
                 return "", b""  # geard reports on a change only in a stream.
             wanted = _TEXT
         if response.text is not None and (wanted == _TEXT or response.data is None):
@@ -86,7 +92,8 @@ class Reply:
         if not self._started:
             self._started = True
             self._chunked = self._http.request_version == "HTTP/1.1"
-            self._http.close_connection |= not self._chunked
+            if not self._chunked:
+                self._http.close_connection = True  # Only that marks the end of the body.
             framing = {"Transfer-Encoding": "chunked"} if self._chunked else {}
             self._head(202 if self.follows else 200, {"Content-Type": media_type, **framing})
 
@@ -133,7 +140,9 @@ class EventReply(Reply):
 def reply_to(http: BaseHTTPRequestHandler) -> Reply:
     """Choose the form. As in geard, X-Accept overrides Accept."""
     accept = http.headers.get("X-Accept") or http.headers.get("Accept") or ""
-    return (EventReply if accept == events.MEDIA_TYPE else Reply)(http, accept)
+    if accept == events.MEDIA_TYPE:
+        return EventReply(http, accept)
+    return Reply(http, accept)
 
 
 def _encode(text: str) -> bytes:

@@ -26,7 +26,9 @@ class Body:
         if lengths and not re.fullmatch(r"[0-9]{1,18}", lengths[0].strip()):
             raise Invalid("Content-Length is not a number")
         self._source = source
-        self._length = None if codings else int(lengths[0]) if lengths else 0
+        declared_length = int(lengths[0]) if lengths else 0
+        self._length = None if codings else declared_length
+        """None if the body is chunked."""
         self.finished = self._length == 0
         """Whether all of the body has been read, so that the next request can follow."""
 
@@ -62,8 +64,10 @@ class Body:
             yield from self._exactly(size)
             if self._line().strip():
                 raise Invalid("the request body has a malformed chunk")
-        if all(self._line().strip() for _ in range(_MAX_TRAILERS)):
-            raise Invalid("the request has too many trailer fields")
+        for _ in range(_MAX_TRAILERS):
+            if not self._line().strip():  # An empty line ends the trailer fields.
+                return
+        raise Invalid("the request has too many trailer fields")
 
     def _line(self) -> bytes:
         if not (line := self._source.readline(_MAX_LINE_BYTES)):

@@ -111,6 +111,7 @@ class Server:
                 oldest = next(iter(self._handshakes))
                 del self._handshakes[oldest]
                 with suppress(OSError):
+                    # SSLSocket.shutdown would also drop the TLS state that another thread uses.
                     socket.socket.shutdown(oldest, socket.SHUT_RDWR)
             self._handshakes[connection] = None
         return connection
@@ -131,7 +132,8 @@ class Server:
     def _authenticate(
         self, connection: ssl.SSLSocket, address: str
     ) -> tuple[str, Callable[[], None]]:
-        trusted = self._certificates.trusted()
+        """Do the handshake. Return the client's name for the log, and a check for each request."""
+        ca_at_handshake = self._certificates.trusted()
         try:
             connection.do_handshake()
         except ssl.SSLError as error:
@@ -150,7 +152,7 @@ class Server:
             self._handshakes.pop(connection, None)
 
         def admit() -> None:
-            if self._certificates.trusted() != trusted:
+            if self._certificates.trusted() != ca_at_handshake:
                 raise Forbidden("the server's CA has changed", "connect again")
             self._check_capacity()
 
@@ -183,5 +185,7 @@ def _linger(connection: ssl.SSLSocket) -> None:
 
 
 def _peer_uid(connection: socket.socket) -> int:
-    credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12)
-    return int(struct.unpack("iII", credentials)[1])
+    ucred = struct.Struct("iII")
+    credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, ucred.size)
+    _pid, uid, _gid = ucred.unpack(credentials)
+    return int(uid)

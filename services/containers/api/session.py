@@ -65,7 +65,8 @@ class Session(BaseHTTPRequestHandler):
 
     def send_error(self, code: int, message: str | None = None, explain: str | None = None) -> None:
         """Answer a request that is not valid HTTP. The base class's message may quote a secret."""
-        self.close_connection = self._unread_input = True
+        self.close_connection = True
+        self._unread_input = True
         Reply(self).fail(with_status(code, self.responses[code][0].lower()))
 
     def finish(self) -> None:
@@ -81,7 +82,7 @@ class Session(BaseHTTPRequestHandler):
         reply = reply_to(self)
         body = None
         try:
-            self._admit()  # Without a body, a refusal closes the connection.
+            self._admit()  # `body` is still None, so a refusal closes the connection.
             body = Body(self.headers, self.rfile)
             request = self._read_request(body, reply.follows)
             reply.headers["X-Request-Id"] = request.id
@@ -104,7 +105,8 @@ class Session(BaseHTTPRequestHandler):
 
     def _close_if_unread(self, body: Body | None) -> None:
         if body is None or not body.finished:
-            self.close_connection = self._unread_input = True
+            self.close_connection = True
+            self._unread_input = True
 
     def _read_request(self, body: Body, follows: bool) -> Request:
         if "Origin" in self.headers:

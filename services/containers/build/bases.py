@@ -50,13 +50,14 @@ def find(name: str) -> Stored | None:
 
 
 def is_allowed(name: str, allowed: Iterable[str]) -> bool:
-    """Return whether a qualified name is on the owner's list. An entry without a tag has all."""
+    """Return whether a qualified name is on the owner's list. Without a tag, any tag matches."""
     for entry in allowed:
+        # A short entry can mean an image of a registry or a local one.
         readings = {names.qualified(entry), _local(entry)}
         has_version = re.search("[:@]", entry.rpartition("/")[2])
-        if name in readings or (
-            not has_version and names.repository(name) in map(names.repository, readings)
-        ):
+        if name in readings:
+            return True
+        if not has_version and names.repository(name) in map(names.repository, readings):
             return True
     return False
 
@@ -71,12 +72,16 @@ def is_private(name: str, image: Stored, pusher: Pusher, others: Iterable[Use]) 
         return True
     if image.origin:
         return image.origin != pusher.origin
-    own = {names.repository(name) for name in image.names if not name.startswith(admission.PINNED)}
-    return not own or any(
-        use.id == image.id
-        or own & {names.repository(names.qualified(use.name)), names.repository(_local(use.name))}
-        for use in others
-    )
+    tags = (tag for tag in image.names if not tag.startswith(admission.PINNED))
+    repositories = {names.repository(tag) for tag in tags}
+    if not repositories:
+        return True
+    return any(use.id == image.id or repositories & _repositories_of(use) for use in others)
+
+
+def _repositories_of(use: Use) -> set[str]:
+    """Return the repositories that the name of a used image can mean."""
+    return {names.repository(names.qualified(use.name)), names.repository(_local(use.name))}
 
 
 def other_uses(pusher: Pusher) -> list[Use]:
@@ -93,7 +98,7 @@ def has_login(name: str) -> bool:
     """Return whether root is logged in to an image's registry, or to a part of it."""
     scopes = [scope for scope in names.enclosing(names.repository(name)) if "*" not in scope]
     return any(
-        not podman.run("login", "--get-login", scope, check=False).returncode for scope in scopes
+        podman.run("login", "--get-login", scope, check=False).returncode == 0 for scope in scopes
     )
 
 

@@ -82,20 +82,21 @@ def _build(spec: Spec, fetch: source.Fetch, steps: Steps, work: Path, entry: his
         previous = engine.image_id(entry["Tag"])
         engine.tag(image, entry["Tag"])
     entry["Image"] = image
-    removes = spec.remove_previous and previous not in ("", image)
-    if removes and (engine.has_names(previous) or not engine.remove(previous)):
-        steps.say(f"The previous image {previous[:12]} stays, because it is still in use")
+    if spec.remove_previous and previous not in ("", image):
+        removed = not engine.has_names(previous) and engine.remove(previous)
+        if not removed:
+            steps.say(f"The previous image {previous[:12]} stays, because it is still in use")
 
 
 def _built(
     spec: Spec, plan: _Plan, steps: Steps, work: Path, labels: Mapping[str, str]
 ) -> AbstractContextManager[str]:
-    required = spec.engine == "buildkit"
-    if plan.builder_id and required:
+    needs_buildkit = spec.engine == "buildkit"
+    if plan.builder_id and needs_buildkit:
         raise Invalid("only a Containerfile can be built with BuildKit", "leave out --engine")
     # BuildKit's daemon has root's network, and one cache for all its clients.
     may_use_buildkit = not (plan.builder_id or spec.pusher) and spec.engine != "podman"
-    if may_use_buildkit and (client := buildkit.connect(steps, required=required)):
+    if may_use_buildkit and (client := buildkit.connect(steps, required=needs_buildkit)):
         return buildkit.built(
             steps,
             client,
@@ -127,25 +128,28 @@ def _plan(spec: Spec, steps: Steps, context: Path) -> _Plan:
     containerfile = source.find(
         code, *([spec.containerfile] if spec.containerfile else CONTAINERFILES)
     )
-    own = s2i.scripts_in(code)
+    own_scripts = s2i.scripts_in(code)
     if spec.builder:
         builder = engine.describe(local_images.obtain_image(spec.builder, steps.say).id)
-        scripts = _scripts(spec, builder, own)
+        scripts = _scripts(spec, builder, own_scripts)
         if "assemble" in scripts or not containerfile:
             return _plan_s2i(spec, steps, context, builder, scripts)
         steps.say(
             f"{spec.builder} has no s2i scripts, so the source's {containerfile.name} is used"
         )
-        own = {"test": scripts["test"]} if isinstance(scripts.get("test"), bytes) else {}
+        # The image will not be based on the builder, so a path in the builder is of no use.
+        own_scripts = {"test": scripts["test"]} if isinstance(scripts.get("test"), bytes) else {}
     if not containerfile:
         raise Invalid(
             "the source has no Containerfile or Dockerfile", "add one, or name a builder image"
         )
-    # podman would follow a symbolic link to a file of the host.
+    # `find` raises if an ignore file is a symbolic link out of the source. podman would follow it.
     for name in (containerfile.name, str(containerfile.relative_to(code.resolve())), ""):
         for suffix in (".containerignore", ".dockerignore"):
             source.find(code, name + suffix)
-    return _Plan(containerfile, code, spec.environment, own.get("test"), not spec.clean)
+    return _Plan(
+        containerfile, code, spec.environment, own_scripts.get("test"), uses_cache=not spec.clean
+    )
 
 
 def _scripts(
@@ -194,7 +198,9 @@ def _plan_s2i(
     labels = {"image": spec.builder}
     file = context / "Containerfile"
     test = scripts.get("test")
-    return _Plan(file, context, arguments, test, False, labels, builder.id)
+    return _Plan(
+        file, context, arguments, test, uses_cache=False, labels=labels, builder_id=builder.id
+    )
 
 
 def _save_artifacts(
@@ -214,7 +220,8 @@ def _save_artifacts(
     path = s2i.script_path(builder, "save-artifacts", script)
     mounts = {directory: f"{builder.destination}/artifacts"}
     if isinstance(script, bytes):
-        mounts[copy := context.with_name("save-artifacts")] = path
+        copy = context.with_name("save-artifacts")
+        mounts[copy] = path
         s2i.write_script(copy, script)
     try:
         with archive.open("wb") as file:
@@ -233,7 +240,7 @@ def _save_artifacts(
             return
         if archive.stat().st_size:
             with tarfile.open(archive) as saved:
-                saved.getmembers()
+                saved.getmembers()  # This raises if the archive is damaged.
             return
     except StepFailed as error:
         steps.say(f"warning: {error.message}; this is a clean build")

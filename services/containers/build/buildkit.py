@@ -37,6 +37,7 @@ SOCKETS = (
 _DENIED = re.compile(r'source "docker-image://([^"]+)" denied by policy')
 _IGNORE_KINDS = ("container", "docker")
 _MAX_IMAGES = 100
+_GZIP_MAGIC = b"\x1f\x8b"
 
 
 def connect(steps: Steps, *, required: bool) -> Client | None:
@@ -46,8 +47,8 @@ def connect(steps: Steps, *, required: bool) -> Client | None:
         ApiError: there is none, although it is required.
     """
     cause = "neither buildkitd nor dockerd is running"
-    for socket, sign in SOCKETS:
-        if not os.path.exists(paths.ROOT / sign):
+    for socket, running_marker in SOCKETS:
+        if not os.path.exists(paths.ROOT / running_marker):
             continue
         from services.lib.buildkit import Client, DaemonError
 
@@ -87,11 +88,13 @@ def built(
     """
     from services.lib.buildkit import Dockerfile
 
-    names = (f"{stem}.{kind}ignore" for stem in (containerfile.name, "") for kind in _IGNORE_KINDS)
+    ignore_files = (
+        f"{stem}.{kind}ignore" for stem in (containerfile.name, "") for kind in _IGNORE_KINDS
+    )
     spec = Dockerfile(
         context,
         file=containerfile,
-        ignore_file=source.find(context, *names),
+        ignore_file=source.find(context, *ignore_files),
         args=arguments,
         labels=labels,
         no_cache=not uses_cache,
@@ -136,13 +139,14 @@ def _solve(steps: Steps, client: Client, spec: Dockerfile, archive: Path) -> Res
                 timeout=steps.remaining_s("the build"),
             )
         except BuildError as error:
-            steps.remaining_s("the build")
+            steps.remaining_s("the build")  # This raises if the time is up.
             denied = _DENIED.search(error.message)
             if not denied or denied[1] in bases or len(bases) >= _MAX_IMAGES:
                 message = error.message.replace(f"{spec.context}/", "")
                 raise StepFailed(f"the build failed: {message}") from None
-        image = _obtain(steps, denied[1])
-        bases[denied[1]] = _export(steps, image, archive.with_name(f"base{len(bases)}"))
+        name = denied[1]
+        image = _obtain(steps, name)
+        bases[name] = _export(steps, image, archive.with_name(f"base{len(bases)}"))
 
 
 def _obtain(steps: Steps, name: str) -> str:
@@ -157,15 +161,17 @@ def _export(steps: Steps, image: str, directory: Path) -> OciLayout:
     """Write an image as a layout, in Docker's format, which has ONBUILD, SHELL and HEALTHCHECK."""
     from services.lib.buildkit import OciLayout
 
-    (blobs := directory / "blobs/sha256").parent.mkdir(parents=True)
+    blobs = directory / "blobs/sha256"
+    blobs.parent.mkdir(parents=True)
     argv = ["podman", "save", "--quiet", "--format=docker-dir", f"--output={blobs}", image]
     steps.run("reading the base image", argv, env={"TMPDIR": str(directory)})
     manifest = json.loads((blobs / "manifest.json").read_bytes())
     for layer in manifest["layers"]:
         # podman labels its uncompressed layers as compressed.
         with (blobs / layer["digest"].removeprefix("sha256:")).open("rb") as file:
-            if file.read(2) != b"\x1f\x8b":
+            if file.read(len(_GZIP_MAGIC)) != _GZIP_MAGIC:
                 layer["mediaType"] = layer["mediaType"].removesuffix(".gzip")
     data = json.dumps(manifest).encode()
-    (blobs / (digest := hashlib.sha256(data).hexdigest())).write_bytes(data)
+    digest = hashlib.sha256(data).hexdigest()
+    (blobs / digest).write_bytes(data)
     return OciLayout(directory, f"sha256:{digest}")

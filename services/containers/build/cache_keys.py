@@ -15,6 +15,7 @@ from services.containers.build import source
 
 _HEREDOC = re.compile(rb"""(?<!\S)\d*<<-?["']?([A-Za-z_][\w.-]*)""")
 _ESCAPE = re.compile(rb"(?i)(?:#.*=.*\n)*?#\s*escape\s*=\s*(\S)")
+"""The directive `# escape=CHARACTER`, which may follow other directives at the top of the file."""
 _BOM = b"\xef\xbb\xbf"
 
 
@@ -34,19 +35,20 @@ def keyed_copy(containerfile: Path, context: Path, arguments: Mapping[str, str],
 def with_labels(containerfile: bytes, arguments: Mapping[str, str]) -> bytes:
     """Add a label after each `ARG` of a stage, which changes with the argument's value."""
     parts: list[bytes] = []
-    before_stages: list[object] = []
+    global_values: list[object] = []
     is_in_stage = False
     for instruction in _instructions(containerfile):
         parts.append(instruction)
         verb, *words = instruction.removeprefix(_BOM).decode(errors="replace").split() or [""]
-        is_in_stage |= verb.upper() == "FROM"
+        if verb.upper() == "FROM":
+            is_in_stage = True
         if verb.upper() != "ARG":
             continue
         values = [(word, arguments.get(word.partition("=")[0])) for word in words]
         if not is_in_stage:
-            before_stages += values
+            global_values += values
         elif instruction.endswith(b"\n"):
-            key = sha256(repr((before_stages, values)).encode()).hexdigest()[:16]
+            key = sha256(repr((global_values, values)).encode()).hexdigest()[:16]
             parts.append(f"LABEL gear.arguments={key}\n".encode())
     return b"".join(parts)
 
@@ -61,17 +63,19 @@ def _instructions(text: bytes) -> Iterator[bytes]:
             yield line
             continue
         parts = [line]
-        while (parts[-1].rstrip().endswith(escape) or _is_skipped(parts[-1])) and (
-            more := next(lines, b"")
-        ):
-            parts.append(more)
-        for end in _HEREDOC.findall(b"".join(parts)):
-            for more in lines:
-                parts.append(more)
-                if more.strip() == end:
+        while parts[-1].rstrip().endswith(escape) or _is_skipped(parts[-1]):
+            next_line = next(lines, b"")
+            if not next_line:
+                break
+            parts.append(next_line)
+        for delimiter in _HEREDOC.findall(b"".join(parts)):
+            for next_line in lines:
+                parts.append(next_line)
+                if next_line.strip() == delimiter:
                     break
         yield b"".join(parts)
 
 
 def _is_skipped(line: bytes) -> bool:
-    return line.removeprefix(_BOM).strip()[:1] in (b"", b"#")
+    text = line.removeprefix(_BOM).strip()
+    return not text or text.startswith(b"#")

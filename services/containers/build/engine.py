@@ -28,7 +28,8 @@ def image_id(name: str) -> str:
 def describe(name: str) -> Builder:
     image = json.loads(podman.run("image", "inspect", name).stdout)[0]
     config = image.get("Config") or {}
-    environment = dict(pair.partition("=")[::2] for pair in config.get("Env") or ())
+    assignments = (pair.partition("=") for pair in config.get("Env") or ())
+    environment = {variable: value for variable, _, value in assignments}
     return Builder(image["Id"], config.get("User", ""), config.get("Labels") or {}, environment)
 
 
@@ -63,12 +64,12 @@ def built(
 
     If the build or the block fails, the images that the build has stored are removed.
     """
-    before = podman.run("images", "--all", "--quiet", "--no-trunc").text
-    stored: list[str] = []
+    ids_before = podman.run("images", "--all", "--quiet", "--no-trunc").text
+    stored_prefixes: list[str] = []
 
     def report(line: str) -> None:
         if match := _STORED.fullmatch(line):
-            stored.append(match[1])
+            stored_prefixes.append(match[1])
         if not is_outcome(line):
             steps.say(line)
 
@@ -80,11 +81,12 @@ def built(
         yield built_id(work)
     except BaseException:
         # podman refuses to remove by ID an image with children, which another build may need.
-        unnamed = podman.run(
+        listing = podman.run(
             "images", "--all", "--format={{.Id}} {{.Repository}}", check=False
         ).text
-        for prefix in reversed(stored):
-            if prefix not in before and re.search(rf"^{prefix}\w* <none>", unnamed, re.MULTILINE):
+        for prefix in reversed(stored_prefixes):
+            is_unnamed = re.search(rf"^{prefix}\w* <none>", listing, re.MULTILINE)
+            if prefix not in ids_before and is_unnamed:
                 podman.run("rmi", "--no-prune", prefix, check=False)
         raise
 
@@ -111,8 +113,9 @@ def _limits() -> Iterator[str]:
     podman would try to raise them, which fails on a host that is itself a container.
     """
     for name, kind in (("nofile", resource.RLIMIT_NOFILE), ("nproc", resource.RLIMIT_NPROC)):
-        if 0 < (limit := resource.getrlimit(kind)[1]) < _PODMAN_LIMIT:
-            yield f"--ulimit={name}={limit}:{limit}"
+        _soft, hard = resource.getrlimit(kind)
+        if 0 < hard < _PODMAN_LIMIT:
+            yield f"--ulimit={name}={hard}:{hard}"
 
 
 def run_once(

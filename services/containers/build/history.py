@@ -41,8 +41,10 @@ def recorded(entry: Entry) -> Iterator[Path]:
     top = paths.real(DIRECTORY)
     for leftover in leftovers():
         shutil.rmtree(leftover, ignore_errors=True)
-    for old in sorted(top.glob("*.json"))[: 1 - _KEPT]:
-        if not old.with_suffix("").exists():
+    kept_records = _KEPT - 1  # This build adds one.
+    for old in sorted(top.glob("*.json"))[:-kept_records]:
+        has_work_directory = old.with_suffix("").exists()
+        if not has_work_directory:
             old.unlink(missing_ok=True)
     work = top / str(time.time_ns())
 
@@ -50,6 +52,7 @@ def recorded(entry: Entry) -> Iterator[Path]:
         files.write(work.with_suffix(".json"), json.dumps({"Format": FORMAT, **entry}).encode())
 
     with ExitStack() as stack:
+        # This keeps `leftovers` from seeing the new directory before it is locked.
         with locks.held(top, shared=True):
             work.mkdir()
             stack.enter_context(locks.held(work))
@@ -65,7 +68,10 @@ def recorded(entry: Entry) -> Iterator[Path]:
         finally:
             entry["Finished"] = rfc3339(time.time())
             for child in work.iterdir():
-                files.remove_tree(child) if child.is_dir() else child.unlink()
+                if child.is_dir():
+                    files.remove_tree(child)
+                else:
+                    child.unlink()
             # A full disk must not hide the build's own outcome.
             with suppress(OSError):
                 save()

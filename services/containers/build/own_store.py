@@ -31,7 +31,10 @@ from services.lib.runtime import locks
 DIRECTORY = PurePosixPath("/var/lib/containers/gear-builds")
 """Beside podman's own store, so that it has the same file system and the same SELinux label."""
 _COPIES = "localhost/gear-base"
-"""Names that outlast a build: of the host's images by their IDs there, and of public ones."""
+"""The repository of the names that outlast a build.
+
+A copy of a host's image is tagged with its ID on the host, and a pulled one with `public-DIGEST`.
+"""
 _MISSING = re.compile(
     r"creating build container: (\S+): image not known$"
     r"|from=(\S+): no stage or image found with that name$"
@@ -47,7 +50,8 @@ def is_needed(spec: Spec) -> bool:
 
 def missing_image(error: str) -> str:
     """Return the image whose absence has ended a build, if that was the cause."""
-    return (match[1] or match[2]) if (match := _MISSING.search(error)) else ""
+    match = _MISSING.search(error)
+    return (match[1] or match[2]) if match else ""
 
 
 def of_repository(name: str) -> Path:
@@ -89,20 +93,22 @@ class _Store:
 
     def policy(self, kind: str) -> str:
         """Return the option for a signature policy that treats all images alike."""
-        (path := self.work / f"{kind}.json").write_text(json.dumps({"default": [{"type": kind}]}))
+        path = self.work / f"{kind}.json"
+        path.write_text(json.dumps({"default": [{"type": kind}]}))
         return f"--signature-policy={path}"
 
     def without_logins(self) -> str:
-        (path := self.work / "no-logins.json").write_text('{"auths": {}}')
+        path = self.work / "no-logins.json"
+        path.write_text('{"auths": {}}')
         return f"--authfile={path}"
 
     def copy_in(self, image: str) -> str:
         """Copy an image from the host's store, and return its name here."""
         name = f"{_COPIES}:{image}"
-        if not (found := self.image_id(name)):
-            found = self.transfer(image, ["podman"], self.command)
-            self.run("tag", found, name)
-        self.used.add(found)
+        if not (copy_id := self.image_id(name)):
+            copy_id = self.transfer(image, ["podman"], self.command)
+            self.run("tag", copy_id, name)
+        self.used.add(copy_id)
         return name
 
     def transfer(self, image: str, source: Sequence[str], target: Sequence[str]) -> str:
@@ -134,49 +140,55 @@ class _Store:
     def add(self, name: str, pusher: Pusher | None) -> None:
         """Make an image available under the name that the Containerfile has for it."""
         stored = bases.find(bases.check_name(name))
-        full = admission.resolve(name, stored.id, stored.names) if stored else ""
-        full = full or names.qualified(name)
-        if pusher and not bases.is_allowed(full, pusher.allowed_images):
-            self._add_public(name, full, stored, pusher)
+        full_name = admission.resolve(name, stored.id, stored.names) if stored else ""
+        full_name = full_name or names.qualified(name)
+        if pusher and not bases.is_allowed(full_name, pusher.allowed_images):
+            self._add_public(name, full_name, stored, pusher)
         elif "@" in name:
             # A copy would have another digest.
-            self.used.add(self.pull(full))
+            self.used.add(self.pull(full_name))
         else:
-            self.run("tag", self.copy_in(local_images.obtain_image(name, self.steps.say).id), name)
+            self._add_from_host(name)
+
+    def _add_from_host(self, name: str) -> None:
+        on_host = local_images.obtain_image(name, self.steps.say)
+        self.run("tag", self.copy_in(on_host.id), name)
 
     def _add_public(
-        self, name: str, full: str, stored: bases.Stored | None, pusher: Pusher
+        self, name: str, full_name: str, stored: bases.Stored | None, pusher: Pusher
     ) -> None:
-        is_local = full.startswith("localhost/")
+        """Add an image that is not on the pusher's list: a shared or a public one."""
+        is_local = full_name.startswith("localhost/")
         is_shared = (
             stored is not None
             and "@" not in name
             and not bases.is_private(name, stored, pusher, bases.other_uses(pusher))
-            and (is_local or not bases.has_login(full))
+            and (is_local or not bases.has_login(full_name))
         )
         if is_shared:
-            self.run("tag", self.copy_in(local_images.obtain_image(name, self.steps.say).id), name)
+            self._add_from_host(name)
             return
         if is_local:
             raise bases.refusal(name, pusher, "it is missing, or belongs to another application")
         # It stays out of the host's store, where it could become the meaning of a short name.
-        kept = f"{_COPIES}:public-{_digest(name)}"
-        if stored or "@" in name or not (image := self.image_id(kept)):
+        lasting_name = f"{_COPIES}:public-{_digest(name)}"
+        image = "" if stored or "@" in name else self.image_id(lasting_name)
+        if not image:
             try:
-                image = self.pull(full if stored else name, self.without_logins())
+                image = self.pull(full_name if stored else name, self.without_logins())
             except StepFailed as error:
                 raise bases.refusal(name, pusher, f"without a login, {error.message}") from None
-            self.run("tag", image, kept)
+            self.run("tag", image, lasting_name)
         self.used.add(image)
         if "@" not in name:
             self.run("tag", image, name)
 
     def forget_names(self) -> None:
         """Remove the names from earlier builds, so that each one is looked up and checked again."""
-        for image, known in self.images().items():
-            if others := [name for name in known if not name.startswith(f"{_COPIES}:")]:
+        for image, all_names in self.images().items():
+            if stale_names := [name for name in all_names if not name.startswith(f"{_COPIES}:")]:
                 self.run("untag", image)
-                for name in set(known) - set(others):
+                for name in set(all_names) - set(stale_names):
                     self.run("tag", image, name)
 
     def keep_only(self, kept: set[str]) -> None:
@@ -201,7 +213,8 @@ def _opened(spec: Spec, steps: Steps, work: Path) -> Iterator[_Store]:
     with locks.held(directory, on_wait=lambda: steps.say("Waiting for another build")):
         store = _Store(directory, steps, work)
         stamp = directory / "rules"
-        rules = _digest([image_policy.read(paths.ROOT), spec.pusher and spec.pusher.allowed_images])
+        allowed_images = spec.pusher.allowed_images if spec.pusher else None
+        rules = _digest([image_policy.read(paths.ROOT), allowed_images])
         # The stamp is missing after a build that was cut short.
         is_valid = stamp.exists() and stamp.read_text() == rules
         if store.root.exists() and (spec.clean or not is_valid):
@@ -256,8 +269,10 @@ def built(
                 argv = [*store.command, *words, "--cgroup-manager=systemd", str(context)]
                 run = partial(steps.run, "the build", argv, containers_first=True)
             _build(store, spec.pusher, run)
-        store.used.add(image := engine.built_id(work))
-        if is_new := not engine.image_id(image):
+        image = engine.built_id(work)
+        store.used.add(image)
+        is_new = not engine.image_id(image)
+        if is_new:
             image = store.transfer(image, store.command, ["podman"])
     try:
         yield image

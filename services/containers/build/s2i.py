@@ -130,12 +130,10 @@ def is_variable_name(name: str) -> bool:
 def remove_ignored(source: Path) -> None:
     """Apply .s2iignore. A pattern matches whole paths from the top, and the last match decides."""
     lines = [line.strip() for line in read_text(source, ".s2iignore", ".stiignore").split("\n")]
-    rules = [
-        (not line.startswith("!"), posixpath.normpath(line.removeprefix("!").strip("/")).split("/"))
-        for line in (line.replace("[^", "[!") for line in lines)
-        if line and not line.startswith("#")
-    ]
-    for parent, directories, names in os.walk(source) if rules else ():
+    rules = [_ignore_rule(line) for line in lines if line and not line.startswith("#")]
+    if not rules:
+        return
+    for parent, directories, names in os.walk(source):
         for name in [*directories, *names]:
             path = Path(parent, name)
             parts = path.relative_to(source).parts
@@ -151,6 +149,12 @@ def remove_ignored(source: Path) -> None:
                     path.unlink()
 
 
+def _ignore_rule(line: str) -> tuple[bool, list[str]]:
+    """Return whether a line ignores what it matches, and a pattern for each part of the path."""
+    pattern = line.replace("[^", "[!").removeprefix("!").strip("/")  # fnmatch negates with "!".
+    return not line.startswith("!"), posixpath.normpath(pattern).split("/")
+
+
 def script_path(builder: Builder, name: str, script: Script) -> str:
     """Return where a script is in the image that is built."""
     return script if isinstance(script, str) else f"{builder.destination}/scripts/{name}"
@@ -164,7 +168,7 @@ def containerfile(
     Without an `assemble` script, `recipes` takes its place, and that of `run` if it is missing too.
     """
     user = builder.assemble_user
-    top = builder.destination
+    destination = builder.destination
     source = context / "src"
     if "assemble" not in scripts:
         defaults = {k: v for k, v in recipes.ENVIRONMENT.items() if k not in builder.environment}
@@ -176,14 +180,14 @@ def containerfile(
         pairs = zip(variables, arguments, strict=True)
         lines.append("ENV " + " ".join(f'{name}="${argument}"' for name, argument in pairs))
     if (context / "scripts").exists():
-        lines.append(f"COPY --chown={user} scripts {top}/scripts")
+        lines.append(f"COPY --chown={user} scripts {destination}/scripts")
     if (context / "artifacts.tar").exists():
-        lines.append(f"ADD --chown={user} artifacts.tar {top}/artifacts/")
+        lines.append(f"ADD --chown={user} artifacts.tar {destination}/artifacts/")
     elif (context / "artifacts").exists():
-        lines.append(f"COPY --chown={user} artifacts {top}/artifacts")
+        lines.append(f"COPY --chown={user} artifacts {destination}/artifacts")
     command = [script_path(builder, "run", scripts["run"])] if "run" in scripts else []
     if "assemble" in scripts:
-        lines += [f"COPY --chown={user} src {top}/src", f"USER {user}"]
+        lines += [f"COPY --chown={user} src {destination}/src", f"USER {user}"]
         lines.append("RUN " + json.dumps([script_path(builder, "assemble", scripts["assemble"])]))
     else:
         lines += [f"COPY --chown={user} src {recipes.DIRECTORY}", f"WORKDIR {recipes.DIRECTORY}"]
@@ -194,11 +198,11 @@ def containerfile(
             command = ["/bin/sh", "-c", start.command]
             if start.programs:
                 checks = [f"command -v {program}" for program in start.programs]
-                steps.append(
-                    " || ".join([*checks, f"! echo The builder has no {start.programs[0]}"])
-                )
+                print_and_fail = f"! echo The builder has no {start.programs[0]}"
+                steps.append(" || ".join([*checks, print_and_fail]))
         lines += [f"RUN {json.dumps(['/bin/sh', '-c', step])}" for step in steps]
-        if (port := {**builder.environment, **variables}["PORT"]).isdecimal():
+        port = {**builder.environment, **variables}["PORT"]
+        if port.isdecimal():
             lines.append(f"EXPOSE {port}")
     lines.append(f"USER {builder.run_user}")
     if command:

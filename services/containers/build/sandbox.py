@@ -24,8 +24,9 @@ from services.lib.systemd import systemctl
 
 NETWORK = "gear-build"
 SLICE = "gear-build.slice"
-FIRST_UID, UID_COUNT = 0x7FFD0000, 65536
-"""The range after those of isolated containers."""
+FIRST_UID = 0x7FFD0000
+"""The start of the range after those of isolated containers."""
+UID_COUNT = 65536
 BUILD_ENV = {"_CONTAINERS_OVERLAY_DISABLE_IDMAP": "yes"}
 """With ID-mapped mounts, podman would write the host's user IDs into the image."""
 
@@ -62,7 +63,8 @@ def _provide_slice() -> None:
 def require_free_space() -> None:
     """Raise ApiError if the disk has less than its reserve: a twentieth, and at most 1 GiB."""
     disk = os.statvfs(paths.real(paths.STATE))
-    if disk.f_bavail * disk.f_frsize < min(disk.f_blocks * disk.f_frsize // 20, _MAX_RESERVE_BYTES):
+    reserve_bytes = min(disk.f_blocks * disk.f_frsize // 20, _MAX_RESERVE_BYTES)
+    if disk.f_bavail * disk.f_frsize < reserve_bytes:
         raise ApiError(
             "the push was stopped, because the host's disk is nearly full",
             "make the build smaller, or ask the host's administrator to free some space",
@@ -70,7 +72,7 @@ def require_free_space() -> None:
 
 
 def id_map(own_map: str) -> str:
-    """Return the IDs of a step, or nothing on a host that is a container without them.
+    """Return the ID map of a build step, or "" if the host is a container that lacks those IDs.
 
     Args:
         own_map: the text of /proc/self/uid_map.
@@ -182,7 +184,8 @@ def opened(steps: Steps, directory: Path) -> Iterator[Sandbox]:
     _provide_network()
     _remove_abandoned()
     name = f"gear-build-{os.urandom(6).hex()}"
-    (root := directory / name).mkdir()
+    root = directory / name
+    root.mkdir()
     (root / "idle").touch(0o755)
     options = [f"--name={name}", f"--label={_LABEL}={directory}", f"--network={NETWORK}"]
     options += ["--security-opt=label=disable", "--log-driver=none", f"--cgroup-parent={SLICE}"]

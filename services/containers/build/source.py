@@ -24,6 +24,7 @@ _GIT_ENV = {
     "GIT_HTTP_LOW_SPEED_TIME": "60",
 }
 _PRINT_LOGIN = '!f() { printf "username=%s\\npassword=%s\\n" "$GEAR_USER" "$GEAR_PASSWORD"; }; f'
+_LFS_POINTER_START = b"version https://git-lfs.github.com/spec/"
 _HINTS = (
     (
         r"verification failed: certificate|certificate verification|SSL certificate problem",
@@ -43,7 +44,8 @@ class Fetch(Protocol):
 
 def is_git_url(text: str) -> bool:
     """Return whether a text is a URL that Git can clone, including `HOST:PATH` for ssh."""
-    return bool(_GIT_URL.fullmatch(text)) and not re.match(r"[\w+]+::", text)
+    names_remote_helper = re.match(r"[\w+]+::", text)  # Such as ext::COMMAND.
+    return bool(_GIT_URL.fullmatch(text)) and not names_remote_helper
 
 
 def check_location(location: str) -> None:
@@ -70,7 +72,7 @@ def remote(location: str) -> tuple[str, dict[str, str]]:
     command line and no file.
     """
     env = dict(_GIT_ENV)
-    settings = []
+    credential_helpers = []
     if location.startswith(("/", "file://")):
         # The administrator named the repository, so it may belong to another user.
         env["SUDO_UID"] = str(_owner(location.removeprefix("file://")))
@@ -79,11 +81,11 @@ def remote(location: str) -> tuple[str, dict[str, str]]:
         if http.user or http.password:
             env |= {"GEAR_USER": http.user, "GEAR_PASSWORD": http.password}
             # The empty value turns off the host's own helpers, which might store the password.
-            settings = ["", _PRINT_LOGIN]
-        for index, value in enumerate(settings):
+            credential_helpers = ["", _PRINT_LOGIN]
+        for index, value in enumerate(credential_helpers):
             env[f"GIT_CONFIG_KEY_{index}"] = f"credential.{http.origin}.helper"
             env[f"GIT_CONFIG_VALUE_{index}"] = value
-    return location, env | {"GIT_CONFIG_COUNT": str(len(settings))}
+    return location, env | {"GIT_CONFIG_COUNT": str(len(credential_helpers))}
 
 
 def _owner(path: str) -> int:
@@ -102,7 +104,8 @@ def fetch(location: str, ref: str, steps: Steps, target: Path) -> str:
     try:
         shutil.copytree(directory, target, symlinks=True, ignore=_not_source)
     except shutil.Error as error:
-        raise Invalid(f"cannot copy {location}: {error.args[0][0][2]}") from None
+        _source, _target, reason = error.args[0][0]  # The first of the files that failed.
+        raise Invalid(f"cannot copy {location}: {reason}") from None
     return ""
 
 
@@ -126,7 +129,7 @@ def _clone(location: str, ref: str, steps: Steps, target: Path) -> str:
         try:
             steps.run(f"cloning {shown}", [*argv, target], env=env)
         except StepFailed as error:
-            hint = next((hint for sign, hint in _HINTS if re.search(sign, error.message)), "")
+            hint = next((hint for pattern, hint in _HINTS if re.search(pattern, error.message)), "")
             raise StepFailed(error.message, hint) from None
 
     try:
@@ -175,7 +178,8 @@ def check_out(
     steps.run("the checkout", [*git, "checkout", "--quiet", "--detach", commit], env=env)
     if (clone / ".gitmodules").exists():
         update = [*git, "submodule", "update", "--init", "--recursive"]
-        (download or steps.run)("fetching the submodules", update, env={**_GIT_ENV, **env})
+        run = download or steps.run
+        run("fetching the submodules", update, env={**_GIT_ENV, **env})
     for parent, directories, names in os.walk(clone):
         if ".git" in directories:
             directories.remove(".git")
@@ -189,9 +193,7 @@ def lfs_pointer(source: Path) -> str:
     for parent, _, names in os.walk(source):
         for path in (Path(parent, name) for name in sorted(names)):
             is_small = not path.is_symlink() and path.is_file() and path.stat().st_size < 1024
-            if is_small and path.read_bytes().startswith(
-                b"version https://git-lfs.github.com/spec/"
-            ):
+            if is_small and path.read_bytes().startswith(_LFS_POINTER_START):
                 return str(path.relative_to(source))
     return ""
 
