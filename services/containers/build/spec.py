@@ -21,7 +21,8 @@ _REGISTRY = re.compile(r"(localhost|[\w-]+(\.[\w-]+)+|[\w-]+(?=:))(:\d+)?/", re.
 
 def full_tag(tag: str) -> str:
     """Return the name under which podman stores a built image: localhost/app:latest for app."""
-    registry = match[0] if (match := _REGISTRY.match(tag)) else ""
+    match = _REGISTRY.match(tag)
+    registry = match[0] if match else ""
     rest = tag.removeprefix(registry)
     if len(tag) > 255 or not (parts := _PATH_AND_TAG.fullmatch(rest)):
         hint = "write NAME or NAME:VERSION, with the name in lowercase"
@@ -78,7 +79,7 @@ class Spec:
     pusher: Pusher | None = None
 
     def __post_init__(self) -> None:
-        full_tag(self.tag)
+        full_tag(self.tag)  # This raises if the tag is invalid.
         if self.builder and not re.fullmatch(r"\w[\w.:@-]*(/\w[\w.:@-]*)*", self.builder, re.ASCII):
             raise Invalid(f"{shown_location(self.builder)!r} is not the name of an image")
         for name, value in self.environment.items():

@@ -22,6 +22,7 @@ DEFAULT_TIMEOUT_S = 3600
 _KEPT_LINES = 1000
 _MAX_LINE_BYTES = 1 << 14
 _STOP_S = 10
+_OWN_PID_NAMESPACE = "/proc/self/ns/pid"
 _SSH_FAILED = "Could not read from remote repository."
 """Git says this after the line in which ssh has given the reason."""
 
@@ -120,12 +121,7 @@ class Steps:
                         (on_line or self.say)(line)
                 raise
         if status := process.returncode:
-            causes = [line for line in recent if line.startswith(("fatal: ", "Error: "))]
-            cause = causes[0].partition(" ")[2] if causes else f"exit status {status}"
-            if cause == _SSH_FAILED and (position := recent.index(causes[0])):
-                cause = recent[position - 1]
-            elif cause.endswith(":"):
-                cause += f" {recent[-1]}"
+            cause = _cause(recent, status)
             raise StepFailed(f"{what} failed: {without_secrets_in(cause)}")
 
     def _lines(
@@ -150,10 +146,22 @@ class Steps:
                 if partial:
                     yield partial.decode(errors="replace")
                 return
-            elif chunk is not None:
+            elif chunk is not None:  # The program has closed its output, but still runs.
                 with suppress(subprocess.TimeoutExpired):
                     process.wait(0.2)
         raise self._timed_out(what)
+
+
+def _cause(last_lines: Sequence[str], status: int) -> str:
+    """Return why a program failed: the first error of Git or podman, or else the exit status."""
+    for position, line in enumerate(last_lines):
+        if not line.startswith(("fatal: ", "Error: ")):
+            continue
+        cause = line.partition(" ")[2]
+        if cause == _SSH_FAILED and position > 0:
+            return last_lines[position - 1]
+        return f"{cause} {last_lines[-1]}" if cause.endswith(":") else cause
+    return f"exit status {status}"
 
 
 def _stop(process: subprocess.Popen[bytes], *, containers_first: bool) -> None:
@@ -161,7 +169,8 @@ def _stop(process: subprocess.Popen[bytes], *, containers_first: bool) -> None:
     while process.poll() is None and time.monotonic() < deadline:
         for pid in _descendants(process.pid):
             with suppress(OSError):
-                if os.readlink(f"/proc/{pid}/ns/pid") != os.readlink("/proc/self/ns/pid"):
+                in_container = os.readlink(f"/proc/{pid}/ns/pid") != os.readlink(_OWN_PID_NAMESPACE)
+                if in_container:
                     os.kill(pid, signal.SIGKILL)
         time.sleep(0.2)
     for number in (signal.SIGTERM, signal.SIGKILL):
@@ -176,9 +185,11 @@ def _descendants(ancestor: int) -> list[int]:
     children: dict[int, list[int]] = {}
     for path in Path("/proc").glob("[0-9]*/stat"):
         with suppress(OSError):
-            parent = int(path.read_bytes().rpartition(b")")[2].split()[1])
+            # The file reads "PID (COMMAND) STATE PARENT ...".
+            after_command = path.read_bytes().rpartition(b")")[2]
+            parent = int(after_command.split()[1])
             children.setdefault(parent, []).append(int(path.parent.name))
     found = list(children.get(ancestor, []))
-    for pid in found:
+    for pid in found:  # The loop also visits the processes that it appends.
         found += children.get(pid, [])
     return found

@@ -20,7 +20,9 @@ def build(request: Request) -> Response:
     query = request.query
     spec = Spec(
         query.get("tag", ""),
-        environment={key[4:]: query[key] for key in query if key.startswith("arg.")},
+        environment={
+            key.removeprefix("arg."): query[key] for key in query if key.startswith("arg.")
+        },
         containerfile=query.get("file", ""),
         target=query.get("target", ""),
     )

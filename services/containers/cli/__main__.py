@@ -81,8 +81,9 @@ def run(argv: Sequence[str]) -> int:
     command = _find(name)
     function = command.load_handler()
     parser = Parser(f"gear {name}", function.__doc__)
-    if declare := getattr(sys.modules[function.__module__], f"{function.__name__}_arguments", None):
-        declare(parser)
+    module = sys.modules[function.__module__]
+    if declare_arguments := getattr(module, f"{function.__name__}_arguments", None):
+        declare_arguments(parser)
     if JSON in command.flags:
         parser.add_argument("--json", action="store_true", help=JSON.help)
     remote = parser.add_argument_group("other hosts")

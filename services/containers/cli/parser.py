@@ -24,7 +24,10 @@ class Parser(argparse.ArgumentParser):
         self._names_before_command = 0
 
     def add_command(self, *, after: int = 0) -> None:
-        """Declare `args.command`, which has the words after `--`, or `after` so many arguments."""
+        """Declare `args.command`, which has the words after `--`.
+
+        With `after`, the command also begins without `--`, after that many positional arguments.
+        """
         self._takes_command = True
         self._names_before_command = after
         self.set_defaults(command=[])
@@ -33,34 +36,40 @@ class Parser(argparse.ArgumentParser):
         raise UsageError(message, "see the usage", command=f"{self.prog} --help")
 
     def parse(self, words: Sequence[str]) -> argparse.Namespace:
-        kept: list[str] = []
-        switches: dict[str, object] = {}
-        names = 0
-        is_value = False
+        for_argparse: list[str] = []
+        overrides: dict[str, object] = {}
+        positionals_seen = 0
+        awaits_value = False
         for index, word in enumerate(words):
-            names += not (is_value or word.startswith("-"))
-            if 0 < self._names_before_command < names:
-                switches["command"] = list(words[index:])
+            if not awaits_value and not word.startswith("-"):
+                positionals_seen += 1
+            if 0 < self._names_before_command < positionals_seen:
+                overrides["command"] = list(words[index:])
                 break
             if word == "--" and self._takes_command:
-                switches["command"] = list(words[index + 1 :])
+                overrides["command"] = list(words[index + 1 :])
                 break
             if word == "--":
-                kept += words[index:]
+                for_argparse += words[index:]
                 break
             flag, equals, value = word.partition("=")
             action = self._option_string_actions.get(flag)
-            is_value = bool(action and action.nargs != 0 and not equals)
+            awaits_value = bool(action and action.nargs != 0 and not equals)
             if equals and action and action.nargs == 0 and isinstance(action.const, bool):
                 try:
-                    switches[action.dest] = action.const == boolean(value)
+                    # `const` is what the bare switch stores. `=false` stores the opposite.
+                    overrides[action.dest] = action.const == boolean(value)
                 except ValueError:
                     self.error(f"{flag} must be true or false, not {value!r}")
             else:
-                kept.append(word)
+                for_argparse.append(word)
         takes_rest = any(action.nargs == argparse.REMAINDER for action in self._actions)
-        args = self.parse_args(kept) if takes_rest else self.parse_intermixed_args(kept)
-        vars(args).update(switches)
+        args = (
+            self.parse_args(for_argparse)
+            if takes_rest
+            else self.parse_intermixed_args(for_argparse)
+        )
+        vars(args).update(overrides)
         return args
 
 

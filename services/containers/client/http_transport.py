@@ -24,7 +24,7 @@ _BROKEN = (OSError, http.client.HTTPException)
 
 
 class _UploadFailed(Exception):
-    """The source of an upload raised its cause. That is not this host's error."""
+    """Carries an error of an upload's source, which must not be reported as this host's."""
 
 
 class HttpTransport:
@@ -40,6 +40,7 @@ class HttpTransport:
         self._prefix = prefix
         self._idle: list[socket.socket] = []
         self._refusal: tuple[Unreachable, float] | None = None
+        """The last failure to connect, and the time until which it is raised again."""
 
     def close(self) -> None:
         while self._idle:
@@ -74,7 +75,8 @@ class HttpTransport:
 
         with suppress(*_BROKEN):
             return self._exchange(self._take(), request, show)
-        for delay in () if request.upload else RETRY_DELAYS_S:
+        delays = () if request.upload else RETRY_DELAYS_S  # An upload can be read only once.
+        for delay in delays:
             time.sleep(delay)
             with suppress(Unreachable, *_BROKEN):
                 return self._exchange(self._connect(), request, show)
@@ -84,7 +86,8 @@ class HttpTransport:
         raise Unreachable("the connection to gear was lost", hint)
 
     def _take(self) -> socket.socket:
-        with suppress(IndexError):
+        """Return an idle connection that is still open, or else a new one."""
+        with suppress(IndexError):  # No idle connection is left.
             while connection := self._idle.pop():
                 poll = select.poll()
                 poll.register(connection, select.POLLIN)
@@ -92,8 +95,10 @@ class HttpTransport:
                     return connection
                 connection.close()  # The server has closed it.
         # Ten containers on a dead host wait for one timeout, and not for ten.
-        if self._refusal and time.monotonic() < self._refusal[1]:
-            raise self._refusal[0]
+        if self._refusal:
+            last_error, until = self._refusal
+            if time.monotonic() < until:
+                raise last_error
         try:
             return self._connect()
         except Unreachable as error:
@@ -143,7 +148,7 @@ class HttpTransport:
             raise
         self._release(connection, answer)
         try:
-            events.to_response(event)
+            events.to_response(event)  # This raises if the stream has ended with an error.
         except ApiError as error:
             raise self._named(error) from None
 

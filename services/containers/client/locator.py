@@ -14,6 +14,7 @@ _HOST = re.compile(
     r"(?:(?:(?P<name>\w[\w.-]*)|\[(?P<bracketed>[^\]]+)\])(?::(?P<port>\d{1,5})?)?|(?P<bare>.+))",
     re.ASCII,
 )
+"""A host with an optional user and port. `bracketed` and `bare` must also match `_IPV6`."""
 _IPV6 = re.compile(r"[0-9a-fA-F]*:[0-9a-fA-F]*:[0-9a-fA-F:.]*(%[\w.-]+)?", re.ASCII)
 _HOST_HINT = "write [USER@]HOST[:PORT], with an IPv6 address in brackets"
 
@@ -37,7 +38,8 @@ class Host(NamedTuple):
         scheme = f"{self.scheme}://" if self.scheme else ""
         user = f"{self.user}@" if self.user else ""
         name = f"[{self.name}]" if ":" in self.name else self.name
-        return f"{scheme}{user}{name}{f':{self.port}' if self.port else ''}"
+        port = f":{self.port}" if self.port else ""
+        return f"{scheme}{user}{name}{port}"
 
 
 LOCAL = Host("localhost")
@@ -85,6 +87,7 @@ def parse_locator(text: str, kinds: Sequence[str] = ("ctr",)) -> Locator:
         allowed = " or ".join(f"{kind}://" for kind in kinds)
         raise Invalid(f"{text!r} is not of a kind that this command accepts", f"use {allowed}")
     host, slash, name = rest.rpartition("/")
-    if not name or (slash and not host) or host.endswith(":/"):
+    lacks_host = (slash and not host) or host.endswith(":/")  # As in /web and ssh://web.
+    if not name or lacks_host:
         raise Invalid(f"{text!r} is not of the form NAME or HOST/NAME")
     return Locator(parse_host(host), name, kind)

@@ -26,13 +26,15 @@ def retried(send: Callable[[dict[str, str]], Response], image: Callable[[], str]
     try:
         return send({})
     except NotFound as error:
-        if "cannot be pulled" not in error.message or not (login := find(image())):
+        login = find(image()) if "cannot be pulled" in error.message else ""
+        if not login:
             raise
         try:
             return send({"Login": login})
         except Invalid as second:
-            # Base 2027-01-04 takes no login.
-            raise error if "unknown field" in second.message else second from None
+            if "unknown field" in second.message:  # A host on base 2027-01-04 takes no login.
+                raise error from None
+            raise second from None
 
 
 def find(image: str) -> str:

@@ -48,6 +48,7 @@ def build(args: Namespace, client: Client) -> None:
 
     The tag moves only after the test has passed: --test, or the source's .s2i/bin/test.
     """
+    # The first word is SOURCE, even if it contains "=".
     others, variables = read_variables(args, args.words[1:])
     words = args.words[:1] + others
     if len(words) not in (2, 3):
@@ -61,7 +62,7 @@ def build(args: Namespace, client: Client) -> None:
     host = parse_host(args.host)
     body = {
         "Source": location(words[0], is_local=host.is_local),
-        "BaseImage": "".join(words[1:-1]),
+        "BaseImage": words[1] if len(words) == 3 else "",
         "Tag": words[-1],
         "Ref": args.ref,
         "Environment": (_download_variables(args.env_url) if args.env_url else {}) | variables,

@@ -73,9 +73,8 @@ def pull(args: Namespace, client: Client) -> None:
             f"the file has no active service {min(unknown)}", f"use {', '.join(components)}"
         )
     chosen = (components[name] for name in args.services or components)
-    for image in dict.fromkeys(
-        component.template.image for component in chosen if not component.build
-    ):
+    images = (component.template.image for component in chosen if not component.build)
+    for image in dict.fromkeys(images):
         if not image.startswith("localhost/"):
             _pull(client, image)
 
@@ -122,7 +121,7 @@ def _file(args: Namespace) -> str:
     """Return the project's file, and choose the profiles with which it is read."""
     if args.profile:
         os.environ["COMPOSE_PROFILES"] = ",".join(args.profile)
-    if args.file[1:]:
+    if len(args.file) > 1:
         raise UsageError(
             "gear takes one --file", "list several in COMPOSE_FILE in the project's .env"
         )

@@ -150,8 +150,8 @@ def _default_to_project(args: Namespace, client: Client) -> None:
     If the directory has no project, or several, the names stay empty.
     """
     if not (args.names or args.deployment):
-        found = projects.of_working_directory(client)
-        args.names = found if len(found) == 1 else []
+        candidates = projects.of_working_directory(client)
+        args.names = candidates if len(candidates) == 1 else []
 
 
 def _change_projects(args: Namespace, client: Client, *, rollback: bool) -> list[Locator]:
@@ -160,7 +160,7 @@ def _change_projects(args: Namespace, client: Client, *, rollback: bool) -> list
     Each project gets one deployment, which is limited to the services that were named.
     """
     others = []
-    found: dict[Locator, tuple[Any, list[set[str]]]] = {}
+    by_project: dict[Locator, tuple[Any, list[set[str]]]] = {}
     for outcome in client.each(locators(args), lambda target: projects.find(client, target)):
         if isinstance(outcome.error, Invalid):
             raise outcome.error
@@ -170,10 +170,12 @@ def _change_projects(args: Namespace, client: Client, *, rollback: bool) -> list
             others.append(outcome.item)
         elif rollback or not args.scheduled or projects.is_active(client, outcome.item):
             project = outcome.item._replace(name=document["Name"])
-            found.setdefault(project, (document, []))[1].append(services)
-    for project, (document, selections) in found.items():
+            _, selections = by_project.setdefault(project, (document, []))
+            selections.append(services)
+    for project, (document, selections) in by_project.items():
         from services.containers.cli.commands import deploy  # It is slow to load.
 
+        # An empty selection stands for the whole project.
         named = frozenset().union(*selections) if all(selections) else frozenset()
         is_scheduled = not rollback and args.scheduled
         deploy.change_project(
@@ -280,9 +282,11 @@ def _list(
                 row.get(key, "-") for key in ("ActiveState", "SubState", "LoadState", "JobType")
             )
             ports = map(documents.port_from_json, row["Ports"])
-            texts = (port.in_compose_order if like_compose else str(port) for port in ports)
-            more = [row.get(key) or "-" for key in ("Health", "Name")] if like_compose else []
-            cells.append([name, *states, ",".join(texts) or "-", row["Image"], *more])
+            port_texts = (port.in_compose_order if like_compose else str(port) for port in ports)
+            compose_cells = (
+                [row.get(key) or "-" for key in ("Health", "Name")] if like_compose else []
+            )
+            cells.append([name, *states, ",".join(port_texts) or "-", row["Image"], *compose_cells])
         header = ["ID", "ACTIVE", "SUB", "LOAD", "TYPE", "PORTS", "IMAGE"]
         if like_compose:
             header += ["HEALTH", "NAME"]
@@ -339,7 +343,7 @@ def set_env(args: Namespace, client: Client) -> int:
         raise UsageError("an environment and a variable are required", "write ID NAME=VALUE")
     method = "PUT" if args.reset else "PATCH"
     body = {"Variables": documents.variables_to_json(variables)}
-    targets = [found for name in names for found in _environments(client, parse_locator(name))]
+    targets = [target for name in names for target in _environments(client, parse_locator(name))]
     selections = projects.running(client, targets)
     for project, (document, services) in selections.items():
         from services.containers.cli.commands import deploy  # It is slow to load.
@@ -355,7 +359,8 @@ def set_env(args: Namespace, client: Client) -> int:
 def _environments(client: Client, target: Locator) -> list[Locator]:
     """Return a service's containers if no environment has its name, or else the name itself."""
     check_name(target.name, "environment ID")
-    if not isinstance(_on_environments([target], client, "GET")[0].error, NotFound):
+    outcome = _on_environments([target], client, "GET")[0]
+    if not isinstance(outcome.error, NotFound):
         return [target]
     _, services = projects.find(client, target)
     return projects.members(client, target, services=True) if services else [target]
@@ -416,8 +421,10 @@ def read_variables(args: Namespace, words: Sequence[str]) -> tuple[list[str], di
     for file in args.env_file:
         from services.containers.deploy.local_files import read_text
 
-        found, warnings = environment.parse_file(read_text(Path(file), _MAX_ENV_FILE_BYTES), file)
-        variables |= found
+        from_file, warnings = environment.parse_file(
+            read_text(Path(file), _MAX_ENV_FILE_BYTES), file
+        )
+        variables |= from_file
         sys.stderr.writelines(f"warning: {warning}\n" for warning in warnings)
     return others, variables | from_words
 
@@ -428,9 +435,9 @@ def show(outcomes: Sequence[Outcome[Locator, Response]], args: Namespace, betwee
     if args.json:
         print_json([_with_server(answer.data, host) for host, answer in answers])
     else:
-        several = len({outcome.item.host for outcome in outcomes}) > 1
+        several_hosts = len({outcome.item.host for outcome in outcomes}) > 1
         texts = (
-            (f"# {_server(host) or 'this host'}\n" if several else "") + (answer.text or "")
+            (f"# {_server(host) or 'this host'}\n" if several_hosts else "") + (answer.text or "")
             for host, answer in answers
         )
         print(between.join(texts), end="")
@@ -550,10 +557,10 @@ def _gathered(outcomes: Sequence[Outcome[Host, Response]], key: str) -> list[dic
 
 
 def _warn(outcomes: Sequence[Outcome[Any, Response]]) -> None:
-    found = (
+    warnings = (
         text for outcome in outcomes if outcome.value for text in outcome.value.data["Warnings"]
     )
-    sys.stderr.writelines(f"warning: {text}\n" for text in dict.fromkeys(found))
+    sys.stderr.writelines(f"warning: {text}\n" for text in dict.fromkeys(warnings))
 
 
 def _with_server(document: dict[str, Any], host: Host) -> dict[str, Any]:

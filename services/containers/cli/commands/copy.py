@@ -54,7 +54,8 @@ def copy(args: Namespace, client: Client) -> int:
     copies = [{"Host": str(outcome.item), **outcome.value} for outcome in outcomes if outcome.value]
     if args.json:
         print_json({"Copies": copies})
-    for result in () if args.json else copies:
-        state = "copied" if result["Copied"] else "already has"
-        print(f"{result['Host']}: {state} {args.kind} {result['Name']}")
+    else:
+        for result in copies:
+            state = "copied" if result["Copied"] else "already has"
+            print(f"{result['Host']}: {state} {args.kind} {result['Name']}")
     return report_errors(outcomes)

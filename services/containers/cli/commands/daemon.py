@@ -46,10 +46,10 @@ def daemon(args: Namespace, client: Client) -> None:
     directory = Path(args.tls_dir or tls.DIRECTORY)
     if args.enable and (args.addresses or directory != tls.DIRECTORY):
         raise UsageError("--enable sets up only the Unix socket", "for TCP, use `gear tls enable`")
-    tcp = [_parse_tcp(text) for text in args.addresses if not _unix_path(text)]
-    if tcp:
-        tls.server_context(directory)
-    if os.geteuid():
+    tcp_addresses = [_parse_tcp(text) for text in args.addresses if not _unix_path(text)]
+    if tcp_addresses:
+        tls.server_context(directory)  # This raises if the certificates cannot be loaded.
+    if os.geteuid() != 0:
         raise Forbidden("the server must run as root", "run the command with sudo")
     if args.enable:
         activation.enable_unix_socket()
@@ -57,17 +57,22 @@ def daemon(args: Namespace, client: Client) -> None:
         return
     logging.basicConfig(level=logging.INFO, format="%(message)s")
     with ExitStack() as stack:
-        passed = passed_sockets.take(lambda name: True)
+        from_systemd = passed_sockets.take(lambda name: True)
         paths = list(filter(None, map(_unix_path, args.addresses)))
-        listeners = [*passed, *(stack.enter_context(_listen_tcp(*address)) for address in tcp)]
-        for path in paths if paths or listeners else [SOCKET]:
+        listeners = [
+            *from_systemd,
+            *(stack.enter_context(_listen_tcp(*address)) for address in tcp_addresses),
+        ]
+        if not paths and not listeners:
+            paths = [SOCKET]
+        for path in paths:
             listeners.append(stack.enter_context(_listen_unix(path)))
             stack.callback(Path(path).unlink, missing_ok=True)
         server = Server(listeners, directory)
         _stop_on_signals(server)
-        for listener in listeners[len(passed) :]:
+        for listener in listeners[len(from_systemd) :]:
             log.info("listening on %s", listener.getsockname())
-        server.run(IDLE_S if passed and not args.addresses else float("inf"))
+        server.run(IDLE_S if from_systemd and not args.addresses else float("inf"))
 
 
 def _stop_on_signals(server: Server) -> None:
@@ -93,16 +98,17 @@ def _parse_tcp(address: str) -> tuple[str, int]:
         raise Invalid("the API is never served over TCP without mutual TLS", "write https://")
     rest = address.removeprefix("https://").removeprefix("tcp://")
     if rest.removeprefix(":").isdecimal():
+        # Only a port is given. The dummy name lets `parse_host` check it.
         return "", parse_host(f"any:{rest.removeprefix(':')}").port
     host = parse_host(f"https://{rest}")
     return host.name, host.port or TLS_PORT
 
 
 def _listen_tcp(name: str, port: int) -> socket.socket:
-    both = not name and socket.has_dualstack_ipv6()
-    family = socket.AF_INET6 if both or ":" in name else socket.AF_INET
+    dual_stack = not name and socket.has_dualstack_ipv6()
+    family = socket.AF_INET6 if dual_stack or ":" in name else socket.AF_INET
     try:
-        return socket.create_server((name, port), family=family, dualstack_ipv6=both)
+        return socket.create_server((name, port), family=family, dualstack_ipv6=dual_stack)
     except OSError as error:
         reason = str(error.strerror).partition(" (")[0]
         raise ApiError(f"cannot listen on {name}:{port}: {reason}") from None

@@ -105,6 +105,7 @@ def deploy(args: Namespace, client: Client) -> int:
     if args.source is None:
         args.source = default_file()
     request, file = _request(args, client)
+    # Only `gear up`, which also calls this function, has `services` and `force_recreate`.
     if services := frozenset(getattr(args, "services", ())):
         request = _limited(request, services, with_dependencies=not args.no_deps)
     if getattr(args, "force_recreate", False):
@@ -234,15 +235,15 @@ def _is_edited(stored: record.Record) -> bool:
         for name, component in wanted.components.items()
     }
     wanted = replace(wanted, components=components)
-    old, new = (
-        {
+
+    def active_components(version: Description) -> dict[str, Any]:
+        return {
             component["Name"]: component
             for component in file_format.to_json(version, stored=True)["Containers"]
             if component["Name"] not in wanted.inactive
         }
-        for version in (stored.deployed, wanted)
-    )
-    return old != new
+
+    return active_components(stored.deployed) != active_components(wanted)
 
 
 def _run(args: Namespace, client: Client, request: DeployRequest, *, is_compose: bool) -> None:
@@ -399,27 +400,23 @@ def _warn(text: str) -> None:
 def _print(request: DeployRequest, report: Report, path: str) -> None:
     """Print the outcome. `path` is the result file, or "" to print the deployment's name."""
     changes = [step for step in report.steps if step["Action"] != plan.Action.KEEP.value]
-    for step in changes if request.dry_run else ():
-        print(f"==> would {plan.describe(step)}")
+    if request.dry_run:
+        for step in changes:
+            print(f"==> would {plan.describe(step)}")
     if not (changes or request.remove_volumes):
         print("==> Nothing to change")
-    rows = [
-        (
-            instance.id,
-            instance.on,
-            ",".join(
-                port.in_compose_order if report.deployed.is_project else str(port)
-                for port in plan.ports_of(report.deployed, instance)
-            )
-            or "-",
-            ",".join(
-                f"{port.target.host}:{port.target.port}" for port in instance.ports if port.target
-            )
-            or "-",
+    rows = []
+    for instance in report.deployed.instances:
+        if report.deployed.components[instance.component].is_job:
+            continue
+        ports = ",".join(
+            port.in_compose_order if report.deployed.is_project else str(port)
+            for port in plan.ports_of(report.deployed, instance)
         )
-        for instance in report.deployed.instances
-        if not report.deployed.components[instance.component].is_job
-    ]
+        linked_as = ",".join(
+            f"{port.target.host}:{port.target.port}" for port in instance.ports if port.target
+        )
+        rows.append((instance.id, instance.on, ports or "-", linked_as or "-"))
     if rows:
         print(format_table([("INSTANCE", "HOST", "PORTS", "LINKED AS"), *rows]))
     if not request.dry_run:

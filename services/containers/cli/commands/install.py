@@ -131,32 +131,36 @@ def install(args: Namespace, client: Client) -> int:
         body["AllowShared"] = True
     if not args.net_links:
         del body["NetworkLinks"]
-    # A mistake in the last name must not leave the first one installed.
+    # Validate all requests first: a mistake in the last name must not leave the first installed.
     for target in targets:
         documents.install_request(target.name, body)
     _check_fixed_ports(wanted, targets)
     # The release step runs once, for the first container.
-    first = targets[:1] if args.release else []
+    releasing = targets[:1] if args.release else []
 
     def put(target: Locator) -> Response:
         _refuse_project_member(client, target)
-        own: dict[str, Any] = {"SkipRelease": target not in first} if first else {}
+        own_fields: dict[str, Any] = {}
+        if args.release:
+            own_fields["SkipRelease"] = target not in releasing
         if args.network:
-            own |= {"Networks": [{"Name": name, "Aliases": [target.name]} for name in args.network]}
+            own_fields |= {
+                "Networks": [{"Name": name, "Aliases": [target.name]} for name in args.network]
+            }
         path = f"/container/{target.name}"
         return logins.retried(
-            lambda login: client.request(target.host, "PUT", path, body | own | login),
+            lambda login: client.request(target.host, "PUT", path, body | own_fields | login),
             lambda: args.image,
         )
 
-    outcomes = client.each(first, put)
+    outcomes = client.each(releasing, put)
     if not any(outcome.error for outcome in outcomes):
-        outcomes += client.each(targets[len(first) :], put)
+        outcomes += client.each(targets[len(releasing) :], put)
     return show(outcomes, args)
 
 
 def _refuse_project_member(client: Client, target: Locator) -> None:
-    """Raise Conflict if an install would change a project past its release steps and its record."""
+    """Raise Conflict for a project's container: an install bypasses release steps and records."""
     for name, record in projects.records(client, target.host).items():
         if projects.service_of(target.name, record):
             message = f"{target.name} belongs to the Compose project {name}"
@@ -172,9 +176,12 @@ def _settings(args: Namespace) -> dict[str, Any]:
     if args.release and (operators := {"&&", "||", "|", ";", ">"}.intersection(release)):
         hint = "write --release \"sh -c '...'\""
         raise UsageError(f"--release runs no shell, but has {min(operators)}", hint)
+    entrypoint: list[str] | None = None
+    if args.entrypoint is not None:
+        entrypoint = [args.entrypoint] if args.entrypoint else []
     fields = {
         "Command": args.command or None,
-        "Entrypoint": None if args.entrypoint is None else [*filter(None, [args.entrypoint])],
+        "Entrypoint": entrypoint,
         "Release": release or None,
         "User": args.user,
         "WorkingDirectory": args.workdir,
@@ -204,7 +211,8 @@ def _secret(text: str) -> dict[str, str]:
 
 
 def _check_fixed_ports(wanted: Container, targets: Sequence[Locator]) -> None:
-    if len({target.host for target in targets}) < len(targets):
+    share_a_host = len({target.host for target in targets}) < len(targets)
+    if share_a_host:
         for port in wanted.ports:
             if port.external:
                 message = f"several containers on one host cannot share port {port.external}"

@@ -82,7 +82,9 @@ def list_keys(args: Namespace, client: Client) -> None:
 
 
 def _access(entry: dict[str, Any]) -> str:
-    return "shell" if entry["Type"] == "container" else "write" if entry["Write"] else "read"
+    if entry["Type"] == "container":
+        return "shell"
+    return "write" if entry["Write"] else "read"
 
 
 def _read_keys(file: str | None) -> list[dict[str, str]]:
@@ -105,15 +107,17 @@ def _change(
     def send(host: Host) -> Response:
         permissions = [
             {"Type": _KINDS[kind], "With": name if kind == "ctr" else {"Id": name, "Write": write}}
-            for on, name, kind in targets
-            if on == host
+            for target_host, name, kind in targets
+            if target_host == host
         ]
         return client.request(host, method, "/keys", body | {"Permissions": permissions})
 
     outcomes = client.each(dict.fromkeys(target.host for target in targets), send)
     answers = [(outcome.item, outcome.value) for outcome in outcomes if outcome.value]
     if args.json:
-        entries = [key | {"Server": str(host)} for host, got in answers for key in got.data["Keys"]]
+        entries = [
+            key | {"Server": str(host)} for host, answer in answers for key in answer.data["Keys"]
+        ]
         print_json({"Keys": entries})
     else:
         for host, response in answers:

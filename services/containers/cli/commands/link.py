@@ -38,16 +38,17 @@ def link(args: Namespace, client: Client) -> int:
     changing = args.net_links is not None
     wanted = parse_links(args.net_links or ())
     links = [link.to_json() for link in wanted]
+    # A running project's containers get their links by a deployment, and the others directly.
     selections = projects.running(client, locators) if changing else {}
-    deployed = projects.containers_in(selections)
+    in_projects = projects.containers_in(selections)
 
     def set_links(host: Host, *, dry_run: bool = False) -> None:
-        own = (
+        on_host = (
             locator
             for locator in locators
-            if locator.host == host and (dry_run or locator not in deployed)
+            if locator.host == host and (dry_run or locator not in in_projects)
         )
-        items = [{"Id": locator.name, "NetworkLinks": links} for locator in own]
+        items = [{"Id": locator.name, "NetworkLinks": links} for locator in on_host]
         flags = {"resolve": not args.force, "dry-run": dry_run}
         query = {flag: "1" for flag, is_set in flags.items() if is_set}
         client.request(host, "POST", "/containers/links", {"Links": items}, query=query)
@@ -58,17 +59,19 @@ def link(args: Namespace, client: Client) -> int:
     if changing:
         hosts = {locator.host for locator in locators}
         # A problem on one host must stop the command before another host is changed.
-        is_one_request = len(hosts) == 1 and not deployed
+        is_one_request = len(hosts) == 1 and not in_projects
         checks = () if is_one_request else client.each(hosts, partial(set_links, dry_run=True))
-        hosts = {locator.host for locator in locators if locator not in deployed}
-        if output.report_errors(checks) or output.report_errors(client.each(hosts, set_links)):
+        if output.report_errors(checks):
+            return 1
+        direct_hosts = {locator.host for locator in locators if locator not in in_projects}
+        if output.report_errors(client.each(direct_hosts, set_links)):
             return 1
     for project, (document, services) in selections.items():
         from services.containers.cli.commands import deploy  # It is slow to load.
 
         named = frozenset(services.values())
-        own = dict.fromkeys(services, wanted)
-        deploy.change_project(args, client, project, document, services=named, links=own)
+        by_container = dict.fromkeys(services, wanted)
+        deploy.change_project(args, client, project, document, services=named, links=by_container)
     outcomes = client.each(locators, probe)
     reports = [(outcome.item, outcome.value) for outcome in outcomes if outcome.value]
     if args.json:

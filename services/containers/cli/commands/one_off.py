@@ -115,7 +115,7 @@ def _target(args: Namespace) -> tuple[Locator, list[str]]:
             "a command is required", f"write one after the name, as in {args.name} -- sh"
         )
     for pair in args.env:
-        if pair.find("=") < 1:
+        if "=" not in pair or pair.startswith("="):
             raise UsageError(f"--env {pair} lacks a name or a value", "write NAME=VALUE")
     target = parse_locator(args.name)
     check_name(target.name)
@@ -146,7 +146,7 @@ def _elsewhere(verb: str, args: Namespace, target: Locator, command: Sequence[st
         *command,
     ]
     if host.is_local:
-        return ["sudo", *gear_command(), *words] if os.geteuid() else []
+        return ["sudo", *gear_command(), *words] if os.geteuid() != 0 else []
     transport = host.scheme or ("https" if host.port == TLS_PORT else args.transport)
     if transport != "ssh":
         raise Invalid(

@@ -70,17 +70,9 @@ def list_repos(args: Namespace, client: Client) -> None:
     if args.json:
         print_json(document)
         return
-    rows = [
-        [
-            cell or "-"
-            for cell in (
-                it["Id"],
-                it["Branch"],
-                it["Builder"],
-                it["Container"] or it["Id"],
-                it["Commit"][:12],
-            )
-        ]
-        for it in document["Repositories"]
-    ]
+    rows = []
+    for repo in document["Repositories"]:
+        container = repo["Container"] or repo["Id"]
+        cells = (repo["Id"], repo["Branch"], repo["Builder"], container, repo["Commit"][:12])
+        rows.append([cell or "-" for cell in cells])
     print(format_table([("NAME", "BRANCH", "BUILDER", "CONTAINER", "DEPLOYED"), *rows]))

@@ -52,8 +52,10 @@ def tls(args: Namespace, client: Client) -> int:
     done = {str(outcome.item): outcome.value.data or {} for outcome in outcomes if outcome.value}
     if args.json:
         print_json({"Hosts": done})
-    for name, state in () if args.json else done.items():
-        print(f"{name}: listening on {state['Listen']}" if state else f"{name}: the port is closed")
+    else:
+        for name, state in done.items():
+            summary = f"listening on {state['Listen']}" if state else "the port is closed"
+            print(f"{name}: {summary}")
     return report_errors(outcomes)
 
 

@@ -76,9 +76,8 @@ def _read(source: str) -> bytes:
         )
     data = sys.stdin.buffer.read() if source == "-" else download.small_file(source)
     if not data or re.search(rb"-----BEGIN [A-Z ]*PRIVATE KEY", data):
-        keys.parse(
-            data, shown_location(source)
-        )  # Raises, so that a private key stays on this machine.
+        # This raises, so that a private key stays on this machine.
+        keys.parse(data, shown_location(source))
     return data
 
 
@@ -89,11 +88,11 @@ def _fingerprints(source: str) -> list[str]:
 
 
 def _as_text(report: dict[str, Any]) -> str:
-    rows = {
-        (_subject(rule), rule["Type"], rule.get("Fingerprint") or rule.get("Key", "")): None
+    rows = dict.fromkeys(
+        (_subject(rule), rule["Type"], rule.get("Fingerprint") or rule.get("Key", ""))
         for rule in report["Rules"]
         if (rule["Transport"], rule["Type"]) != ("containers-storage", "unsigned")
-    }
+    )
     if report["Enforced"]:
         summary = "podman applies this policy to every pull. Docker Engine ignores it."
     else:
