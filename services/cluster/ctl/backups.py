@@ -146,9 +146,13 @@ def schedule(client: Client, flags: Arguments) -> int:
     destination = arguments.expect(flags, "destination")
     passphrase = _passphrase_to_encrypt(flags)
     with local.reporting("schedule backups"):
-        text = arguments.read_file(flags.credentials_file) if flags.credentials_file else ""
+        credentials_text = (
+            arguments.read_file(flags.credentials_file) if flags.credentials_file else ""
+        )
         every = arguments.seconds(flags.every, "--every")
-        new = Schedule(destination, every, flags.keep, passphrase, settings.parse_credentials(text))
+        new = Schedule(
+            destination, every, flags.keep, passphrase, settings.parse_credentials(credentials_text)
+        )
         new = replace(new, no_encryption=flags.no_encryption)
         settings.check(new)
     local.say("Making the first backup")
@@ -184,19 +188,19 @@ def _job(client: Client, method: str, path: str, body: Json) -> Json:
 
 def status(client: Client, flags: Arguments) -> int:
     arguments.expect(flags)
-    found = calls.call(client, "GET", "backup")
-    plan = found["schedule"]
-    good = found["lastGood"]
-    problem = found["problem"]
+    report = calls.call(client, "GET", "backup")
+    planned = report["schedule"]
+    good = report["lastGood"]
+    problem = report["problem"]
     # Some problems are only warnings, such as that the cluster has no backup yet.
     exit_status = 1 if problem and problem["failing"] else 0
     if flags.json:
-        print(json.dumps(found, indent=2))
+        print(json.dumps(report, indent=2))
         return exit_status
-    if plan:
-        every = f"every {_interval(plan['everySeconds'])}"
-        print(f"Schedule:     {every} to {plan['destination']}, keeping {plan['keep']}")
-        print(f"Next backup:  {plan['next']}")
+    if planned:
+        every = f"every {_interval(planned['everySeconds'])}"
+        print(f"Schedule:     {every} to {planned['destination']}, keeping {planned['keep']}")
+        print(f"Next backup:  {planned['next']}")
     else:
         print("Schedule:     none")
     if good:

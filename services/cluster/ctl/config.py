@@ -81,13 +81,17 @@ COMMANDS = in_package(
 def set_configs(client: Client, flags: Arguments) -> int:
     """Validate and store configs, all or none, and wait for their rollouts."""
     files = pairs(flags.args)  # the file's name, by group
-    data = {name: config_files.read(name) for name in dict.fromkeys(files.values())}
-    if sum(map(len, set(data.values()))) > MAX_CONFIG_BYTES:
-        raise FleetError(*too_large(len(data)))
-    entries = [{"group": g, "data": b64encode(data[name]).decode()} for g, name in files.items()]
+    contents = {name: config_files.read(name) for name in dict.fromkeys(files.values())}
+    distinct_bytes = sum(map(len, set(contents.values())))
+    if distinct_bytes > MAX_CONFIG_BYTES:
+        raise FleetError(*too_large(len(contents)))
+    entries = [
+        {"group": group, "data": b64encode(contents[name]).decode()}
+        for group, name in files.items()
+    ]
     body = {"configs": entries, "author": _user()}
     try:
-        edits = call(client, "POST", "config", body, _VALIDATION_S * len(data))["configs"]
+        edits = call(client, "POST", "config", body, _VALIDATION_S * len(contents))["configs"]
     except ApiError as error:
         if error.code != 422:
             raise
@@ -133,24 +137,24 @@ def claims(client: Client, flags: Arguments) -> int:
         raise UsageError("expected allow, deny, or no argument")
     body = {"allowed": flags.args == ["allow"], "force": flags.force} if flags.args else None
     try:
-        found = client.call("PUT" if body else "GET", _CLAIMS, body, _VALIDATION_S)
+        response = client.call("PUT" if body else "GET", _CLAIMS, body, _VALIDATION_S)
     except ApiError as error:
         if error.code != 404:
             raise
         hint = "it needs a cluster from `cluster init` whose members run this release"
         raise FleetError("this fleet server cannot restrict the workers' groups", hint) from error
     if flags.json:
-        _print_json(found)
+        _print_json(response)
         return 0
     denied = "only a worker's token and `fleetctl metadata set` decide its groups"
     print(
         f"Claims are allowed: {_OPEN_CLAIMS}"
-        if found["allowed"]
+        if response["allowed"]
         else f"Claims are denied: {denied}"
     )
-    for claim in found["claims"]:
+    for claim in response["claims"]:
         label = machine_label(claim["id"], claim["primaryIP"])
-        verb = "has claimed" if found["allowed"] else "leaves"
+        verb = "has claimed" if response["allowed"] else "leaves"
         print(replace_unprintable(f"{label} {verb} {claim['group']}"))
     return 0
 
@@ -165,7 +169,7 @@ def remove(client: Client, flags: Arguments) -> int:
 
 def rollback(client: Client, flags: Arguments) -> int:
     """Roll out an earlier revision as a new one."""
-    group, rest = split(flags.args, 1)
+    group, rest = split(flags.args, limit=1)
     body = {"author": _user(), "revision": parse_number(rest[0]) if rest else None}
     edit = call(client, "POST", f"{_path(group)}/rollback", body)
     # If the newest revision has failed, the machines have already returned to the one before it. A
@@ -180,13 +184,13 @@ def rollback(client: Client, flags: Arguments) -> int:
 
 def get(client: Client, flags: Arguments) -> int:
     """Print a config exactly as it was set. A terminal gets it as plain text."""
-    group, rest = split(flags.args, 1)
-    found = _fetch(client, group, parse_number(rest[0]) if rest else None)
-    data = b64decode(found["data"])
+    group, rest = split(flags.args, limit=1)
+    revision = _fetch(client, group, parse_number(rest[0]) if rest else None)
+    data = b64decode(revision["data"])
     if flags.json:
-        _print_json(found | {"text": config_files.to_text(data)})
-    elif found.get("removal"):
-        raise FleetError(f"revision {found['revision']} of {group} removed its config")
+        _print_json(revision | {"text": config_files.to_text(data)})
+    elif revision.get("removal"):
+        raise FleetError(f"revision {revision['revision']} of {group} removed its config")
     elif sys.stdout.isatty():
         sys.stdout.write(config_files.to_text(data))
     else:
@@ -204,12 +208,12 @@ def diff(client: Client, flags: Arguments) -> int:
         3          revision 3, and the current config
         web.yaml   the current config, and the file
     """
-    group, rest = split(flags.args, 2)
+    group, rest = split(flags.args, limit=2)
     if not rest:
-        last = _status(client, group)["groups"][0]["revisions"][-2:]
-        if not last:
+        last_two = _status(client, group)["groups"][0]["revisions"][-2:]
+        if not last_two:
             raise FleetError(f"the registry has lost the revisions of {group}")
-        sides = [_side(client, group, entry["revision"]) for entry in last]
+        sides = [_side(client, group, entry["revision"]) for entry in last_two]
         if len(sides) == 1:  # A first revision is compared with an empty file.
             sides.insert(0, ("/dev/null", ""))
     elif len(rest) == 2:
@@ -221,10 +225,10 @@ def diff(client: Client, flags: Arguments) -> int:
         sides = [_side(client, group, None), new]
     (old_name, old_text), (new_name, new_text) = sides
     lines = difflib.unified_diff(
-        old_text.splitlines(True), new_text.splitlines(True), old_name, new_name
+        old_text.splitlines(keepends=True), new_text.splitlines(keepends=True), old_name, new_name
     )
-    end = "\n\\ No newline at end of file\n"
-    output = "".join(line if line.endswith("\n") else line + end for line in lines)
+    no_newline = "\n\\ No newline at end of file\n"
+    output = "".join(line if line.endswith("\n") else line + no_newline for line in lines)
     if flags.json:
         _print_json({"group": group, "from": old_name, "to": new_name, "diff": output})
     else:
@@ -238,28 +242,37 @@ def _side(client: Client, group: str, number: int | None) -> tuple[str, str]:
     A group without a current config counts as an empty file.
     """
     try:
-        found = _fetch(client, group, number)
+        revision = _fetch(client, group, number)
     except ApiError as error:
         if number is not None or error.code != 404:
             raise
         print(error.message, file=sys.stderr)
         return "/dev/null", ""
-    return f"{group} revision {found['revision']}", config_files.to_text(b64decode(found["data"]))
+    return f"{group} revision {revision['revision']}", config_files.to_text(
+        b64decode(revision["data"])
+    )
 
 
 def history(client: Client, flags: Arguments) -> int:
     """List the stored revisions of one group or of all groups."""
-    group = split(flags.args, 0)[0] if flags.args else ""
-    found = [
+    group = split(flags.args, limit=0)[0] if flags.args else ""
+    revisions = [
         {"group": entry["group"], **revision}
         for entry in _status(client, group)["groups"]
         for revision in entry["revisions"]
     ]
     rows = [
-        (r["group"], r["revision"], r["time"], r["author"], r["outcome"], _remark(r, flags.full))
-        for r in found
+        (
+            row["group"],
+            row["revision"],
+            row["time"],
+            row["author"],
+            row["outcome"],
+            _remark(row, flags.full),
+        )
+        for row in revisions
     ]
-    return _print(flags, found, "GROUP REVISION TIME AUTHOR OUTCOME DETAIL", rows)
+    return _print(flags, revisions, "GROUP REVISION TIME AUTHOR OUTCOME DETAIL", rows)
 
 
 def _remark(revision: Json, full: bool) -> str:
@@ -274,16 +287,16 @@ def _remark(revision: Json, full: bool) -> str:
 
 def _status(client: Client, group: str) -> Json:
     """Return the status of one group, which must exist, or of all groups."""
-    found = read_status(client, [group] if group else [])
-    if group and found["groups"][0]["state"] == "absent":
+    response = read_status(client, [group] if group else [])
+    if group and response["groups"][0]["state"] == "absent":
         raise FleetError(
             f"no config is stored for {group}", "list the groups: fleetctl config list"
         )
-    return found
+    return response
 
 
-def _without_removed(found: Sequence[Json]) -> list[Json]:
-    return [entry for entry in found if entry["state"] != "removed"]
+def _without_removed(entries: Sequence[Json]) -> list[Json]:
+    return [entry for entry in entries if entry["state"] != "removed"]
 
 
 def list_groups(client: Client, flags: Arguments) -> int:
@@ -294,30 +307,33 @@ def list_groups(client: Client, flags: Arguments) -> int:
     """
     if flags.args:
         raise UsageError("config list takes no arguments")
-    found = [
+    summaries = [
         {
             **{key: entry[key] for key in ("group", "revision", "state")},
-            "current": sum(m["state"] in ("current", "reverted") for m in entry["machines"]),
+            "current": sum(
+                machine["state"] in ("current", "reverted") for machine in entry["machines"]
+            ),
             "machines": len(entry["machines"]),
         }
         for entry in _without_removed(_status(client, "")["groups"])
     ]
     rows = [
-        (g["group"], g["revision"], g["state"], f"{g['current']}/{g['machines']}") for g in found
+        (row["group"], row["revision"], row["state"], f"{row['current']}/{row['machines']}")
+        for row in summaries
     ]
-    return _print(flags, found, "GROUP REVISION STATE MACHINES", rows)
+    return _print(flags, summaries, "GROUP REVISION STATE MACHINES", rows)
 
 
 def status(client: Client, flags: Arguments) -> int:
     """Show the state of each group's rollout, and of each of its machines."""
-    group = split(flags.args, 0)[0] if flags.args else ""
-    found = _status(client, group)
+    group = split(flags.args, limit=0)[0] if flags.args else ""
+    response = _status(client, group)
     if not group:
-        found["groups"] = _without_removed(found["groups"])
-    if found["stalled"] and found["groups"]:
-        print(f"warning: rollouts are paused: {found['stalled']}", file=sys.stderr)
+        response["groups"] = _without_removed(response["groups"])
+    if response["stalled"] and response["groups"]:
+        print(f"warning: rollouts are paused: {response['stalled']}", file=sys.stderr)
     if not (flags.json or flags.no_legend):
-        summaries = [config_progress.summary(entry) for entry in found["groups"]]
+        summaries = [config_progress.summary(entry) for entry in response["groups"]]
         if not summaries:
             print("No config is stored.")
             return 0
@@ -325,20 +341,24 @@ def status(client: Client, flags: Arguments) -> int:
     rows = [
         (
             entry["group"],
-            machine_label(m["id"], m["primaryIP"], flags.full),
-            m["revision"],
-            m["state"],
-            "; ".join(filter(None, (m["detail"], *m["templateErrors"], *m["notes"]))),
+            machine_label(machine["id"], machine["primaryIP"], flags.full),
+            machine["revision"],
+            machine["state"],
+            "; ".join(
+                filter(None, (machine["detail"], *machine["templateErrors"], *machine["notes"]))
+            ),
         )
-        for entry in found["groups"]
-        for m in entry["machines"]
+        for entry in response["groups"]
+        for machine in entry["machines"]
     ]
-    return _print(flags, found, "GROUP MACHINE REVISION STATE DETAIL", rows)
+    return _print(flags, response, "GROUP MACHINE REVISION STATE DETAIL", rows)
 
 
-def _print(flags: Arguments, found: object, legend: str, rows: Sequence[Sequence[object]]) -> int:
+def _print(
+    flags: Arguments, document: object, legend: str, rows: Sequence[Sequence[object]]
+) -> int:
     if flags.json:
-        _print_json(found)
+        _print_json(document)
     else:
         table = [[replace_unprintable(str(cell or "-")) for cell in row] for row in rows]
         for line in table_lines(table if flags.no_legend else [legend.split(), *table], tabs=True):

@@ -53,7 +53,7 @@ def follow(client: Client, edits: Sequence[Json], flags: Arguments) -> int:
             by_name = {group["group"]: group for group in status["groups"]}
             for rollout in rollouts:
                 if not rollout.ended:
-                    rollout.update(by_name[rollout.group], not flags.no_block)
+                    rollout.update(by_name[rollout.group], wait=not flags.no_block)
             if all(rollout.ended for rollout in rollouts):
                 break
     except KeyboardInterrupt:
@@ -75,7 +75,7 @@ def _poll(client: Client, groups: Sequence[str]) -> Iterator[Json]:
         try:
             status = read_status(client, groups)
         except ApiError as error:
-            if 0 < error.code < 500:
+            if 0 < error.code < 500:  # A refusal. The code 0 means that there was no response.
                 raise
             problem = error.message
             pause = 4 * POLL_S
@@ -121,18 +121,25 @@ class _Rollout:
         """Print what has changed, and decide whether the rollout has ended."""
         revisions = group["revisions"]
         machines = group["machines"]
-        own: Json = next((r for r in revisions if r["revision"] == self._number), {})
-        outcome = own.get("outcome", "superseded" if self._number else "applied")
+        revision: Json = next(
+            (entry for entry in revisions if entry["revision"] == self._number), {}
+        )
+        outcome = revision.get("outcome", "superseded" if self._number else "applied")
         self.result = self._edit | {"outcome": outcome, "machines": machines}
         if not wait:
             self.ended = True
-            if not machines and not own.get("removal"):
+            if not machines and not revision.get("removal"):
                 self._say_waiting(machines)
             return
-        overtaken = any(r["outcome"] == "pending" and r is not own for r in revisions)
-        if not overtaken:
-            for machine in sorted(machines, key=lambda m: m["state"] in ("applying", "reverting")):
-                self._show(machine, outcome == "failed", bool(own.get("removal")))
+        another_is_pending = any(
+            entry["outcome"] == "pending" and entry is not revision for entry in revisions
+        )
+        if not another_is_pending:
+            busy_last = sorted(machines, key=lambda row: row["state"] in ("applying", "reverting"))
+            for machine in busy_last:
+                self._show(
+                    machine, failed=outcome == "failed", removal=bool(revision.get("removal"))
+                )
             postponed = any(machine["state"] == "postponed" for machine in machines)
             may_recover = (
                 group["state"] == "waiting" and postponed and time.monotonic() < self._deadline
@@ -142,7 +149,7 @@ class _Rollout:
         self.ended = True
         failed = [_label(machine) for machine in machines if machine["state"] == "failed"]
         if outcome == "failed":
-            self.error = f"{self.group}: {_failure(own)}"
+            self.error = f"{self.group}: {_failure(revision)}"
         elif outcome == "superseded":
             self.error = f"{self.group}: a newer revision has replaced revision {self._number}"
         elif failed:
@@ -153,13 +160,17 @@ class _Rollout:
         elif outcome == "pending":
             self._say_waiting(machines)
         elif self._number:
-            self._say(_success(own, machines))
+            self._say(_success(revision, machines))
 
     def _show(self, machine: Json, failed: bool, removal: bool) -> None:
+        """Print a machine's state if it has changed. `failed` and `removal` describe the revision.
+
+        A machine that is done is shown only if the rollout has affected it.
+        """
         state = machine["state"]
         detail = machine["detail"]
-        has = f"revision {machine['revision']}" if machine["revision"] else "no config"
-        is_involved = machine["id"] in self._shown
+        installed = f"revision {machine['revision']}" if machine["revision"] else "no config"
+        was_shown = machine["id"] in self._shown
         notes = "; ".join((*machine["templateErrors"], *machine["notes"]))
         if state == "down" and detail:  # the revision has failed on it
             text = state
@@ -168,10 +179,10 @@ class _Rollout:
             text = f"{state}, skipped"
         elif state not in ("current", "reverted"):
             text = state
-        elif failed and (is_involved or state == "reverted"):
-            text = f"reverted to {has}"
+        elif failed and (was_shown or state == "reverted"):
+            text = f"reverted to {installed}"
             detail = "; ".join(filter(None, (detail, notes)))
-        elif not failed and (is_involved or self._edit["changed"]):
+        elif not failed and (was_shown or self._edit["changed"]):
             text = "removed" if removal else "applied"
             detail = notes
         else:

@@ -51,7 +51,8 @@ def renew(flags: Arguments) -> float:
     admission = _ask(flags, issue=True)
     old = arguments.read_file(flags.options.ca_file)
     try:
-        if (new := updated_cas(old, admission.trust)) != old:
+        new = updated_cas(old, admission.trust)
+        if new != old:
             _replace(flags.options.ca_file, new)
         _replace(flags.options.cert_file, admission.certificate)
     except OSError as error:
@@ -89,9 +90,11 @@ def _ask(flags: Arguments, issue: bool) -> Admission:
             # `joining.renew` does the TLS handshake itself, so it needs a plain connection.
             plain = url._replace(scheme="http", netloc=url.netloc + ("" if url.port else ":443"))
             try:
-                return endpoint.dial(flags.options, plain, cleanup)()
+                open_socket = endpoint.dial(flags.options, plain, cleanup)
+                return open_socket()
             except ApiError as error:
-                raise OSError(error.message.rpartition(": ")[2]) from error
+                _, _, reason = error.message.rpartition(": ")
+                raise OSError(reason) from error
 
         try:
             return joining.renew(

@@ -30,7 +30,8 @@ def list_endpoints(client: Client, flags: Arguments) -> int:
             raise
         raise FleetError("This fleetd has no service discovery", "update the machine") from error
     wanted = dict.fromkeys(map(from_argument, flags.args))
-    rows = [row for row in rows if not wanted or not _selectors(row).isdisjoint(wanted)]
+    if wanted:
+        rows = [row for row in rows if not _selectors(row).isdisjoint(wanted)]
     if flags.json:
         print(json.dumps(rows, indent=2))
     else:
@@ -38,8 +39,8 @@ def list_endpoints(client: Client, flags: Arguments) -> int:
         legend = [] if flags.no_legend else [[name.upper() for name in fields]]
         for line in table_lines(legend + cells, tabs=True):
             print(line)
-    found = set[str]().union(*map(_selectors, rows))
-    if missing := next((name for name in wanted if name not in found), ""):
+    listed = {selector for row in rows for selector in _selectors(row)}
+    if missing := next((name for name in wanted if name not in listed), ""):
         message = f"Unit {missing} has no endpoint, because it is not running and healthy"
         raise FleetError(message, command=f"fleetctl explain {missing}")
     return 0
@@ -52,7 +53,9 @@ def _selectors(row: Json) -> set[str]:
 
 
 def _ports(row: Json, full: bool) -> str:
-    return ",".join(str(Port(p["port"], p["protocol"], p["name"])) for p in row["ports"])
+    return ",".join(
+        str(Port(port["port"], port["protocol"], port["name"])) for port in row["ports"]
+    )
 
 
 def _text(name: str) -> Callable[[Json, bool], str]:

@@ -30,8 +30,8 @@ def list_certificates(client: Client, flags: Arguments) -> int:
     machines = arguments.call(client, "GET", "machines")["machines"]
     columns = ("address", "hostname", "role", "state", "expires", "problem")
     rows = [
-        [machine_label(each["id"], full=flags.full), *(each[column] for column in columns)]
-        for each in machines
+        [machine_label(machine["id"], full=flags.full), *(machine[column] for column in columns)]
+        for machine in machines
     ]
     return arguments.print_list(
         flags, machines, "MACHINE IP HOSTNAME ROLE STATE EXPIRES PROBLEM", rows
@@ -44,22 +44,23 @@ def find(machines: Sequence[Json], text: str, *, prefer_up: bool = False) -> Jso
     A reinstalled machine has two records with one address. `prefer_up` selects the one that is up.
     An eviction must not, because it may be meant for either.
     """
+    # A label looks like `1a2b3c4d.../10.0.0.1`.
     prefix = text.partition("/")[0].removesuffix("...").lower()
-    found = [
-        each
-        for each in machines
-        if (prefix and each["id"].startswith(prefix))
-        or text.lower() in (each["address"], each["hostname"].lower())
+    matches = [
+        machine
+        for machine in machines
+        if (prefix and machine["id"].startswith(prefix))
+        or text.lower() in (machine["address"], machine["hostname"].lower())
     ]
-    found = [each for each in found if each["state"] not in _GONE] or found
-    if prefer_up and len({each["address"] for each in found}) == 1:
-        found = [each for each in found if each["state"] == "up"] or found
-    if not found:
+    matches = [machine for machine in matches if machine["state"] not in _GONE] or matches
+    if prefer_up and len({machine["address"] for machine in matches}) == 1:
+        matches = [machine for machine in matches if machine["state"] == "up"] or matches
+    if not matches:
         raise FleetError(f"No machine matches {text}", command="fleetctl list-certificates")
-    if len(found) > 1:
-        names = ", ".join(f"{each['id']} ({each['state']})" for each in found)
+    if len(matches) > 1:
+        names = ", ".join(f"{machine['id']} ({machine['state']})" for machine in matches)
         raise FleetError(f"Several machines match {text}: {names}", "give the machine's ID")
-    return found[0]
+    return matches[0]
 
 
 def evict(client: Client, flags: Arguments) -> int:
@@ -67,9 +68,9 @@ def evict(client: Client, flags: Arguments) -> int:
     text = arguments.expect(flags, "machine")
     listing = arguments.call(client, "GET", "machines")
     machine = find(listing["machines"], text)
-    given = {urlsplit(url.strip()).hostname for url in flags.options.endpoint.split(",")}
+    endpoint_hosts = {urlsplit(url.strip()).hostname for url in flags.options.endpoint.split(",")}
     with another_member(client, flags, listing, machine) as other:
-        return _evict(other, flags, machine, machine["address"] in given)
+        return _evict(other, flags, machine, is_endpoint=machine["address"] in endpoint_hosts)
 
 
 @contextmanager
@@ -81,6 +82,7 @@ def another_member(
     if machine["role"] == "member" and others and flags.options.endpoint.startswith("https:"):
         given = [url for url in flags.options.endpoint.split(",") if url.strip()]
         urls = [url for url in given if urlsplit(url).hostname != machine["address"]]
+        # An endpoint may also lead to `machine` under another name than its address.
         if not urls or (urls == given and machine["id"] == listing["servedBy"]):
             urls = [member_url(host, API_PORT) for host in others]
         flags.options = flags.options._replace(endpoint=",".join(urls))

@@ -19,18 +19,20 @@ def warning(cert_file: str, now: float) -> str:
     either, because the connection fails with its own error.
     """
     try:
-        found = certificate.read(Path(cert_file).expanduser().read_text(errors="replace"))
-        if found.common_name.startswith(MACHINE_PREFIX):
+        own = certificate.read(Path(cert_file).expanduser().read_text(errors="replace"))
+        if own.common_name.startswith(MACHINE_PREFIX):
             return ""
     except (OSError, ValueError, IndexError):
         return ""
-    left = found.expires - now
-    if not 0 < left < min(_MAX_NOTICE_S, _NOTICE_FRACTION * (found.expires - found.starts)):
+    left_s = own.expires - now
+    notice_s = min(_MAX_NOTICE_S, _NOTICE_FRACTION * (own.expires - own.starts))
+    if not 0 < left_s < notice_s:
         return ""
+    # Use the largest unit of which at least two are left.
     units = (86400, "days"), (3600, "hours"), (60, "minutes")
-    fitting = ((seconds, name) for seconds, name in units if left >= 2 * seconds)
-    size, unit = next(fitting, (1, "seconds"))
+    fitting = ((seconds, name) for seconds, name in units if left_s >= 2 * seconds)
+    unit_s, unit = next(fitting, (1, "seconds"))
     return (
-        f"WARNING: the certificate {cert_file} expires in {left // size:.0f} {unit}:"
+        f"WARNING: the certificate {cert_file} expires in {left_s // unit_s:.0f} {unit}:"
         " run `fleetctl user renew`, or ask an administrator if your access has a time limit"
     )

@@ -41,7 +41,7 @@ def add(client: Client, flags: Arguments) -> int:
     access = "read" if flags.read_only else "read and write"
     print(f"Workers may {access} the keys that start with {prefix}")
     for other, read_only in others.items():
-        is_inside_new_grant = bool(grants.covering(other, {prefix: True}))
+        is_inside_new_grant = other.startswith(prefix) and other != prefix
         if flags.read_only and not read_only and is_inside_new_grant:
             _warn(f"workers may still write the keys that start with {other}, by another grant")
     return 0
@@ -49,14 +49,13 @@ def add(client: Client, flags: Arguments) -> int:
 
 def show(client: Client, flags: Arguments) -> int:
     arguments.expect(flags)
-    found = granted(client)
+    all_grants = granted(client)
     objects = []
     rows = []
-    for prefix, read_only in found.items():
-        wider = grants.covering(prefix, found, writable=True) if read_only else ""
-        objects.append(
-            {"prefix": prefix, "readOnly": read_only} | ({"writableBy": wider} if wider else {})
-        )
+    for prefix, read_only in all_grants.items():
+        wider = grants.covering(prefix, all_grants, writable=True) if read_only else ""
+        writable_by = {"writableBy": wider} if wider else {}
+        objects.append({"prefix": prefix, "readOnly": read_only} | writable_by)
         rows.append([prefix, "read-only" if read_only and not wider else "read-write"])
         if wider:
             _warn(

@@ -66,7 +66,9 @@ class _Server(NamedTuple):
         Best is a report that names the scheduler, which shows that the server can read the
         registry. Then comes any other report.
         """
-        return "scheduler" not in (self.report or {}), not self.report
+        lacks_scheduler = "scheduler" not in (self.report or {})
+        lacks_report = not self.report
+        return lacks_scheduler, lacks_report
 
 
 @dataclass
@@ -74,6 +76,7 @@ class _Health:
     """Everything that was found. None means that it could not be found out."""
 
     facts: Json = field(default_factory=dict)
+    """The report of the best server."""
     members: Sequence[EtcdMember] = ()
     problems: list[Problem] = field(default_factory=list)
     secure: bool | None = None
@@ -92,17 +95,17 @@ def health(flags: Arguments) -> int:
     """Print the cluster's health. The exit status is 1 if a problem is critical."""
     arguments.expect(flags)
     with ExitStack() as cleanup:
-        found = _examine(flags.options, _ask_all(flags.options, cleanup))
-    found.problems = _with_credentials(found.problems, flags.options)
+        findings = _examine(flags.options, _ask_all(flags.options, cleanup))
+    findings.problems = _with_credentials(findings.problems, flags.options)
     # Keep only one problem of each kind about each subject.
-    found.problems = list(
-        {(problem.kind, problem.subject): problem for problem in found.problems}.values()
+    findings.problems = list(
+        {(problem.kind, problem.subject): problem for problem in findings.problems}.values()
     )
     if flags.json:
-        print(json.dumps(_to_json(found), indent=2))
+        print(json.dumps(_to_json(findings), indent=2))
     else:
-        print(*map(printable, _lines(found)), sep="\n")
-    return 0 if found.is_good else 1
+        print(*map(printable, _lines(findings)), sep="\n")
+    return 0 if findings.is_good else 1
 
 
 def _ask_all(options: Options, cleanup: ExitStack) -> list[_Server]:
@@ -122,35 +125,36 @@ def _ask_all(options: Options, cleanup: ExitStack) -> list[_Server]:
             return _Server(url, client, error=too_old() if error.code == _NOT_FOUND else error)
 
     with ThreadPoolExecutor() as pool:
-        return sorted(pool.map(ask, urls[:1] if options.tunnel else urls), key=lambda s: s.rank)
+        servers = pool.map(ask, urls[:1] if options.tunnel else urls)
+        return sorted(servers, key=lambda server: server.rank)
 
 
 def _examine(options: Options, servers: Sequence[_Server]) -> _Health:
     """Collect the best server's report, the other servers' errors, and what the registry shows."""
     best = servers[0]
-    found = _Health()
+    findings = _Health()
     local_fleetd_fails = best.error and is_local(options)
     if local_fleetd_fails and (not_joined := _why_not_joined()):
         return _Health(problems=[not_joined])
     if best.report:
-        found.problems = decode(best.report["problems"])
-        found.facts = best.report
-        found.members = list(map(EtcdMember.from_json, best.report["members"]))
-        found.secure = best.report["cluster"] is not None
+        findings.problems = decode(best.report["problems"])
+        findings.facts = best.report
+        findings.members = list(map(EtcdMember.from_json, best.report["members"]))
+        findings.secure = best.report["cluster"] is not None
     else:
-        _examine_without_report(options, found)
+        _examine_without_report(options, findings)
     responds = bool(best.report)
     for server in servers:
         if server.error:
             message = f"fleet's API at {server.url} cannot be used: {server.error.message}"
             hint = server.error.hint or "check `systemctl status fleet` there"
-            found.problems.append(
+            findings.problems.append(
                 Problem("api", message, hint, "warning" if responds else "critical", server.url)
             )
-    is_readable = not found.members or diagnosis.has_quorum(found.members)
+    is_readable = not findings.members or diagnosis.has_quorum(findings.members)
     if best.client and responds and is_readable:
-        _examine_registry(best.client, found)
-    return found
+        _examine_registry(best.client, findings)
+    return findings
 
 
 def _why_not_joined() -> Problem | None:
@@ -168,16 +172,16 @@ def _why_not_joined() -> Problem | None:
     return None
 
 
-def _examine_without_report(options: Options, found: _Health) -> None:
+def _examine_without_report(options: Options, findings: _Health) -> None:
     """Ask etcd directly, if there are credentials for it."""
     if config := _etcd_config(options):
-        found.members = tasks.run(Surveyor(config).survey(config.servers))
-    if all(member.state is State.DENIED for member in found.members):
+        findings.members = tasks.run(Surveyor(config).survey(config.servers))
+    if all(member.state is State.DENIED for member in findings.members):
         # Only an administrator may use etcd, so a refusal says nothing about the cluster.
-        found.members = ()
-    if found.members:
-        is_secure = any(member.url.startswith("https:") for member in found.members)
-        found.problems += diagnosis.of_etcd(found.members, is_secure)
+        findings.members = ()
+    if findings.members:
+        is_secure = any(member.url.startswith("https:") for member in findings.members)
+        findings.problems += diagnosis.of_etcd(findings.members, is_secure)
 
 
 def _etcd_config(options: Options) -> GatewayConfig | None:
@@ -205,8 +209,8 @@ def _etcd_config(options: Options) -> GatewayConfig | None:
     return GatewayConfig(servers, max(options.request_timeout, 3.0), ca, certfile, keyfile)
 
 
-def _examine_registry(client: Client, found: _Health) -> None:
-    """Add to `found` what the ordinary routes say of machines, units, configs and access."""
+def _examine_registry(client: Client, findings: _Health) -> None:
+    """Add to `findings` what the ordinary routes say of machines, units, configs and access."""
 
     def attempt(what: str, call: Callable[[], _T]) -> _T | None:
         try:
@@ -215,10 +219,10 @@ def _examine_registry(client: Client, found: _Health) -> None:
             # A route that cannot be read is a critical problem, with two exceptions. A 404 only
             # means that this server lacks the route. And if a critical problem is known already,
             # that is the likely cause, and says more.
-            if error.code != _NOT_FOUND and found.is_good:
+            if error.code != _NOT_FOUND and findings.is_good:
                 message = f"cannot read {what}: {error.message}"
                 hint = "see `journalctl -u fleet`"
-                found.problems.append(Problem("unreadable", message, hint, "critical"))
+                findings.problems.append(Problem("unreadable", message, hint, "critical"))
             return None
 
     def get(path: str) -> Json | None:
@@ -227,40 +231,42 @@ def _examine_registry(client: Client, found: _Health) -> None:
     # After an alarm, etcd takes no writes, and the records of machines and units go stale. They are
     # then not judged, because the alarm is the problem to report.
     configs = get("config")
-    is_writable = not diagnosis.alarms(found.members)
-    found.machines = attempt("the machines", client.machines)
+    is_writable = not diagnosis.alarms(findings.members)
+    findings.machines = attempt("the machines", client.machines)
     unpinned: list[str] = []
-    if found.machines is not None and is_writable:
-        found.problems += diagnosis.of_machines(found.machines)
+    if findings.machines is not None and is_writable:
+        findings.problems += diagnosis.of_machines(findings.machines)
         units = attempt("the units", client.units) or []
         placed = [unit for unit in units if not is_global(unit)]
-        found.problems += diagnosis.of_units(placed, found.machines)
+        findings.problems += diagnosis.of_units(placed, findings.machines)
         states = attempt("the units' states", client.states) or []
-        found.problems += diagnosis.of_states(units, states, time.time())
+        findings.problems += diagnosis.of_states(units, states, time.time())
         unpinned = [unit["name"] for unit in placed if has_unpinned_data(unit)]
     if configs:
-        found.problems += _of_configs(configs)
-    if (found.secure is not False) and (enrolled := get("cluster/machines")):
-        found.secure = True
-        found.enrolled = enrolled["machines"]
+        findings.problems += _of_configs(configs)
+    if (findings.secure is not False) and (enrolled := get("cluster/machines")):
+        findings.secure = True
+        findings.enrolled = enrolled["machines"]
         # A member whose etcd is unhealthy has been reported already.
-        unhealthy = {member.host for member in found.members if member.state is not State.HEALTHY}
+        unhealthy = {
+            member.host for member in findings.members if member.state is not State.HEALTHY
+        }
         rows = [row for row in enrolled["machines"] if row["address"] not in unhealthy]
-        found.problems += diagnosis.of_enrolled(rows if is_writable else ())
+        findings.problems += diagnosis.of_enrolled(rows if is_writable else ())
         listed = (get("cluster/grants") or {}).get("grants", ())
-        found.problems += diagnosis.of_grants(_ineffective_grants(listed))
-        found.open_claims = any(problem.kind == "group-claims" for problem in found.problems)
-    if unpinned and (older := _older_schedulers(found)):
-        found.problems.append(diagnosis.unpinned_data(unpinned, older))
-    if found.secure is False:
+        findings.problems += diagnosis.of_grants(_ineffective_grants(listed))
+        findings.open_claims = any(problem.kind == "group-claims" for problem in findings.problems)
+    if unpinned and (older := _older_schedulers(findings)):
+        findings.problems.append(diagnosis.unpinned_data(unpinned, older))
+    if findings.secure is False:
         message = "this cluster has no CA, so any writer to its etcd is root on all machines"
-        found.problems.append(Problem("open-cluster", message, "see `fleetctl help secure`"))
+        findings.problems.append(Problem("open-cluster", message, "see `fleetctl help secure`"))
 
 
-def _older_schedulers(found: _Health) -> list[str]:
+def _older_schedulers(findings: _Health) -> list[str]:
     """Return the addresses of the machines of an older release that could run the scheduler."""
-    older = [row.get("primaryIP", "") for row in found.machines or () if not row.get("version")]
-    workers = {row["address"] for row in found.enrolled or () if row["role"] == "worker"}
+    older = [row.get("primaryIP", "") for row in findings.machines or () if not row.get("version")]
+    workers = {row["address"] for row in findings.enrolled or () if row["role"] == "worker"}
     return [address for address in older if address not in workers]
 
 
@@ -286,16 +292,18 @@ def _of_configs(configs: Json) -> Iterator[Problem]:
         yield Problem("configs-paused", message, "see `fleetctl config status`")
 
 
-def _with_credentials(found: list[Problem], options: Options) -> list[Problem]:
+def _with_credentials(problems: list[Problem], options: Options) -> list[Problem]:
     """Add the problem of the user's certificate.
 
     If it has expired, that is why the servers refuse the user, so those failures are dropped.
     """
-    own = list(_of_credentials(options))
-    if any(problem.severity == "critical" for problem in own):
+    of_certificate = list(_of_credentials(options))
+    if any(problem.severity == "critical" for problem in of_certificate):
         consequences = ("api", "etcd-access", "etcd-quorum")
-        return own + [problem for problem in found if problem.kind not in consequences]
-    return found + own
+        return of_certificate + [
+            problem for problem in problems if problem.kind not in consequences
+        ]
+    return problems + of_certificate
 
 
 def _of_credentials(options: Options) -> Iterator[Problem]:
@@ -309,58 +317,58 @@ def _of_credentials(options: Options) -> Iterator[Problem]:
             yield diagnosis.expiry("your certificate", end, _USER_NOTICE_S, now, hint)
 
 
-def _to_json(found: _Health) -> Json:
-    fullest = diagnosis.fullest_of(found.members)
-    voters = _voters(found)
-    backup = found.facts.get("backup")
+def _to_json(findings: _Health) -> Json:
+    fullest = diagnosis.fullest_of(findings.members)
+    voters = _voters(findings)
+    backup = findings.facts.get("backup")
     return {
-        "healthy": found.is_good,
-        "cluster": found.facts.get("cluster"),
-        "secure": found.secure,
+        "healthy": findings.is_good,
+        "cluster": findings.facts.get("cluster"),
+        "secure": findings.secure,
         "quorum": diagnosis.has_quorum(voters) if voters else None,
-        "members": [member.to_json() for member in found.members],
-        "alarms": diagnosis.alarms(found.members),
-        "space": fullest and {"used": fullest.size, "quota": fullest.quota},
-        "scheduler": found.facts.get("scheduler") or None,
-        "machines": None if found.machines is None else len(found.machines),
+        "members": [member.to_json() for member in findings.members],
+        "alarms": diagnosis.alarms(findings.members),
+        "space": {"used": fullest.size, "quota": fullest.quota} if fullest else None,
+        "scheduler": findings.facts.get("scheduler") or None,
+        "machines": None if findings.machines is None else len(findings.machines),
         "certificates": {
-            "caExpires": wire.timestamp(found.facts.get("caExpires", 0)),
-            "nextExpires": _next_expiry(found) or None,
+            "caExpires": wire.timestamp(findings.facts.get("caExpires", 0)),
+            "nextExpires": _next_expiry(findings) or None,
         },
         "lastBackup": backup and backup | {"time": wire.timestamp(backup["time"])},
-        "openGroupClaims": found.open_claims,
-        "problems": encode(found.problems),
+        "openGroupClaims": findings.open_claims,
+        "problems": encode(findings.problems),
     }
 
 
-def _voters(found: _Health) -> list[EtcdMember]:
-    return [member for member in found.members if not member.learner]
+def _voters(findings: _Health) -> list[EtcdMember]:
+    return [member for member in findings.members if not member.learner]
 
 
-def _next_expiry(found: _Health) -> str:
+def _next_expiry(findings: _Health) -> str:
     """Return when the first certificate of a running machine expires, or ""."""
-    rows = found.enrolled or ()
+    rows = findings.enrolled or ()
     return str(
         min((row["expires"] for row in rows if row["state"] == "up" and row["expires"]), default="")
     )
 
 
-def _lines(found: _Health) -> Iterator[str]:
-    summary = [[f"{name}:", text or "unknown"] for name, text in _summary(found)]
+def _lines(findings: _Health) -> Iterator[str]:
+    summary = [[f"{name}:", text or "unknown"] for name, text in _summary(findings)]
     yield from table_lines(summary)
-    if found.members:
+    if findings.members:
         yield ""
         yield from table_lines(
-            [["MEMBER", "ID", "ROLE", "STATE", "VERSION", "SIZE"], *map(_row, found.members)]
+            [["MEMBER", "ID", "ROLE", "STATE", "VERSION", "SIZE"], *map(_row, findings.members)]
         )
-    problems = encode(found.problems)
+    problems = encode(findings.problems)
     for problem in problems:
         level = "error" if problem["severity"] == "critical" else "warning"
         yield from ("", f"{level}: {problem['message']}", f"hint: {problem['hint']}")
     warnings = f", with {counted(len(problems), 'warning')}" if problems else ""
     yield from (
         "",
-        f"The cluster is healthy{warnings}" if found.is_good else "The cluster is NOT healthy",
+        f"The cluster is healthy{warnings}" if findings.is_good else "The cluster is NOT healthy",
     )
 
 
@@ -371,30 +379,30 @@ def _row(member: EtcdMember) -> list[str]:
     return [cell or "-" for cell in cells]
 
 
-def _summary(found: _Health) -> Iterator[tuple[str, str]]:
+def _summary(findings: _Health) -> Iterator[tuple[str, str]]:
     """Yield each line's name and text. An empty text means that it is unknown."""
-    voters = _voters(found)
-    facts = found.facts
+    voters = _voters(findings)
+    facts = findings.facts
     has_quorum = diagnosis.has_quorum(voters)
-    fullest = diagnosis.fullest_of(found.members)
+    fullest = diagnosis.fullest_of(findings.members)
     healthy = sum(member.state is State.HEALTHY for member in voters)
-    count = f"{healthy} of {len(voters)} members are healthy, and {len(voters) // 2 + 1} must be"
-    yield "Quorum", f"{'yes' if has_quorum else 'NO'}: {count}" if voters else ""
-    yield "Alarms", ", ".join(diagnosis.alarms(found.members)) or ("none" if has_quorum else "")
+    tally = f"{healthy} of {len(voters)} members are healthy, and {len(voters) // 2 + 1} must be"
+    yield "Quorum", f"{'yes' if has_quorum else 'NO'}: {tally}" if voters else ""
+    yield "Alarms", ", ".join(diagnosis.alarms(findings.members)) or ("none" if has_quorum else "")
     yield "Space", diagnosis.describe_space(fullest) if fullest else ""
-    addresses = {machine["id"]: machine.get("primaryIP", "") for machine in found.machines or ()}
+    addresses = {machine["id"]: machine.get("primaryIP", "") for machine in findings.machines or ()}
     if leader := facts.get("scheduler"):
         yield "Scheduler", machine_label(leader, addresses.get(leader, ""))
     else:
         yield "Scheduler", "NONE" if "scheduler" in facts else ""
-    states = Counter(row["state"] for row in found.enrolled or ())
-    if found.enrolled is None and found.machines is not None:
-        states["up"] = len(found.machines)
-    yield "Machines", ", ".join(f"{n} {state}" for state, n in states.most_common())
-    if found.secure is False:
+    states = Counter(row["state"] for row in findings.enrolled or ())
+    if findings.enrolled is None and findings.machines is not None:
+        states["up"] = len(findings.machines)
+    yield "Machines", ", ".join(f"{number} {state}" for state, number in states.most_common())
+    if findings.secure is False:
         return
     expiries = []
-    if next_expiry := _next_expiry(found):
+    if next_expiry := _next_expiry(findings):
         expiries.append(f"the next machine's expires on {next_expiry[:10]}")
     if ca_expiry := facts.get("caExpires"):
         expiries.append(f"the CA expires on {diagnosis.date(ca_expiry)[:10]}")
@@ -404,4 +412,4 @@ def _summary(found: _Health) -> Iterator[tuple[str, str]]:
         yield "Last backup", f"{diagnosis.date(backup['time'])}, {how}, to {backup['destination']}"
     else:
         yield "Last backup", "none" if "backup" in facts else ""
-    yield "Group claims", {None: "", True: "allowed", False: "denied"}[found.open_claims]
+    yield "Group claims", {None: "", True: "allowed", False: "denied"}[findings.open_claims]

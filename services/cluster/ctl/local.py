@@ -41,7 +41,8 @@ def require_root(machine: str) -> None:
 
 def hosts(*lists: str) -> tuple[str, ...]:
     """Parse lists of addresses with commas or spaces. Raises UsageError."""
+    words = " ".join(lists).replace(",", " ").split()
     try:
-        return tuple(dict.fromkeys(map(addresses.parse, " ".join(lists).replace(",", " ").split())))
+        return tuple(dict.fromkeys(map(addresses.parse, words)))
     except addresses.AddressError as error:
         raise UsageError(error.message, error.hint) from None

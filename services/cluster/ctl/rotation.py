@@ -36,7 +36,8 @@ _PHASES = {
 def rotate(client: Client, flags: Arguments) -> int:
     """Start a rotation, unless one is running, and wait for it."""
     arguments.expect(flags)
-    if bool(flags.ca_cert) != bool(flags.ca_key) or (flags.ca_dedicated and not flags.ca_cert):
+    wants_own_ca = flags.ca_cert or flags.ca_key or flags.ca_dedicated
+    if wants_own_ca and not (flags.ca_cert and flags.ca_key):
         raise UsageError("your own CA needs both --ca-cert and --ca-key")
     if flags.ca_cert and flags.self_signed:
         raise UsageError("--self-signed cannot be used with --ca-cert")
@@ -97,7 +98,8 @@ def poll(client: Client, flags: Arguments, path: str) -> Iterator[Json]:
             answered = time.monotonic()
             yield response
         # An attempt is two seconds, and 0 attempts mean no limit.
-        if 0 < 2 * flags.block_attempts < time.monotonic() - started:
+        limit_s = 2 * flags.block_attempts
+        if limit_s > 0 and time.monotonic() - started > limit_s:
             hint = "the cluster goes on with it: see `fleetctl list-certificates`"
             raise FleetError("Timed out", hint)
         time.sleep(POLL_S)
@@ -106,20 +108,21 @@ def poll(client: Client, flags: Arguments, path: str) -> Iterator[Json]:
 def await_rotation(client: Client, flags: Arguments) -> None:
     """Wait until the members have dropped the old CA. Raises FleetError."""
     phase = ""
-    since = 0.0
+    phase_started = 0.0
     explained = False
     for progress in poll(client, flags, "ca"):
         members = progress["laggingMembers"]
         workers = progress["laggingWorkers"]
         if progress["phase"] != phase:
             phase = progress["phase"]
-            since = time.monotonic()
+            phase_started = time.monotonic()
             explained = False
             if phase in _PHASES:
                 print(_PHASES[phase], flush=True)
                 _renew(client, flags)
-        waited = time.monotonic() - since
-        if phase == "idle" and not members and (not workers or waited > _LAST_WORKERS_S):
+        waited = time.monotonic() - phase_started
+        awaits_workers = workers and waited <= _LAST_WORKERS_S
+        if phase == "idle" and not members and not awaits_workers:
             break
         if waited > EXPLAIN_AFTER_S and (members or workers) and not explained:
             explained = True

@@ -103,7 +103,8 @@ def read_seed(directory: Path) -> MemberSeed:
     """Return the seed in the members' config. Raises StrakeError."""
     hint = "create it with `cluster init DIRECTORY --members` and the addresses of etcd's members"
     configs = (directory / name for name in ("member.yaml", "member.bu"))
-    if (config := next(filter(Path.exists, configs), None)) is None:
+    config = next(filter(Path.exists, configs), None)
+    if config is None:
         raise SecuringError(f"{directory} has no member.yaml", hint)
     blocks = (match[0] for match in _JSON_BLOCK.finditer(textfile.read(config)))
     # Of the config's JSON files, the seed is the one with the field "authority", which is the CA.
@@ -157,9 +158,9 @@ def _call(flags: Arguments, host: str, step: str, arguments: Mapping[str, Any]) 
 
 def result_of(host: str, done: subprocess.CompletedProcess[str]) -> dict[str, Any]:
     """Return a step's result. Login scripts may print lines before it. Raises SecuringError."""
-    last = done.stdout.strip().rpartition("\n")[2]
+    last_line = done.stdout.strip().rpartition("\n")[2]
     try:
-        result = dict(json.loads(last))
+        result = dict(json.loads(last_line))
     except (ValueError, TypeError):
         reason = done.stderr.strip().rpartition("\n")[2] or f"exit status {done.returncode}"
         if done.returncode == _TOO_OLD:

@@ -111,7 +111,8 @@ async def _migrate_v2(store: Store, config: settings.Settings) -> None:
     endpoints = config.take_over_from
     last_error = ""
     client = GatewayClient(replace(config.etcd, servers=endpoints or config.etcd.servers))
-    for _ in itertools.count() if endpoints else config.etcd.servers:
+    attempts = itertools.count() if endpoints else range(len(config.etcd.servers))
+    for _ in attempts:
         try:
             count = await migrate(store, V2Keys(client, _old_prefix(config)))
         except StoreError as error:

@@ -133,8 +133,8 @@ class Daemon:
         listeners = activated(tls is not None) or [listen(SOCKET)]
         async with connected() as systemd:
             hosted, agent = await self._assemble(systemd)
-            loaded = features.create(hosted)
-            routes = [route for feature in loaded.values() for route in feature.routes]
+            active_features = features.create(hosted)
+            routes = [route for feature in active_features.values() for route in feature.routes]
             etcd_members = Members(hosted.etcd, self.settings.etcd)
             store = hosted.registry.store
             units = hosted.units
@@ -144,7 +144,7 @@ class Daemon:
                 journal_relay.serve_queries(store, self._machine_id, journal_relay.run_query),
                 self._serve(hosted, agent, etcd_members, routes, listeners),
                 watchdog.ping(os.environ),
-                *(supervise(name, feature.run) for name, feature in loaded.items()),
+                *(supervise(name, feature.run) for name, feature in active_features.items()),
             )
             sd_notify("READY=1")
             async with asyncio.TaskGroup() as group:
@@ -176,12 +176,12 @@ class Daemon:
         registry = Registry(
             WorkerStore(etcd, prefix, members) if self._is_worker else GatewayStore(etcd, prefix)
         )
-        fetch = (
+        read_variables = (
             partial(fetch_variables, members)
             if self._is_worker
             else partial(variables.read, registry.store)
         )
-        units = UnitManager(self._machine_id, files, systemd, config.agent_ttl, fetch)
+        units = UnitManager(self._machine_id, files, systemd, config.agent_ttl, read_variables)
         await units.open()
         machine = partial(self._machine, units)
         last = last_address.LastAddress(last_address.PATH)

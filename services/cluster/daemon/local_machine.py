@@ -18,8 +18,10 @@ _ROUTES = Path("/proc/net/route")
 _LOCAL = ("lo", "fleet-dns")
 """The interfaces that other machines cannot reach."""
 _DISK_STEPS = 32
-_FULL_BYTES, _FULL_FRACTION, _FULL_INODES = 256 << 20, 0.02, 100
-"""A disk is full if it has less free space than both of the first two, or fewer free inodes."""
+# A disk is full if it has less free space than both of the first two, or fewer free inodes.
+_FULL_BYTES = 256 << 20
+_FULL_FRACTION = 0.02
+_FULL_INODES = 100
 _SIOCGIFADDR = 0x8915
 
 
@@ -41,7 +43,8 @@ def is_full(disk: os.statvfs_result) -> bool:
     """Return whether a file system is read-only, or almost out of space or of inodes."""
     reserve = min(_FULL_BYTES, _FULL_FRACTION * disk.f_blocks * disk.f_frsize)
     no_inodes = disk.f_files > 0 and disk.f_favail < _FULL_INODES
-    return disk.f_bavail * disk.f_frsize < reserve or no_inodes or bool(disk.f_flag & os.ST_RDONLY)
+    no_space = disk.f_bavail * disk.f_frsize < reserve
+    return no_space or no_inodes or bool(disk.f_flag & os.ST_RDONLY)
 
 
 def cluster_ip(members: Iterable[str]) -> str:
@@ -50,13 +53,14 @@ def cluster_ip(members: Iterable[str]) -> str:
     On a machine with two networks, the default route may lead elsewhere. Host names are passed
     over, because a heartbeat must not wait for DNS.
     """
-    found = map(ip_address, interfaces.sources(filter(addresses.is_ip, members)))
-    return next((str(ip) for ip in found if ip.version == 4 and not ip.is_loopback), "")
+    sources = map(ip_address, interfaces.sources(filter(addresses.is_ip, members)))
+    return next((str(ip) for ip in sources if ip.version == 4 and not ip.is_loopback), "")
 
 
 def primary_ip() -> str:
     """Return the IPv4 address of the default route's interface, or else of any non-loopback one."""
     names = [name for _, name in socket.if_nameindex() if name not in _LOCAL]
+    # After the heading, each line begins with an interface and a destination: `eth0 00000000 ...`.
     routes = [line.split() for line in _ROUTES.read_text().splitlines()[1:]]
     default = [route[0] for route in routes if route[1] == "00000000"]
     return next(filter(None, map(_interface_ip, (*default, *names))), "")
@@ -65,20 +69,20 @@ def primary_ip() -> str:
 def _interface_ip(interface: str) -> str:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
         try:
-            found = fcntl.ioctl(
-                sock, _SIOCGIFADDR, struct.pack("16s16x8x", interface.encode()[:15])
-            )
+            # This is a `struct ifreq`: a name of up to 15 bytes, and room for the answer.
+            request = struct.pack("16s16x8x", interface.encode()[:15])
+            answer = fcntl.ioctl(sock, _SIOCGIFADDR, request)
         except OSError:
             return ""  # The interface has no IPv4 address.
-    return socket.inet_ntoa(found[20:24])
+    return socket.inet_ntoa(answer[20:24])  # After the name, the family and the port.
 
 
 def _capacity(disk: os.statvfs_result, declared_disk: int) -> Resources:
     pages = os.sysconf("SC_PHYS_PAGES")
-    page = os.sysconf("SC_PAGE_SIZE")
+    page_bytes = os.sysconf("SC_PAGE_SIZE")
     return Resources(
         cpu=float(len(os.sched_getaffinity(0))),
-        memory=pages * page,
+        memory=pages * page_bytes,
         disk=disk_capacity(
             disk.f_blocks * disk.f_frsize, disk.f_bavail * disk.f_frsize, declared_disk
         ),

@@ -101,16 +101,20 @@ class WorkerApi(Router):
         body = await read_body(request)
         headers = {name: value for name, value in request.headers if name in _REQUEST_HEADERS}
         try:
-            data = encode_request(
+            encoded = encode_request(
                 request.method, request.target, {"Host": "fleet", **headers}, body
             )
-            response, connection = await self._members.send(data, _FORWARD_TIMEOUT_S)
-            kept = tuple(pair for pair in response.headers.items() if pair[0] not in _OWN_HEADERS)
+            response, connection = await self._members.send(encoded, _FORWARD_TIMEOUT_S)
+            kept_headers = tuple(
+                (name, value)
+                for name, value in response.headers.items()
+                if name not in _OWN_HEADERS
+            )
             if "transfer-encoding" in response.headers:
-                return HttpResponse(response.status, kept, _stream(connection))
+                return HttpResponse(response.status, kept_headers, _stream(connection))
             with closing(connection):
                 has_body = request.method != "HEAD"
-                data = await connection.read_body() if has_body else b""
+                response_body = await connection.read_body() if has_body else b""
         except (StoreError, OSError) as error:
             hint = (
                 "check that fleet runs on a member, and that this worker can reach it:"
@@ -118,7 +122,7 @@ class WorkerApi(Router):
                 " `sudo fleetctl member refresh ADDRESS`"
             )
             raise RequestError(503, str(error), hint) from error
-        return HttpResponse(response.status, kept, data)
+        return HttpResponse(response.status, kept_headers, response_body)
 
 
 async def _stream(connection: AsyncConnection) -> AsyncIterator[bytes]:

@@ -34,16 +34,20 @@ class WorkerRoutes:
             raise RequestError(400, "unable to decode body: changes is not a list")
         try:
             asked = list(map(delegation.decode, rows))
-            stored = await self._store.get([one.guards[0].key for one in asked if one.guards])
+            guarded_keys = [change.guards[0].key for change in asked if change.guards]
+            stored = await self._store.get(guarded_keys)
             approved = [delegation.approve(change, machine, stored) for change in asked]
         except delegation.RefusedError as error:
             log.warning("refusing a request of machine %s: %s", machine, error)
             raise RequestError(403, error.message) from error
-        results = iter(await self._store.commit([await self._leased(c) for c in approved if c]))
+        # A change that is None is not written, and is reported as not applied.
+        writes = [await self._leased(change) for change in approved if change]
+        results = iter(await self._store.commit(writes))
         return reply({"applied": [change is not None and next(results) for change in approved]})
 
     async def _leased(self, change: Change) -> Change:
         """Make the response to a request for a journal expire."""
-        if change.puts and change.puts[0][0].startswith("answered/"):
+        first_key, _ = change.puts[0] if change.puts else ("", b"")
+        if first_key.startswith("answered/"):
             return replace(change, lease=await self._store.grant(round(journal_relay.TIMEOUT_S)))
         return change

@@ -117,9 +117,10 @@ class Catalog:
         machine_id, _, unit = rest.partition("/")
         if not _MACHINE_ID.fullmatch(machine_id):
             return
-        copy = sys.intern(unit), sys.intern(machine_id)
+        machine_id = sys.intern(machine_id)
+        copy = sys.intern(unit), machine_id
         if kind == "machines" and not unit:
-            self._set_machine(copy[1], value)
+            self._set_machine(machine_id, value)
         elif kind == "placed" and endpoints.can_have_name(unit):
             self._set_assignment(copy, value)
         elif kind == "states" and endpoints.can_have_name(unit):
@@ -129,15 +130,15 @@ class Catalog:
         before = self._machines.pop(machine_id, None)
         self.changed.update((unit, machine_id) for unit in self._serving.get(machine_id, ()))
         if value is not None:
-            found = changes.decode_machine(machine_id, value, None)
-            address = records.address(found.address) if is_ip(found.address) else ""
-            self._machines[machine_id] = _Machine(address, frozenset(found.kept))
+            machine = changes.decode_machine(machine_id, value, None)
+            address = records.address(machine.address) if is_ip(machine.address) else ""
+            self._machines[machine_id] = _Machine(address, frozenset(machine.kept))
             if machine_id in self._trusted:
-                self._trusted[machine_id] &= set(found.kept)
-            elif self.is_restored and found.kept:
-                self._trusted[machine_id] = set(found.kept)
+                self._trusted[machine_id] &= set(machine.kept)
+            elif self.is_restored and machine.kept:
+                self._trusted[machine_id] = set(machine.kept)
             if before:  # Rule 4.
-                self._had_record -= {(unit, machine_id) for unit in before.kept - set(found.kept)}
+                self._had_record -= {(unit, machine_id) for unit in before.kept - set(machine.kept)}
 
     def _set_state(self, copy: Copy, value: bytes | None) -> None:
         unit, machine_id = copy

@@ -144,15 +144,15 @@ class ContainerWatch:
         A key is "ID INODE", with the inode of that directory. A container that is restarted keeps
         its ID, but gets a new directory, and so a new key.
         """
-        found: dict[str, Engine] = {}
+        engines: dict[str, Engine] = {}
         for engine, directory in self._runtimes():
             with suppress(OSError), os.scandir(directory) as entries:
-                found |= {
+                engines |= {
                     f"{entry.name} {entry.inode()}": engine
                     for entry in entries
                     if _ID.fullmatch(entry.name)
                 }
-        return found
+        return engines
 
     async def _inspect_due(self, present: Mapping[str, Engine]) -> bool:
         """Ask about the containers that are new or due. Return whether there were any.
@@ -166,24 +166,27 @@ class ContainerWatch:
         due = [
             key
             for key in present.keys() - self._inspected
-            if present[key].uid in self._followed_uids
-            and self._retries.get(key, (0, 0))[0] <= loop.time()
+            if present[key].uid in self._followed_uids and self._next_attempt_at(key) <= loop.time()
         ]
         self._inspected.update(due)
         for engine in {present[key] for key in due}:
-            keys = {key.partition(" ")[0]: key for key in due if present[key] == engine}
-            found = await self._inspect(engine, list(keys))
-            has_engine_failed = found is None
-            for container_id, key in keys.items():
+            keys_by_id = {key.partition(" ")[0]: key for key in due if present[key] == engine}
+            running = await self._inspect(engine, list(keys_by_id))
+            has_engine_failed = running is None
+            for container_id, key in keys_by_id.items():
                 _, earlier_failures = self._retries.pop(key, (0, 0))
                 failures = earlier_failures + 1
                 delay = _RETRY.delay(failures)
-                if found and container_id in found:
-                    self._add(key, found[container_id])
+                if running and container_id in running:
+                    self._add(key, running[container_id])
                 elif has_engine_failed or delay < _RETRY.longest:
                     self._inspected.discard(key)
                     self._retries[key] = loop.time() + delay, failures
         return bool(due)
+
+    def _next_attempt_at(self, key: str) -> float:
+        when, _failures = self._retries.get(key, (0, 0))
+        return when
 
     async def _inspect(self, engine: Engine, ids: list[str]) -> dict[str, Container] | None:
         """Return those of the containers that are running, or None if the engine has failed."""
@@ -193,8 +196,8 @@ class ContainerWatch:
             # `inspect` fails if one container has gone, but it still prints the others.
             arguments = "container", "inspect", *ids
             rows = await self._engines.call(engine, _INSPECT_TIMEOUT_S, *arguments, check=False)
-            found = (inspection.parse(row, engine.uid) for row in json.loads(rows))
-            return {container.id: container for container in found if container}
+            parsed = (inspection.parse(row, engine.uid) for row in json.loads(rows))
+            return {container.id: container for container in parsed if container}
         except (ContainerError, *inspection.ERRORS) as error:
             if str(error) != self._logged_error:
                 log.warning("cannot inspect the containers of %s: %s", engine.program, error)
@@ -224,7 +227,8 @@ class ContainerWatch:
     def _add(self, key: str, container: Container) -> None:
         self._forget(key)
         with suppress(ProcessLookupError):
-            descriptor = self._process_fds[key] = os.pidfd_open(container.pid)
+            descriptor = os.pidfd_open(container.pid)
+            self._process_fds[key] = descriptor
             asyncio.get_running_loop().add_reader(descriptor, self._on_exit, key)
             self.running[key] = container
 
@@ -241,7 +245,8 @@ class ContainerWatch:
 
     def _read_health(self) -> bool:
         """Read the results of the health checks, and return whether any has changed."""
-        before, self.health = self.health, {}
+        before = self.health
+        self.health = {}
         for container in self.running.values():
             health = inspection.health(container.health)
             if container.health_file:

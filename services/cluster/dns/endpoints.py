@@ -62,7 +62,9 @@ def locate(
         subnet: this machine's part of the container network, if there is one.
         machine: the machine's address.
     """
-    for container in sorted(containers, key=lambda found: (not found.exposed, found.started)):
+    for container in sorted(
+        containers, key=lambda candidate: (not candidate.exposed, candidate.started)
+    ):
         for address in container.addresses:
             if subnet is not None and ip_address(address) in subnet:
                 return address, _container_ports(settings, container)
@@ -90,9 +92,8 @@ def _container_ports(settings: Discovery, container: Container) -> tuple[str, ..
         for declared in settings.named
     ]
     published = sorted(port for port, _, _ in _published(container))
-    return _texts(
-        named, [_well_known(port, port) for port in (*published, *reserved, *exposed)[:MAX_PORTS]]
-    )
+    others = (*published, *reserved, *exposed)[:MAX_PORTS]
+    return _texts(named, [_well_known(port, port) for port in others])
 
 
 def _machine_ports(
@@ -118,7 +119,7 @@ def _machine_ports(
     pairs += [(port, port) for port in settings.reserved if port.number not in taken]
     # Map each port that the settings may name to the host's port: both 80 and 8080 give 8080.
     reachable = {outside: outside for _, outside in pairs} | dict(pairs)
-    has_own_network = containers and all(found.network != "host" for found in containers)
+    has_own_network = containers and all(container.network != "host" for container in containers)
     named = [
         reachable.get(_unnamed(port), port)._replace(name=port.name)
         for port in settings.named

@@ -42,7 +42,8 @@ async def follow(
             verdict = Health.UNHEALTHY
         if verdict is not health:
             log.info("%s is %s", unit, f"unhealthy: its check {problem}" if problem else "healthy")
-            report(health := verdict)
+            health = verdict
+            report(health)
         await asyncio.sleep(_START_INTERVAL_S if health is Health.STARTING else settings.interval)
 
 

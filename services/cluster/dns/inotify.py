@@ -48,7 +48,8 @@ class Watcher:
             # this order, a directory that is created meanwhile is either found or reported.
             for directory, name in zip(reversed(path.parents), path.parts[1:], strict=True):
                 mask = _EVENTS | _ONLY_DIRECTORY
-                if (watch := _libc.inotify_add_watch(self._descriptor, bytes(directory), mask)) < 0:
+                watch = _libc.inotify_add_watch(self._descriptor, bytes(directory), mask)
+                if watch < 0:
                     break
                 names.setdefault(watch, set()).add(os.fsencode(name))
         for watch in self._names.keys() - names.keys():
@@ -65,8 +66,10 @@ class Watcher:
             offset = 0
             while offset < len(data):
                 watch, _, _, length = _EVENT.unpack_from(data, offset)
-                offset += _EVENT.size + length
-                name = data[offset - length : offset].rstrip(b"\0")
-                # The watch is -1 if events were lost.
-                if watch < 0 or not self._names.get(watch, set()).isdisjoint((name, b"*")):
+                name_start = offset + _EVENT.size
+                offset = name_start + length
+                name = data[name_start:offset].rstrip(b"\0")
+                has_lost_events = watch < 0
+                wanted = self._names.get(watch, set())
+                if has_lost_events or name in wanted or b"*" in wanted:
                     self._changed.set()

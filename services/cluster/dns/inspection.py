@@ -63,19 +63,21 @@ def parse(row: Mapping[str, Any], uid: int = 0) -> Container | None:
     has_check = (check.get("Test") or []) not in _NO_CHECK
     is_podman = "OCIRuntime" in row
     return Container(
-        row["Id"],
-        row["Name"].removeprefix("/"),
-        (config.get("Labels") or {}).get(LABEL, ""),
-        int(state["Pid"]),
-        str(state["StartedAt"]),
-        str(row["HostConfig"].get("NetworkMode", "")),
-        tuple(str(ip_address(net["IPAddress"])) for net in networks if net.get("IPAddress")),
-        tuple({**(config.get("ExposedPorts") or {}), **ports}),
-        tuple(_published(ports)),
-        ((state.get("Health") or {}).get("Status") or "starting") if has_check else "",
-        _health_file(row) if has_check and is_podman else "",
-        check.get("Retries", 0),
-        uid,
+        id=row["Id"],
+        name=row["Name"].removeprefix("/"),
+        unit=(config.get("Labels") or {}).get(LABEL, ""),
+        pid=int(state["Pid"]),
+        started=str(state["StartedAt"]),
+        network=str(row["HostConfig"].get("NetworkMode", "")),
+        addresses=tuple(
+            str(ip_address(net["IPAddress"])) for net in networks if net.get("IPAddress")
+        ),
+        exposed=tuple({**(config.get("ExposedPorts") or {}), **ports}),
+        published=tuple(_published(ports)),
+        health=((state.get("Health") or {}).get("Status") or "starting") if has_check else "",
+        health_file=_health_file(row) if has_check and is_podman else "",
+        retries=check.get("Retries", 0),
+        uid=uid,
     )
 
 
@@ -98,9 +100,11 @@ def logged_health(stored: Mapping[str, Any], retries: int) -> Health:
     healthy container therefore counts as unhealthy here if the last `retries` checks in its log
     have all failed.
     """
-    found = health(stored["Status"] or "starting")
-    failures = sum(bool(entry["ExitCode"]) for entry in (stored.get("Log") or [])[-retries:])
-    return Health.UNHEALTHY if found is Health.OK and failures == retries > 0 else found
+    reported = health(stored["Status"] or "starting")
+    last_checks = (stored.get("Log") or [])[-retries:]
+    failures = sum(bool(check["ExitCode"]) for check in last_checks)
+    all_failed = failures == retries and retries > 0
+    return Health.UNHEALTHY if reported is Health.OK and all_failed else reported
 
 
 def _tuple(value: Any) -> Any:
@@ -116,11 +120,13 @@ def _published(ports: Mapping[str, Any]) -> Iterator[tuple[str, str, int]]:
 
 def _health_file(row: Mapping[str, Any]) -> str:
     """Return the file to which podman writes a container's health, or "" if it cannot be found."""
-    if (destination := row["Config"].get("HealthLogDestination") or "").startswith("/"):
+    destination = row["Config"].get("HealthLogDestination") or ""
+    if destination.startswith("/"):
         return f"{destination}/{row['Id']}-healthcheck.log"
     # By default the file is `.../ID/healthcheck.log`. podman does not report that directory, but it
     # reports paths below it, such as `.../ID/userdata/pidfile`.
     for key in ("PidFile", "ConmonPidFile", "HostnamePath"):
-        if (path := PurePath(row.get(key) or "")).parent.parent.name == row["Id"]:
+        path = PurePath(row.get(key) or "")
+        if path.parent.parent.name == row["Id"]:
             return str(path.parent.with_name("healthcheck.log"))
     return ""

@@ -95,7 +95,8 @@ class LocalUnits:
         with suppress(OSError, ValueError, TypeError, AttributeError):
             rows = json.loads(self._path.read_bytes()).items()
             self._saved = {
-                name: (run, Health(found), end, ids) for name, (run, found, end, *ids) in rows
+                name: (identity, Health(checked), wait_until, healthy_ids)
+                for name, (identity, checked, wait_until, *healthy_ids) in rows
             }
 
     async def close(self) -> None:
@@ -125,7 +126,7 @@ class LocalUnits:
             return replace(state, health=Health.STARTING, address="", ports=())
         machine = self._machine_address() if containers or run.settings.check else ""
         address, ports = endpoints.locate(run.settings, containers, self._subnet, machine)
-        healths = [self._health_of(run, found) for found in containers]
+        healths = [self._health_of(run, container) for container in containers]
         if run.settings.check:
             self._keep_checking(unit.name, run, address or machine)
             healths.append(run.checked)
@@ -142,6 +143,7 @@ class LocalUnits:
             self._save(run)
 
     def _health_of(self, run: _Run, container: Container) -> Health:
+        """Return a container's health, which is STARTING until its check has passed once."""
         health = self.containers.health.get(container.id, Health.OK)
         if container.id in run.were_healthy or not container.health:
             return health
@@ -158,7 +160,8 @@ class LocalUnits:
         if run is None or run.identity != identity or run.restarts < state.restarts:
             saved = self._saved.get(unit.name)
             self.forget(unit.name)
-            run = self._runs[unit.name] = _new_run(unit, identity)
+            run = _new_run(unit, identity)
+            self._runs[unit.name] = run
             self.containers.include_user(run.uid)
             if saved and saved[0] == identity:
                 _, run.checked, run.wait_until, healthy_ids = saved
@@ -169,12 +172,12 @@ class LocalUnits:
 
     def _containers_of(self, name: str, run: _Run) -> Iterator[Container]:
         """Yield a unit's running containers. Finding one ends the run's wait for a container."""
-        for found in self.containers.running.values():
-            is_named = found.unit == name or found.name in run.container_names
-            if is_named and found.uid in (0, run.uid):
+        for container in self.containers.running.values():
+            is_named = container.unit == name or container.name in run.container_names
+            if is_named and container.uid in (0, run.uid):
                 run.wait_until = 0.0
-                owner = self._network_owner(found)
-                yield replace(found, addresses=owner.addresses, network=owner.network)
+                owner = self._network_owner(container)
+                yield replace(container, addresses=owner.addresses, network=owner.network)
 
     def _network_owner(self, container: Container) -> Container:
         """Return the container whose addresses `container` has.
@@ -265,5 +268,8 @@ def _new_run(unit: Unit, identity: str) -> _Run:
 def _uid(user: str) -> int:
     """Return the UID for the value of `User=`, or 0 if that is empty or names no known user."""
     with suppress(KeyError, ValueError):
-        return int(user) if user.isdecimal() else pwd.getpwnam(user).pw_uid if user else 0
+        if user.isdecimal():
+            return int(user)
+        if user:
+            return pwd.getpwnam(user).pw_uid
     return 0

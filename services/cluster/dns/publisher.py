@@ -121,12 +121,11 @@ class _Term:
         The marker is a random value that is written once in a registry. By a changed marker, the
         other machines recognize that the registry has been replaced.
         """
-        await self._commit([Change((self._guard,), deletes=(key,)) for key in self._invalid])
+        await self._commit([Change(guards=(self._guard,), deletes=(key,)) for key in self._invalid])
         await self._publish()
-        marker = ((records.MARKER, os.urandom(8).hex().encode()),)
-        await self._store.commit(
-            [Change((self._guard, Guard(records.MARKER, exists=False)), marker)]
-        )
+        marker = (records.MARKER, os.urandom(8).hex().encode())
+        no_marker_yet = Guard(records.MARKER, exists=False)
+        await self._store.commit([Change(guards=(self._guard, no_marker_yet), puts=(marker,))])
         while True:
             await self._wakeup.wait()
             self._wakeup.clear()
@@ -136,7 +135,8 @@ class _Term:
         changed = self._catalog.changed
         while copies := list(islice(changed, PAGE_KEYS)):
             changed.difference_update(copies)
-            await self._commit([change for copy in copies if (change := self._change(copy))])
+            updates = [self._change(copy) for copy in copies]
+            await self._commit([update for update in updates if update])
 
     def _change(self, copy: Copy) -> Change | None:
         """Return the transaction that updates a copy's record, and count that as published."""
@@ -147,7 +147,8 @@ class _Term:
         if old == new:
             return None
         puts = ((new.key, records.encode(new)),) if new else ()
-        deletes = (old.key,) if old and not (new and new.key == old.key) else ()
+        new_key = new.key if new else None
+        deletes = (old.key,) if old and old.key != new_key else ()
         return Change((self._guard,), puts, deletes)
 
     async def _commit(self, changes: list[Change]) -> None:

@@ -112,7 +112,7 @@ class Replica:
 
     async def _read(self) -> None:
         """Read etcd's records into the zone. If the registry was replaced, hold the old ones."""
-        found: dict[str, Record] = {}
+        in_etcd: dict[str, Record] = {}
         marker = ""
 
         def receive(item: Item) -> None:
@@ -122,19 +122,19 @@ class Replica:
             elif record := _decode(item):
                 # Keeping the known object avoids having two copies of the zone in memory.
                 known = self._zone.get(item.key)
-                found[item.key] = known if known is not None and known == record else record
+                in_etcd[item.key] = known if known is not None and known == record else record
 
         revision = await self._store.scan(records.MARKER, receive)
         cluster = await self._store.cluster_id(records.MARKER)
         # An empty `_marker` or `_cluster` is not known yet, and so is no sign of a change.
         is_other_registry = self._marker not in ("", marker) or self._cluster not in ("", cluster)
         has_gone_back = revision < self._revision
-        if is_other_registry or has_gone_back or await self._has_other_history(found):
+        if is_other_registry or has_gone_back or await self._has_other_history(in_etcd):
             self._hold()
         for record in list(self._zone):
-            if record.key not in found and record.key not in self._held.get(record.unit, ()):
+            if record.key not in in_etcd and record.key not in self._held.get(record.unit, ()):
                 self._zone.delete(record.key)
-        for record in found.values():
+        for record in in_etcd.values():
             self._put(record)
         self._marker = marker
         self._revision = revision
@@ -142,11 +142,11 @@ class Replica:
         self._zone.is_loaded = True
         self._unsaved.set()
 
-    async def _has_other_history(self, found: Container[str]) -> bool:
+    async def _has_other_history(self, in_etcd: Container[str]) -> bool:
         """Return whether etcd's history differs from the history that this machine has followed.
 
-        `found` has the keys that etcd has now. Suppose that this machine last saw revision 900
-        (`_revision`), with a record that is not in `found`. If the record was simply deleted, etcd
+        `in_etcd` has the keys that etcd has now. Suppose that this machine last saw revision 900
+        (`_revision`), with a record that is not among them. If the record was simply deleted, etcd
         still shows it when asked for revision 900. If etcd says that revision 900 had no such
         record, that is not the revision 900 that this machine saw, so the registry was replaced.
         """
@@ -155,7 +155,7 @@ class Replica:
         gone = [
             record.key
             for record in self._zone
-            if record.key not in found and record.key not in self._held.get(record.unit, ())
+            if record.key not in in_etcd and record.key not in self._held.get(record.unit, ())
         ]
         for key in gone[:_MAX_HISTORY_READS]:
             if await self._store.lacked(key, self._revision):
@@ -193,8 +193,9 @@ class Replica:
                 await asyncio.sleep(left)
             await self.is_current.wait()
             if now() >= self._hold_until:
-                for key in set[str]().union(*self._held.values()):
-                    self._zone.delete(key)
+                for keys in self._held.values():
+                    for key in keys:
+                        self._zone.delete(key)
                 self._held = {}
                 self._former = []
                 self._holding.clear()

@@ -70,10 +70,10 @@ def upstream_servers(host_conf: str, upstream_conf: str, earlier: Sequence[str] 
     """
     if _NAMESERVER.findall(host_conf) != [_STUB]:
         return []
-    found = [
+    upstream = [
         server for server in _NAMESERVER.findall(upstream_conf) if not server.startswith("127.")
     ]
-    return list(dict.fromkeys((*earlier, *(found or _ENGINE_DEFAULTS))))
+    return list(dict.fromkeys((*earlier, *(upstream or _ENGINE_DEFAULTS))))
 
 
 def rules(servers: Sequence[str]) -> str:
@@ -125,7 +125,8 @@ async def maintain(domain: str, path: Path, applied: asyncio.Event) -> None:
             watcher.watch((_HOST_CONF, _STUB_CONF, _UPSTREAM_CONF))
             host_conf = _read(_HOST_CONF)
             upstream_conf = _read(_UPSTREAM_CONF)
-            if (domains := routed_domains(domain, upstream_conf)) != routed:
+            domains = routed_domains(domain, upstream_conf)
+            if domains != routed:
                 await _run("resolvectl", "domain", NAME, *domains)
                 routed = domains
             servers = upstream_servers(host_conf, upstream_conf, servers)
@@ -184,9 +185,11 @@ async def _pass_iptables() -> None:
     A container's query to an upstream server would be forwarded. Once it is redirected to this
     machine, it passes the INPUT chain instead, where the owner's firewall may drop it.
     """
-    if (await _run("nft", "list", "chain", "ip", "filter", "INPUT", check=False)).returncode:
+    chain = await _run("nft", "list", "chain", "ip", "filter", "INPUT", check=False)
+    if chain.returncode != 0:
         return
-    if (await _run("iptables", "--check", *_ACCEPT, check=False)).returncode:
+    rule = await _run("iptables", "--check", *_ACCEPT, check=False)
+    if rule.returncode != 0:
         await _run("iptables", "--insert", *_ACCEPT)
 
 

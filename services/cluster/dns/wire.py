@@ -11,9 +11,9 @@ from typing import NamedTuple
 Name = tuple[bytes, ...]
 """The labels of a name, in lowercase."""
 
-_HEADER = struct.Struct("!6H")
-_QUESTION = struct.Struct("!HH")
-_RECORD = struct.Struct("!HHIH")
+_HEADER = struct.Struct("!6H")  # ID, flags, and the number of entries in each of four sections
+_QUESTION = struct.Struct("!HH")  # type, class
+_RECORD = struct.Struct("!HHIH")  # type, class, TTL, length of the data
 _RESPONSE = 0x8000
 _OPCODE = 0x7800
 _AUTHORITATIVE = 0x0400
@@ -120,7 +120,8 @@ def respond(message: bytes, look_up: Callable[[Name, int], Answer], *, tcp: bool
 
 def _error_code(query: _Query, flags: int) -> Code:
     """Return the code with which to refuse a query, or NOERROR."""
-    if query.edns and query.edns.ttl >> 16 & 0xFF:  # The EDNS version is not 0.
+    edns_version = (query.edns.ttl >> 16) & 0xFF if query.edns else 0
+    if edns_version != 0:
         return Code.BADVERS
     if flags & _OPCODE:
         return Code.NOTIMP
@@ -181,7 +182,7 @@ def _encode(identifier: int, flags: int, query: _Query, answer: Answer, limit: i
     writer = _Writer(query, limit - len(opt))
     answers = writer.add(answer.records)
     authorities = writer.add(answer.authority)
-    flags = _RESPONSE | flags & _ECHOED_FLAGS | answer.code & 0xF
+    flags = _RESPONSE | (flags & _ECHOED_FLAGS) | (answer.code & 0xF)
     if answer.code in (Code.NOERROR, Code.NXDOMAIN):
         flags |= _AUTHORITATIVE
     # `_TRUNCATED` makes the client ask again over TCP, so it is useless in a TCP response. It is
@@ -190,8 +191,11 @@ def _encode(identifier: int, flags: int, query: _Query, answer: Answer, limit: i
     is_udp = limit < _TCP_BYTES
     if is_incomplete and is_udp:
         flags |= _TRUNCATED
-    additionals = (0 if flags & _TRUNCATED else writer.add(answer.additional)) + bool(opt)
-    counts = bool(query.question), answers, authorities, additionals
+    additionals = 0 if flags & _TRUNCATED else writer.add(answer.additional)
+    if opt:
+        additionals += 1
+    questions = 1 if query.question else 0
+    counts = questions, answers, authorities, additionals
     _HEADER.pack_into(writer.message, 0, identifier, flags, *counts)
     return bytes(writer.message) + opt
 
@@ -221,5 +225,6 @@ class _Writer:
         """Encode a name. The longest suffix that it shares with the question becomes a pointer."""
         for index in range(len(name)):
             if offset := self._offsets.get(name[index:]):
-                return encode_name(name[:index])[:-1] + (_POINTER | offset).to_bytes(2)
+                labels = encode_name(name[:index])[:-1]  # The pointer replaces the final zero.
+                return labels + (_POINTER | offset).to_bytes(2)
         return encode_name(name)

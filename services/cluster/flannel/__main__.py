@@ -50,7 +50,8 @@ async def _run(given: Options) -> tuple[socket.socket, list[str]]:
     started: asyncio.Future[Controller] = loop.create_future()
 
     async def await_fleetd(knocks: socket.socket) -> socket.socket:
-        await (await started).ready.wait()
+        controller = await started
+        await controller.ready.wait()
         sd_notify("READY=1\nSTATUS=flanneld follows the leases")
         while (connection := handover.connect()) is None:
             # fleetd is not running. When it starts, it sends a datagram to the socket `knocks`.
@@ -58,11 +59,11 @@ async def _run(given: Options) -> tuple[socket.socket, list[str]]:
         return connection
 
     machine_id = read_machine_id()
-    found = identity.load()
+    own_identity = identity.load()
     with handover.bind(handover.FLANNELD_SOCKET, socket.SOCK_DGRAM) as knocks:
         async with asyncio.TaskGroup() as group:
             work = group.create_task(
-                session.run(machine_id, given, found, _say, started.set_result)
+                session.run(machine_id, given, own_identity, _say, started.set_result)
             )
             connection = await await_fleetd(knocks)
             work.cancel()

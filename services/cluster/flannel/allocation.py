@@ -60,8 +60,10 @@ class Snapshot:
 
     def under(self, directory: str) -> dict[str, Entry]:
         """Return the entries of a directory by name, the least recently written first."""
-        found = sorted(self.entries.items(), key=lambda item: item[1].modified)
-        return {key[len(directory) :]: entry for key, entry in found if key.startswith(directory)}
+        by_age = sorted(self.entries.items(), key=lambda item: item[1].modified)
+        return {
+            key.removeprefix(directory): entry for key, entry in by_age if key.startswith(directory)
+        }
 
     def last_owner(self, name: str) -> str:
         """Return the machine that leased a subnet last, or an empty string."""

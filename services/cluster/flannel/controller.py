@@ -79,7 +79,9 @@ class Controller:
         self._etcd_error = ""
         self._written_at = 0
         """A snapshot before this revision does not show this machine's last write."""
-        self._next_claim = self._renew_at = self._keep_peers_until = 0.0
+        self._next_claim = 0.0
+        self._renew_at = 0.0
+        self._keep_peers_until = 0.0
         self._renewed = 0
         """The ID of the etcd lease that was renewed last, and is due again at `_renew_at`."""
         self._peers: set[Lease] | None = None
@@ -175,7 +177,7 @@ class Controller:
             # `local` thereby also learns the saved network, whose routes it has to remove if the
             # config now has another one.
             with suppress(StrakeError, OSError):
-                await self._apply(self.state, survey, [])
+                await self._apply(self.state, survey, notes=[])
             survey = await _in_thread(self._local.survey)
         tried_etcd = bool(self._snapshot or self._etcd_error)
         if self._snapshot:
@@ -206,11 +208,11 @@ class Controller:
     async def _apply(self, current: State, survey: Survey, notes: list[str]) -> None:
         outcome = await _in_thread(self._local.apply, current, survey)
         notes += [f"warning: {note}" for note in outcome.notes]
-        found = survey.uplink
+        uplink = survey.uplink
         peers = set(outcome.peers)
         notes.append(
             f"this machine has {current.subnet} of {current.config.network}, with"
-            f" {current.config.backend.type} on {found.interface.name} ({found.public})"
+            f" {current.config.backend.type} on {uplink.interface.name} ({uplink.public})"
         )
         if self._peers is not None:
             for verb, changed in (("removed", self._peers - peers), ("added", peers - self._peers)):
@@ -230,10 +232,9 @@ class Controller:
         self._update_peers(snapshot)
         has_lease = self._holds_lease(snapshot)
         previous = self.state.subnet if self.state else None
-        own_entry = (
-            snapshot.entries[SUBNETS + leases.name_of(previous)] if has_lease and previous else None
-        )
-        if own_entry:
+        own_entry = None
+        if has_lease and previous:
+            own_entry = snapshot.entries[SUBNETS + leases.name_of(previous)]
             await self._renew(own_entry.lease)
         config = self._config(snapshot, has_lease, notes)
         if config is None:
@@ -344,9 +345,9 @@ class Controller:
         now = asyncio.get_running_loop().time()
         if lease and (lease != self._renewed or now >= self._renew_at):
             ttl = await self._subnets.renew(lease)
-            margin = 60 * self._options.subnet_lease_renew_margin
+            margin_s = 60 * self._options.subnet_lease_renew_margin
             self._renewed = lease
-            self._renew_at = now + max(_RETRY.first, ttl - margin if ttl > margin else ttl / 2)
+            self._renew_at = now + max(_RETRY.first, ttl - margin_s if ttl > margin_s else ttl / 2)
 
     def _report(self, notes: Sequence[str]) -> None:
         """Log the notes that the previous pass did not have."""
