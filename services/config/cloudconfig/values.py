@@ -56,7 +56,7 @@ class Report:
 
     def skip(self, line: int, what: str, reason: str = "") -> None:
         """Report that an entry is not applied."""
-        self.remark(line, f"{what} is skipped" + (reason and f": {reason}"), Level.ERROR)
+        self.remark(line, _with_detail(f"{what} is skipped", reason), Level.ERROR)
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,7 +139,13 @@ def read(node: Node, keys: Mapping[str, Key], report: Report) -> Record:
 def boolean(node: Node) -> bool | None:
     """Return the value of a YAML 1.1 boolean, or None if the node is not one."""
     text = node.text.strip().lower() if isinstance(node, Scalar) else ""
-    return text in _TRUE if text in _TRUE | _FALSE else None
+    if text in _TRUE:
+        return True
+    return False if text in _FALSE else None
+
+
+def _with_detail(message: str, detail: str) -> str:
+    return f"{message}: {detail}" if detail else message
 
 
 def _record(node: yamltext.Mapping, keys: Mapping[str, Key], report: Report) -> Record:
@@ -155,8 +161,8 @@ def _record(node: yamltext.Mapping, keys: Mapping[str, Key], report: Report) -> 
             if isinstance(entry.value, Scalar):
                 record.unknown[name] = entry.value
             else:
-                advice = "everything under it is ignored" + (advice and f": {advice}")
-            report.warning(entry.line, f'unrecognized key "{name}"' + (advice and f": {advice}"))
+                advice = _with_detail("everything under it is ignored", advice)
+            report.warning(entry.line, _with_detail(f'unrecognized key "{name}"', advice))
             continue
         record.lines.setdefault(name, entry.line)
         if key.deprecated:
@@ -186,7 +192,8 @@ def _lost_items(node: Node, value: Value) -> bool:
     """Return whether the conversion of a list dropped an item that has a value."""
     if not (isinstance(node, Sequence) and isinstance(value, tuple)):
         return False
-    return len(value) < sum(not (isinstance(item, Scalar) and item.null) for item in node.items)
+    null_count = sum(1 for item in node.items if isinstance(item, Scalar) and item.null)
+    return len(value) < len(node.items) - null_count
 
 
 def _merged(old: Value, new: Value) -> Value:
@@ -224,11 +231,8 @@ def _value(node: Node, name: str, line: int, key: Key, report: Report) -> Value 
     interpretation = ""
     if isinstance(node, Scalar):
         value = _scalar(node, key.type)
-        if (
-            value is not None
-            and key.type != "string"
-            and not (node.plain or name in _QUOTED_NUMBERS)
-        ):
+        is_wrongly_quoted = key.type != "string" and not node.plain and name not in _QUOTED_NUMBERS
+        if value is not None and is_wrongly_quoted:
             interpretation = f"read as {node.text}"
     elif key.variable and key.type == "string" and isinstance(node, Sequence):
         texts = [item.text for item in node.items if isinstance(item, Scalar)]
@@ -245,11 +249,10 @@ def _value(node: Node, name: str, line: int, key: Key, report: Report) -> Value 
 def _list(node: Node, name: str, line: int, key: Key, report: Report) -> Value | None:
     kind = key.type.removeprefix("[]")
     if not isinstance(node, Sequence):
-        single = isinstance(node, Scalar if kind == "string" else yamltext.Mapping)
-        fits = single and (kind == "string" or _has_known(node, key))
-        interpretation = ": read as a single-item list" if fits else ""
+        is_one_item = isinstance(node, Scalar) if kind == "string" else _has_known(node, key)
+        interpretation = ": read as a single-item list" if is_one_item else ""
         report.warning(line, f'incorrect type for "{name}" (want {key.type}){interpretation}')
-        if not fits:
+        if not is_one_item:
             return None
         node = Sequence(node.line, (node,))
     result: list[Scalar | Record] = []
@@ -267,6 +270,7 @@ def _list(node: Node, name: str, line: int, key: Key, report: Report) -> Value |
 
 
 def _has_known(node: Node, key: Key) -> bool:
+    """Return whether a node is a mapping that has at least one of the nested keys of `key`."""
     entries = node.entries if isinstance(node, yamltext.Mapping) else ()
     return any(entry.key.replace("-", "_") in key.keys for entry in entries)
 
@@ -303,7 +307,8 @@ def _valid(value: Scalar, line: int, pattern: str, report: Report) -> Scalar:
             report.warning(line, f"invalid value {value.text}: read as {text}")
             return Scalar(value.line, text)
     advice = ""
-    if "(" not in pattern and "[" not in pattern:
+    is_list_of_words = "(" not in pattern and "[" not in pattern
+    if is_list_of_words:
         known = pattern.split("|")
         suggestion = spelling.closest(value.text, known)
         advice = (
@@ -311,5 +316,5 @@ def _valid(value: Scalar, line: int, pattern: str, report: Report) -> Scalar:
             if suggestion
             else f"want {', '.join(known[:-1])} or {known[-1]}"
         )
-    report.error(line, f"invalid value {value.text}" + (advice and f": {advice}"))
+    report.error(line, _with_detail(f"invalid value {value.text}", advice))
     return value

@@ -71,7 +71,7 @@ def format_device(
             progress(f"Encrypting {device.path}")
             target = _encrypt(host, device, key, tpm=request.encrypt == "tpm")
         progress("Creating the file system")
-        new = Device(target, target, device.type, 0, content="ext4", uuid=str(uuid.uuid4()))
+        new = Device(target, target, device.type, size=0, content="ext4", uuid=str(uuid.uuid4()))
         host.run("mkfs.ext4", "-q", "-F", "-L", request.label, "-U", new.uuid, target)
         for changed in dict.fromkeys((device.path, target)):
             host.settle(changed)
@@ -168,7 +168,8 @@ def _mount_point(host: Host, layout: Layout, where: str) -> str:
     if reason := layout.why_not_mount_on(path):
         raise ConfigError(f"the mount point {path!r} {reason}")
     directory = host.path(path)
-    if not next(each for each in (directory, *directory.parents) if each.exists()).is_dir():
+    nearest_existing = next(place for place in (directory, *directory.parents) if place.exists())
+    if not nearest_existing.is_dir():
         raise ConfigError(f"{path} is a file, or is below one")
     if directory.exists() and (os.path.ismount(directory) or any(directory.iterdir())):
         raise ConfigError(
@@ -179,16 +180,18 @@ def _mount_point(host: Host, layout: Layout, where: str) -> str:
 
 def _erase(host: Host, device: Device) -> None:
     """Close and forget the volumes that an earlier `format` made, and remove all signatures."""
-    for each in device.walk():
-        if each.type == "crypt":
-            host.run("cryptsetup", "close", each.path)
+    for part in device.walk():
+        if part.type == "crypt":
+            host.run("cryptsetup", "close", part.path)
     if host.is_busy(device.path):
         raise ConfigError(f"{device.path} is in use, perhaps by a container", "nothing was erased")
-    for each in reversed([d for d in device.walk() if d is device or d.type == "part"]):
-        host.run("wipefs", "--all", "--quiet", each.path)
-    names = {rules.volume_name(d.uuid) for d in device.walk() if d.content == devices.LUKS}
-    # A clone has the same UUID, and still needs the key.
-    names -= {rules.volume_name(d.uuid) for d in _others(host, device)} if names else set()
+    for part in reversed(list(device.walk())):
+        if part is device or part.type == "part":
+            host.run("wipefs", "--all", "--quiet", part.path)
+    names = {rules.volume_name(part.uuid) for part in device.walk() if part.content == devices.LUKS}
+    if names:
+        # A clone has the same UUID, and still needs the key.
+        names -= {rules.volume_name(other.uuid) for other in _others(host, device)}
     listed = tables.table_entries(tables.CRYPTTAB, host.read(tables.CRYPTTAB))
     _remove(host, tables.CRYPTTAB, [entry for entry in listed if entry.target in names])
     for name in names:
@@ -196,8 +199,8 @@ def _erase(host: Host, device: Device) -> None:
 
 
 def _others(host: Host, device: Device) -> list[Device]:
-    own = {each.node for each in device.walk()}
-    return [each for each in devices.walk(host.layout().disks) if each.node not in own]
+    own_nodes = {part.node for part in device.walk()}
+    return [other for other in devices.walk(host.layout().disks) if other.node not in own_nodes]
 
 
 def _encrypt(host: Host, device: Device, key: str, *, tpm: bool) -> str:
@@ -217,7 +220,10 @@ def _encrypt(host: Host, device: Device, key: str, *, tpm: bool) -> str:
 
 
 def _mount(host: Host, device: Device, path: str, *, is_new: bool = False) -> None:
-    """Mount a file system, and list it in fstab only if that worked."""
+    """Mount a file system, and list it in fstab only if that worked.
+
+    The root of a new file system gets the SELinux label of the directory that it covers.
+    """
     directory = host.path(path)
     directory.mkdir(parents=True, exist_ok=True)
     label = b""

@@ -22,13 +22,14 @@ from services.lib.machine import mounts
 UNIT = "strake-mounts.service"
 
 _RECORD = "var/lib/strake/mount-points"
+"""The directories that may have the attribute, one to a line."""
 _FOR_HOOK = "run/strake/disk-mounts"
 _PARENTS = ("/var/", "/mnt/", "/media/")
-_OPEN_TREE = 428
+_OPEN_TREE = 428  # the number of the system call open_tree(2)
 _OPEN_TREE_CLONE = 1
 _AT_FDCWD = -100
-_GET_FLAGS = 0x80086601
-_SET_FLAGS = 0x40086602
+_GET_FLAGS = 0x80086601  # FS_IOC_GETFLAGS
+_SET_FLAGS = 0x40086602  # FS_IOC_SETFLAGS
 _IMMUTABLE = 0x10
 
 Protect = Callable[[Path, bool], None]
@@ -42,23 +43,25 @@ def is_disk(mount: mounts.Configured) -> bool:
 
 def update(root: Path, protect: Protect) -> Iterator[str]:
     """Protect the configured mount points, and release the others. Yield what could not be done."""
-    wanted = {each.target for each in mounts.configured(root) if is_disk(each)}
+    wanted = {mount.target for mount in mounts.configured(root) if is_disk(mount)}
     record = root / _RECORD
-    known = set(os.fsdecode(record.read_bytes()).split("\n")) - {""} if record.exists() else set()
-    kept = set(wanted)
-    for path in sorted(known - wanted) + sorted(wanted):
+    recorded = (
+        set(os.fsdecode(record.read_bytes()).split("\n")) - {""} if record.exists() else set()
+    )
+    to_record = set(wanted)
+    for path in sorted(recorded - wanted) + sorted(wanted):
         try:
             protect(root / path[1:], path in wanted)
         except FileNotFoundError:
             continue
         except OSError as error:
-            kept.add(path)
+            to_record.add(path)
             yield f"cannot {'protect' if path in wanted else 'release'} {path}: {error.strerror}"
-    for file, paths in ((root / _FOR_HOOK, wanted), (record, kept)):
+    for file, paths in ((root / _FOR_HOOK, wanted), (record, to_record)):
         try:
             if not paths:
                 file.unlink(missing_ok=True)
-            elif file is not record or paths != known:
+            elif file is not record or paths != recorded:
                 file.parent.mkdir(parents=True, exist_ok=True)
                 files.write(file, os.fsencode("".join(f"{p}\n" for p in sorted(paths))), mode=0o644)
         except OSError as error:
@@ -71,9 +74,12 @@ def set_immutable(path: Path, wanted: bool) -> None:
         path.parent.mkdir(parents=True, exist_ok=True)
     with _uncovered(path, create=wanted) as directory:
         (flags,) = struct.unpack("i", fcntl.ioctl(directory, _GET_FLAGS, bytes(4)))
-        if bool(flags & _IMMUTABLE) != wanted and not (wanted and os.listdir(directory)):
-            fcntl.ioctl(directory, _SET_FLAGS, struct.pack("i", flags ^ _IMMUTABLE))
-            os.fsync(directory)
+        if bool(flags & _IMMUTABLE) == wanted:
+            return
+        if wanted and os.listdir(directory):
+            return
+        fcntl.ioctl(directory, _SET_FLAGS, struct.pack("i", flags ^ _IMMUTABLE))
+        os.fsync(directory)
 
 
 @contextmanager

@@ -17,11 +17,13 @@ from services.lib.machine import mounts
 
 def obstacle(config: Mapping[str, Any], root: Path) -> str:
     """Return why the container with this OCI config must not start, or ""."""
-    absent = [each.target for each in mounts.absent(root) if guard.is_disk(each)]
+    absent = [disk.target for disk in mounts.absent(root) if guard.is_disk(disk)]
     for mount in config.get("mounts") or ():
         source = str(mount.get("source", ""))
         real = os.path.realpath(f"{root}{source}")
-        for target in absent if source.startswith("/") else ():
+        if not source.startswith("/"):
+            continue
+        for target in absent:
             if Path(real).is_relative_to(root / target[1:]):
                 return f"the volume {source} needs the disk for {target}, which is not mounted"
     return ""

@@ -40,7 +40,7 @@ class Host:
             raise ConfigError(error.tail.strip().partition("\n")[0] or error.message) from error
 
     def systemctl(self, *words: str) -> None:
-        """Raises ProgramError."""
+        """Run systemctl. Raises ProgramError."""
         systemctl.run(*words)
 
     def layout(self) -> Layout:
@@ -49,13 +49,13 @@ class Host:
         udev's record of a disk's contents can be out of date, so root reads the disk itself.
         """
         rows = self._lsblk("--tree", f"--output={devices.COLUMNS},{devices.CONTENT_COLUMNS}")
-        if not os.geteuid():
+        if os.geteuid() == 0:
             columns = f"--output=KNAME,{devices.CONTENT_COLUMNS}"
             probed = self._lsblk("--list", "--properties-by=blkid", columns)
             rows = devices.updated(rows, {row["kname"]: row for row in probed})
         links = (*self.path("/dev/disk/system").glob("*"), *self._root_slots())
-        nodes = [f"/dev/{link.resolve().name}" for link in links]
-        disks = devices.parse(rows, nodes)
+        system_nodes = [f"/dev/{link.resolve().name}" for link in links]
+        disks = devices.parse(rows, system_nodes)
         return Layout(disks, list(self._entries()), self.resolve)
 
     def read(self, table: str) -> str:
@@ -64,7 +64,7 @@ class Host:
         except FileNotFoundError:
             return ""
         except PermissionError:
-            if not os.geteuid():
+            if os.geteuid() == 0:
                 raise
             return ""
 

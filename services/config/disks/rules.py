@@ -37,7 +37,10 @@ class Layout:
     """Follows the symlinks in a path."""
 
     def find(self, path: str) -> Device | None:
-        """Return a device by any of its names. It is the system's if any path to it is."""
+        """Return a device by any of its names.
+
+        A device can be listed below several disks. If one is the system disk, that entry wins.
+        """
         real = self.resolve(path)
         found = [d for d in devices.walk(self.disks) if real in (d.path, d.node)]
         return max(found, key=lambda device: device.system) if found else None
@@ -57,15 +60,19 @@ class Layout:
             return "is read-only"
         if device.size < _MIN_BYTES:
             return f"is smaller than {mebibytes(_MIN_BYTES)}"
-        own = {volume_name(each.uuid) for each in device.walk() if each.content == devices.LUKS}
-        for each in device.walk():
-            subject = "is" if each is device else f"holds {each.path}, which is"
-            if each.mounts:
-                return f"{subject} {_use(each.mounts[0])}"
-            if each is not device and each.type != "part" and _base_name(each) not in own:
-                return f"is in use by {each.path}"
-            for entry in self.entries_of(each):
-                if not (entry.origin == CRYPTTAB and entry.target in own):
+        # A volume that an earlier `format` made is no obstacle, because `format` closes it.
+        own_volumes = {
+            volume_name(part.uuid) for part in device.walk() if part.content == devices.LUKS
+        }
+        for part in device.walk():
+            subject = "is" if part is device else f"holds {part.path}, which is"
+            if part.mounts:
+                return f"{subject} {_use(part.mounts[0])}"
+            is_mapping = part is not device and part.type != "part"
+            if is_mapping and _base_name(part) not in own_volumes:
+                return f"is in use by {part.path}"
+            for entry in self.entries_of(part):
+                if not (entry.origin == CRYPTTAB and entry.target in own_volumes):
                     return f"{subject} set up at boot by {entry.origin}"
         return ""
 
@@ -73,12 +80,14 @@ class Layout:
         """Old arrays and volumes are no obstacle. Nor is a failed disk of the mirror itself."""
         if device.type != "disk":
             return "is not a whole disk"
-        for part in () if device.system else device.walk():
+        if device.system:
+            return ""
+        for part in device.walk():
             subject = "is" if part is device else f"holds {part.path}, which is"
             if part.mounts:
                 return f"{subject} {_use(part.mounts[0])}"
-            for entry in self.entries_of(part):
-                return f"{subject} set up at boot by {entry.origin}"
+            if entries := self.entries_of(part):
+                return f"{subject} set up at boot by {entries[0].origin}"
         return ""
 
     def why_not_mount(self, device: Device) -> str:

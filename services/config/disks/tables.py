@@ -47,10 +47,18 @@ class Entry:
 def table_entries(origin: str, text: str) -> Iterator[Entry]:
     """Yield the entries of FSTAB or CRYPTTAB."""
     for line in text.split("\n"):
-        words = [re.sub(r"\\([0-7]{3})", lambda m: chr(int(m[1], 8)), w) for w in line.split()]
+        words = [_unescaped(word) for word in line.split()]
         if len(words) > 1 and not words[0].startswith("#"):
-            source, target = words[:2] if origin == FSTAB else words[1::-1]
+            if origin == FSTAB:
+                source, target = words[:2]
+            else:
+                target, source = words[:2]
             yield Entry(origin, source, target, line)
+
+
+def _unescaped(word: str) -> str:
+    r"""Decode octal escapes, such as \040 for a space."""
+    return re.sub(r"\\([0-7]{3})", lambda match: chr(int(match[1], 8)), word)
 
 
 def unit_entry(name: str, text: str) -> Entry:
@@ -71,8 +79,8 @@ def with_mount(text: str, device: Device, path: str, crypttab: str) -> str:
     )
     source, wait = (device.path, "5min") if is_unlocked_at_boot else (f"UUID={device.uuid}", "30s")
     where = path.replace(" ", r"\040")
-    order = 2 if device.content in _CHECKED else 0
-    line = f"{source} {where} {device.content} {_OPTIONS}{wait} 0 {order}\n"
+    fsck_pass = 2 if device.content in _CHECKED else 0
+    line = f"{source} {where} {device.content} {_OPTIONS}{wait} 0 {fsck_pass}\n"
     if text and not text.endswith("\n"):
         text += "\n"
     return text + line

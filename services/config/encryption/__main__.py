@@ -70,9 +70,9 @@ def _parser() -> argparse.ArgumentParser:
     unlock = commands.add_parser("open", help=summary)
     unlock.add_argument("name", metavar="VOLUME", help="its name in /etc/crypttab, or its device")
     unlock.add_argument("--ask", action="store_true", help="ask for a key instead of using Tang")
-    for each in (bind, unlock):
+    for command in (bind, unlock):
         summary = "read the recovery key of VOLUME from this file instead of asking for it"
-        each.add_argument("--key-file", type=Path, metavar="FILE", help=summary)
+        command.add_argument("--key-file", type=Path, metavar="FILE", help=summary)
     return parser
 
 
@@ -90,7 +90,8 @@ def _dispatch(options: argparse.Namespace, state: State) -> None:
                 raise ConfigError("--also applies only to STATE", "leave out the volume")
             volume = recovery.find(options.name, state.root)
             volume.require_bindable()
-            volume.bind(key := _recovery_key(volume, options.key_file))
+            key = _recovery_key(volume, options.key_file)
+            volume.bind(key)
             print(f"The {_METHODS[volume.method]} unlocks {volume.name} at every boot again.")
             _keep_consent(state.root)
             _open(volume, key)
@@ -155,13 +156,10 @@ def _render_state(facts: dict[str, Any]) -> str:
     rows = [
         ("Unlocked by", "the TPM" if facts["unlocked_by"] == "tpm" else typed),
         *(("TPM binding", text) for text in bindings or ["none"]),
-        *(
-            [("Until reboot", "also without PCR 7, to allow a change")]
-            if facts["change_allowed"]
-            else []
-        ),
-        ("Recovery key", "enrolled" if facts["recovery_key"] else "none"),
     ]
+    if facts["change_allowed"]:
+        rows.append(("Until reboot", "also without PCR 7, to allow a change"))
+    rows.append(("Recovery key", "enrolled" if facts["recovery_key"] else "none"))
     if facts["test_key"]:
         rows.append(("Warning", "this release has a test key, so anybody can make the TPM unlock"))
     lines = (table_row((f"{name}:", value), (13,), gap=1) for name, value in rows)
@@ -180,7 +178,7 @@ def _render_volume(facts: dict[str, Any]) -> str:
 
 
 def _bind_state(state: State, other_keys: list[bytes]) -> None:
-    """Name the other volumes that the TPM has lost, even if STATE itself cannot be bound."""
+    """Bind STATE. Even if that fails, warn of other volumes that the TPM no longer unlocks."""
     try:
         state.bind(other_keys)
         print("STATE is bound to this TPM and to the present Secure Boot state.", flush=True)
@@ -200,7 +198,7 @@ def _bind_state(state: State, other_keys: list[bytes]) -> None:
 
 
 def _keep_consent(root: Path) -> None:
-    """A new binding has replaced the temporary ones, but the allowed change is still to come."""
+    """Repeat an `allow-change` of this boot, because a new binding removes its temporary slots."""
     if (consent := pcr7.read(root)) and consent.boot == pcr7.boot_id(root):
         with pcr7.locked(root):
             print(change.describe(change.allow(root)))

@@ -32,7 +32,9 @@ def allow(root: Path) -> dict[str, bool]:
     volumes |= {name: _temporary(name, devices[name]) for name in pcr7.at_risk(root)}
     pcr7.write(root, Consent(pcr7.boot_id(root), volumes))
     for name, bindings in volumes.items():
-        for binding in bindings if name in devices and devices[name].exists() else ():
+        if name not in devices or not devices[name].exists():
+            continue
+        for binding in bindings:
             if not _slots(devices[name], binding):
                 _enroll(root, name, devices[name], binding)
     return {name: bool(bindings) for name, bindings in volumes.items()}
@@ -50,13 +52,15 @@ def finish(root: Path) -> list[str]:
     if consent is None or consent.boot == pcr7.boot_id(root) or pcr7.is_transient(root):
         return []
     for name, bindings in list(consent.volumes.items()):
-        if (device := devices.get(name)) and bindings and not device.exists():
+        device = devices.get(name)
+        if device and bindings and not device.exists():
             continue  # until it is attached again
         for binding in bindings:
             if device and _slots(device, binding):
+                permanent = binding.with_pcr(True)
                 # systemd-cryptenroll would keep a slot with the same policy, even of another TPM.
-                _wipe(device, binding.with_pcr(True))
-                _enroll(root, name, device, binding.with_pcr(True))
+                _wipe(device, permanent)
+                _enroll(root, name, device, permanent)
                 _wipe(device, binding)
                 bound.append(name)
         del consent.volumes[name]
@@ -83,7 +87,10 @@ def describe(volumes: dict[str, bool]) -> str:
 
 
 def _temporary(name: str, device: Path) -> list[Binding]:
-    """Return the bindings that replace a volume's own. There are none if one needs its owner."""
+    """Return a volume's TPM bindings without PCR 7.
+
+    Return none if only the owner can renew one: it has a PIN, a pcrlock or another signed policy.
+    """
     tokens = luks.tokens(device, luks.TPM_TOKEN)
     for token in tokens:
         is_ours = name == pcr7.STATE and token.get("tpm2_pubkey_pcrs") == [pcr_policy.PCR]

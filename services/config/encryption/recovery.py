@@ -56,7 +56,9 @@ class DataVolume:
     def unlocks_at_boot(self) -> bool | None:
         """Try the TPM or the key file. The result is None if that cannot be tried here."""
         test = ("cryptsetup", "open", "--test-passphrase")
-        match self.method if self.device.exists() else "":
+        if not self.device.exists():
+            return None
+        match self.method:
             case "tpm":
                 return succeeds(*test, "--token-only", self.device)
             case "key file" if not self.key_file.startswith("/dev/") and not self._is_custom:
@@ -124,9 +126,9 @@ class DataVolume:
         mapping = self._path(f"/dev/mapper/{self.name}")
         run("udevadm", "wait", "--timeout=120", mapping)
         paths = [
-            each.target
-            for each in mounts.configured(self.root)
-            if self._path(each.source).resolve() == mapping.resolve()
+            mount.target
+            for mount in mounts.configured(self.root)
+            if self._path(mount.source).resolve() == mapping.resolve()
         ]
         if paths:
             systemctl.run("start", "--", *paths)
@@ -139,12 +141,15 @@ class DataVolume:
                 f"{self.name} has a TPM binding of your own, with a PIN or a signed policy",
                 "repeat your enrolment after `systemd-cryptenroll --wipe-slot=tpm2`",
             )
-        lists = (token.get("tpm2-pcrs") for token in tokens)
-        pcrs = "+".join(map(str, next((each for each in lists if isinstance(each, list)), [])))
-        cryptsetup.bind_to_tpm(self.device, key, pcrs)
+        pcr_lists = (token.get("tpm2-pcrs") for token in tokens)
+        earlier_pcrs: list[object] = next(
+            (pcrs for pcrs in pcr_lists if isinstance(pcrs, list)), []
+        )
+        cryptsetup.bind_to_tpm(self.device, key, "+".join(map(str, earlier_pcrs)))
 
     @property
     def _is_custom(self) -> bool:
+        """Whether its line asks for more than a LUKS volume with a whole file as the key."""
         prefixes = ("keyfile-", "header=", "plain", "tcrypt", "bitlk")
         return ":" in self.key_file or any(option.startswith(prefixes) for option in self.options)
 
@@ -165,7 +170,8 @@ def listed(root: Path = Path("/")) -> list[DataVolume]:
     except FileNotFoundError:
         return []
     found = []
-    for name, source, key, options, *_ in ([*words, "", ""] for words in mounts.table(text)):
+    for words in mounts.table(text):
+        name, source, key, options, *_ = [*words, "", ""]  # the key and the options may be missing
         implied = f"{_KEY_DIRECTORY}/{name}.key"
         if key in ("", "-", "none"):
             key = implied if (root / implied[1:]).exists() else ""

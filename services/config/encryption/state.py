@@ -55,8 +55,9 @@ class State:
     def prepare(self, desired: DesiredState, *, at_boot: bool) -> bool:
         """Check that the machine can encrypt what a config asks for. Return whether to reboot."""
         if not self._path(cryptsetup.TPM).exists():
-            for volume in (volume for volume in desired.volumes if volume.tpm):
-                raise ConfigError(f"cannot encrypt {volume.device}: {cryptsetup.NO_TPM}")
+            for volume in desired.volumes:
+                if volume.tpm:
+                    raise ConfigError(f"cannot encrypt {volume.device}: {cryptsetup.NO_TPM}")
         if desired.state_volume is None or self.partition:
             return False
         try:
@@ -121,22 +122,25 @@ class State:
     def renew_recovery_key(self) -> None:
         """Replace the recovery key. The stored key is valid at every point."""
         device = self._device
-        old = self._recovery_slots()
+        old_slots = self._recovery_slots()
         with cryptsetup.key_file(self.recovery_key()) as path:
-            new = run("systemd-cryptenroll", f"--unlock-key-file={path}", "--recovery-key", device)
+            new_key = run(
+                "systemd-cryptenroll", f"--unlock-key-file={path}", "--recovery-key", device
+            )
         try:
-            files.write(self._key_file, new.strip(), mode=0o600)
+            files.write(self._key_file, new_key.strip(), mode=0o600)
         except OSError as error:
-            added = [slot for slot in self._recovery_slots() if slot not in old]
-            if self.recovery_key() == new.strip() or not added:
+            added = [slot for slot in self._recovery_slots() if slot not in old_slots]
+            is_stored = self.recovery_key() == new_key.strip()
+            if is_stored or not added:
                 raise
             run("systemd-cryptenroll", f"--wipe-slot={','.join(added)}", device)
             raise ConfigError(
                 f"cannot store a new recovery key: {error.strerror}",
                 "the old key is still the only one; free some space, and try again",
             ) from error
-        if old:
-            run("systemd-cryptenroll", f"--wipe-slot={','.join(old)}", device)
+        if old_slots:
+            run("systemd-cryptenroll", f"--wipe-slot={','.join(old_slots)}", device)
 
     def bind(self, other_keys: list[bytes]) -> None:
         """Bind STATE to this TPM and its present PCR 7, in place of all earlier bindings.
@@ -180,9 +184,10 @@ class State:
         self._require_measured_boot()
         with mounted_esp(self.root) as esp:
             key = self._policy_key(esp)
-            room = shutil.disk_usage(esp).free
+            esp_free_bytes = shutil.disk_usage(esp).free
         usage = shutil.disk_usage(self._path("/state"))
-        if usage.used > (limit := min(room, usage.total) - _HEADROOM):
+        limit = min(esp_free_bytes, usage.total) - _HEADROOM
+        if usage.used > limit:
             raise ConfigError(
                 f"it holds {mebibytes(usage.used)}, and at most {mebibytes(max(limit, 0))} can be "
                 "moved; delete data, or erase it all with `strakectl reset`"

@@ -72,19 +72,20 @@ def decrypt(compact: str, post: Post) -> bytes:
     """Decrypt a JWE with the help of its server. Raises ConfigError."""
     fields = jwe.header(compact)
     url = fields["clevis"]["tang"]["url"]
-    name = fields["epk"]["crv"]
+    curve_name = fields["epk"]["crv"]
     keys = fields["clevis"]["tang"]["adv"]["keys"]
     server = _public_key(next(key for key in keys if _has_thumbprint(key, fields["kid"])))
     blinding = ec.generate_private_key(server.curve)
-    request = _add(name, _public_key(fields["epk"]), blinding.public_key())
-    body = json.dumps({**to_jwk(name, request), "alg": "ECMR"}).encode()
+    request = _add(curve_name, _public_key(fields["epk"]), blinding.public_key())
+    body = json.dumps({**to_jwk(curve_name, request), "alg": "ECMR"}).encode()
     response = post(f"{url.rstrip('/')}/rec/{fields['kid']}", body)
     # ECDH gives only the x coordinate of eS. Both points that have it are tried.
     x = blinding.exchange(ec.ECDH(), server)
-    for sign in (b"\x02", b"\x03"):
+    for sign in (b"\x02", b"\x03"):  # the prefixes of a compressed point with an even or an odd y
         with suppress(InvalidTag, *_MALFORMED):
             offset = ec.EllipticCurvePublicKey.from_encoded_point(server.curve, sign + x)
-            shared = _add(name, _public_key(json.loads(response)), offset).public_numbers().x
+            answer = _public_key(json.loads(response))
+            shared = _add(curve_name, answer, offset).public_numbers().x
             return jwe.decrypt(compact, _derive(shared.to_bytes(len(x), "big")))
     raise ConfigError(f"the response of {redact_url(url)} does not decrypt the key")
 
@@ -125,10 +126,13 @@ def _verified_keys(signed: Json, trusted: str) -> list[Json] | None:
     for key in (key for key in keys if _has_thumbprint(key, trusted)):
         for entry in signed.get("signatures", [signed]):
             raw = jwe.decode(entry["signature"])
-            r, s = (int.from_bytes(p, "big") for p in (raw[: len(raw) // 2], raw[len(raw) // 2 :]))
+            middle = len(raw) // 2
+            r = int.from_bytes(raw[:middle], "big")
+            s = int.from_bytes(raw[middle:], "big")
             message = f"{entry['protected']}.{signed['payload']}".encode()
             with suppress(InvalidSignature):
-                algorithm = ec.ECDSA(_CURVES[key["crv"]][1])
+                _, digest, _ = _CURVES[key["crv"]]
+                algorithm = ec.ECDSA(digest)
                 _public_key(key).verify(encode_dss_signature(r, s), message, algorithm)
                 return keys
     return None
@@ -137,7 +141,8 @@ def _verified_keys(signed: Json, trusted: str) -> list[Json] | None:
 def _public_key(key: Json) -> ec.EllipticCurvePublicKey:
     """Convert a JWK. Raises ValueError if its point is not on the curve."""
     x, y = (int.from_bytes(jwe.decode(key[name]), "big") for name in "xy")
-    return ec.EllipticCurvePublicNumbers(x, y, _CURVES[key["crv"]][0]).public_key()
+    curve, _, _ = _CURVES[key["crv"]]
+    return ec.EllipticCurvePublicNumbers(x, y, curve).public_key()
 
 
 def _add(
@@ -155,5 +160,7 @@ def _add(
 def _derive(shared: bytes) -> bytes:
     """Derive the content key from a shared secret (RFC 7518, section 4.6.2)."""
     name = jwe.ENCRYPTION.encode()
-    info = struct.pack(">I", len(name)) + name + struct.pack(">III", 0, 0, 256)
-    return ConcatKDFHash(hashes.SHA256(), 32, info).derive(shared)
+    key_bytes = 32
+    # The algorithm's name, two empty party infos, and the length of the key in bits.
+    info = struct.pack(">I", len(name)) + name + struct.pack(">III", 0, 0, 8 * key_bytes)
+    return ConcatKDFHash(hashes.SHA256(), key_bytes, info).derive(shared)

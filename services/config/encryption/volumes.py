@@ -37,7 +37,8 @@ def obstacle(volume: Luks, found: Volume | None) -> str:
     if found.kind != LUKS:
         content = f"{found.kind} {found.label!r}" if found.kind else "partitions"
         return f"{volume.device} contains {content}; set `wipe_volume` to replace it"
-    if volume.label not in (None, found.label) or (volume.uuid or found.uuid).lower() != found.uuid:
+    wanted_uuid = (volume.uuid or found.uuid).lower()
+    if volume.label not in (None, found.label) or wanted_uuid != found.uuid:
         return (
             f"{volume.device} is a LUKS volume with the label {found.label!r} and the UUID "
             f"{found.uuid}; correct the config to keep its data, or set `wipe_volume` to erase it"
@@ -116,13 +117,14 @@ def _create(volume: Luks, root: Path) -> None:
     options = ["--type=luks2", f"--subsystem={UNFINISHED}", "--key-slot=0", "--key-file=-"]
     if token:
         options.append("--luks2-metadata-size=64k")
-    if not given and not any(o.startswith(("--pbkdf", "--iter", "-i")) for o in volume.options):
+    sets_derivation = any(word.startswith(("--pbkdf", "--iter", "-i")) for word in volume.options)
+    if not given and not sets_derivation:
         options += cryptsetup.FAST_KEY_DERIVATION
     options += cryptsetup.format_options(volume)
     run("cryptsetup", "luksFormat", "--batch-mode", *options, device, stdin=key)
     _bind(volume, key, token, root)
     _open(volume, key)
-    if volume.is_bound and not given:
+    if volume.is_bound and not given:  # the random key in slot 0 is stored nowhere
         run("cryptsetup", "luksKillSlot", "--batch-mode", device, "0")
     run("cryptsetup", "config", "--subsystem=", f"--label={volume.label or ''}", device)
 
@@ -132,15 +134,15 @@ def _reuse(volume: Luks, found: Volume, root: Path) -> None:
     stored = root / KEYS / volume.name
     key = _downloaded(volume.key) or (stored.read_bytes() if stored.exists() else None)
     kind = "clevis" if volume.tang else luks.TPM_TOKEN
-    is_bound = bool(luks.tokens(Path(device), kind)) and volume.is_bound
-    if key is None and is_bound:
-        key = network_key(device) if volume.tang else None
+    has_binding = bool(luks.tokens(Path(device), kind)) and volume.is_bound
+    if key is None and has_binding:
+        key = network_key(device) if volume.tang else None  # without a key, `_open` asks the TPM
     elif key is None or not cryptsetup.accepts(device, key):
         raise ConfigError(
             f"{device} is a LUKS volume, and the config has no key that unlocks it; give its "
             "`key_file` to keep its data, or set `wipe_volume` to erase it"
         )
-    elif not (is_bound and _unlocks_by_itself(volume)):
+    elif not (has_binding and _unlocks_by_itself(volume)):
         _bind(volume, key, _network_token(volume) if volume.tang else None, root)
     mapping = f"/dev/disk/by-id/dm-uuid-CRYPT-LUKS2-{found.uuid.replace('-', '')}-{volume.name}"
     if not Path(mapping).exists():
@@ -181,8 +183,10 @@ def _network_token(volume: Luks) -> tuple[bytes, str]:
 
     holders: list[clevis.Encrypt] = [partial(clevis.seal, volume.pcrs)] if volume.tpm else []
     holders += [
-        partial(tang.encrypt, each.url, each.thumbprint, _downloaded(each.advertisement) or b"")
-        for each in volume.tang
+        partial(
+            tang.encrypt, server.url, server.thumbprint, _downloaded(server.advertisement) or b""
+        )
+        for server in volume.tang
     ]
     passphrase = secrets.token_hex(32).encode()
     sealed = clevis.split(passphrase, holders, volume.threshold)

@@ -53,7 +53,7 @@ def render(store: Store, system: System) -> int:
     from services.config.group_config.templates.resources import Resource
 
     state = store.state()
-    templates = [Resource(**each) for each in state.templates]
+    templates = [Resource(**fields) for fields in state.templates]
     renderer = Renderer(store, system, store.wanted(state))
     try:
         renderer.render(templates, system.ask(state.watched).keys)
@@ -64,7 +64,7 @@ def render(store: Store, system: System) -> int:
     renderer.reload(templates)
     problems = list(renderer.problems.messages.values())
     for problem in set(problems).difference(store.template_problems()):
-        print(f"<4>{problem}")
+        print(f"<4>{problem}")  # a warning in the journal
     store.save_template_problems(problems, retry=renderer.problems.retry)
     return 0
 
@@ -83,8 +83,8 @@ def start(store: Store, system: System) -> int:
 
     failures = boot.start_units(store, system, lambda: sd_notify("READY=1"))
     for failure in failures:
-        print(f"<3>{failure}")
-    return int(bool(failures))
+        print(f"<3>{failure}")  # an error in the journal
+    return 1 if failures else 0
 
 
 _JOBS = {job.__name__: job for job in (apply, revert, render, restore, start)}

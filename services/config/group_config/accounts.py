@@ -23,6 +23,9 @@ FILES = tuple(f"/etc/{name}" for name in "passwd shadow group gshadow subuid sub
 _OPTIONS = ("password", "lastday", "inactive", "expiredate", "gid", "comment", "shell", "groups")
 """The fields of a user, named after their options of usermod and chage."""
 _NEW_USER = {"password": "*", "inactive": "", "expiredate": "", "comment": "", "groups": ""}
+_GROUP_GID = 2
+_GROUP_MEMBERS = 3
+"""Columns of /etc/group."""
 
 Fields = dict[str, str]
 
@@ -45,9 +48,10 @@ def fingerprints(states: Sequence[DesiredState]) -> dict[str, str]:
     entries: dict[str, list[object]] = {}
     for state in states:
         for user in state.users:
-            if (account := replace(user, keys=(), key_urls=(), sudo_rules=None)) != User(user.name):
-                entries.setdefault(user.name, []).append((state.first_boot_only, account))
             entries.setdefault(user.name, [])
+            account = replace(user, keys=(), key_urls=(), sudo_rules=None)
+            if account != User(user.name):
+                entries[user.name].append((state.first_boot_only, account))
         for password in state.passwords:
             entries.setdefault(password.user, []).append((password, password.secret))
         for group in state.groups:
@@ -68,16 +72,14 @@ def converge(
     states: Sequence[DesiredState], old: Record, machine: MachineView, run: Callable[[Run], None]
 ) -> Record:
     """Change the accounts whose entries differ from those in `old`. Raises ConfigError."""
-    prints = fingerprints(states)
-    changed = {n for n in (*prints, *old.fingerprints) if prints.get(n) != old.fingerprints.get(n)}
-    present = _users(machine)
-    for name in sorted(changed & old.originals.keys() & present.keys()):
-        for command in _restoring(name, old.originals[name], machine):
-            run(command)
-    named = {user.name for state in states for user in state.users}
-    for name in old.users:
-        if name not in named and name in present:
-            run(Run(("userdel", "--force", name)))
+    new_fingerprints = fingerprints(states)
+    changed = {
+        name
+        for name in (*new_fingerprints, *old.fingerprints)
+        if new_fingerprints.get(name) != old.fingerprints.get(name)
+    }
+    for command in _taking_back(states, changed, old, machine):
+        run(command)
     before = _users(machine)
     groups_before = _groups(machine)
     for state in states:
@@ -89,22 +91,44 @@ def converge(
         earlier = before.get(name, _NEW_USER)
         if different := {key: value for key, value in earlier.items() if after[name][key] != value}:
             originals[name] = different
-    created = [name for name in after if name in old.users or name not in before]
-    groups = [n for n in _groups(machine) if n in old.groups or n not in groups_before]
-    for name in _unused(groups, states, machine):
+    created_users = [name for name in after if name in old.users or name not in before]
+    created_groups = [
+        name for name in _groups(machine) if name in old.groups or name not in groups_before
+    ]
+    for name in _unused(created_groups, states, machine):
         run(Run(("groupdel", name)))
-        groups.remove(name)
-    return Record(created, groups, originals, prints)
+        created_groups.remove(name)
+    return Record(created_users, created_groups, originals, new_fingerprints)
+
+
+def _taking_back(
+    states: Sequence[DesiredState], changed: set[str], old: Record, machine: MachineView
+) -> Iterator[Run]:
+    """Yield the commands that restore changed users, and delete created ones that are dropped."""
+    present = _users(machine)
+    for name in sorted(changed & old.originals.keys() & present.keys()):
+        yield from _restoring(name, old.originals[name], machine)
+    named = {user.name for state in states for user in state.users}
+    for name in old.users:
+        if name not in named and name in present:
+            yield Run(("userdel", "--force", name))
 
 
 def _commands(
     state: DesiredState, changed: set[str], old: Record, machine: MachineView
 ) -> Iterator[Run]:
-    """Yield the planner's commands for one config. Its own users follow it in every field."""
+    """Yield the planner's commands for one config.
+
+    Users that the configs have created are planned with `first_boot_only`, with which the planner
+    changes every field, and not only the login.
+    """
     users = [user for user in state.users if user.name in changed]
     for user in users:
         _check_reversible(user, machine, is_applied=state.first_boot_only or user.name in old.users)
-    groups = [replace(g, members=tuple(m for m in g.members if m in changed)) for g in state.groups]
+    groups = [
+        replace(group, members=tuple(name for name in group.members if name in changed))
+        for group in state.groups
+    ]
     for group in groups:
         if group.gid is not None and machine.gid(group.name) not in (None, group.gid):
             raise ConfigError(f"the GID of the existing group {group.name} cannot be changed")
@@ -125,7 +149,7 @@ def _commands(
             raise ConfigError(refusals[0])
         for step in steps:
             if isinstance(step, Run):
-                is_deletion = step.argv[0] == "userdel"
+                is_deletion = step.argv[0] == "userdel"  # without --remove, which erases the home
                 yield Run(("userdel", step.argv[-1])) if is_deletion else step
 
 
@@ -139,12 +163,11 @@ class _WithoutMarkers(Simulation):
 
 def _check_reversible(user: User, machine: MachineView, *, is_applied: bool) -> None:
     """Refuse what usermod would do to the user's files."""
-    row = _rows(machine, "/etc/passwd", 7).get(user.name)
-    if (
-        row
-        and is_applied
-        and (user.uid not in (None, int(row[2])) or user.home not in (None, row[5]))
-    ):
+    row = _rows(machine, "/etc/passwd", width=7).get(user.name)
+    if not row or not is_applied:
+        return
+    _, _, uid, _, _, home, _ = row
+    if user.uid not in (None, int(uid)) or user.home not in (None, home):
         raise ConfigError(f"the UID and home of the existing user {user.name} cannot be changed")
 
 
@@ -153,8 +176,10 @@ def _restoring(name: str, values: Fields, machine: MachineView) -> Iterator[Run]
     for key, value in values.items():
         if key == "groups":
             value = ",".join(group for group in value.split(",") if group in _groups(machine))
+        if key == "inactive":
+            value = value or "-1"
         if key != "lastday":
-            options += [f"--{key}", value or ("-1" if key == "inactive" else "")]
+            options += [f"--{key}", value]
     if options:
         yield Run(("usermod", *options, name))
     if "lastday" in values:
@@ -167,25 +192,30 @@ def _unused(created: list[str], states: Sequence[DesiredState], machine: Machine
     named |= {name for state in states for user in state.users for name in user.groups}
     primary = {user["gid"] for user in _users(machine).values()}
     groups = _groups(machine)
-    return [name for name in created if name not in named and groups[name][2] not in primary]
+    return [
+        name for name in created if name not in named and groups[name][_GROUP_GID] not in primary
+    ]
 
 
 def _rows(machine: MachineView, path: str, width: int) -> dict[str, list[str]]:
     lines = machine.content(path).decode(errors="surrogateescape").splitlines()
-    return {row[0]: row for line in lines if len(row := line.split(":")) == width}
+    rows = (line.split(":") for line in lines)
+    return {row[0]: row for row in rows if len(row) == width}
 
 
 def _groups(machine: MachineView) -> dict[str, list[str]]:
-    return _rows(machine, "/etc/group", 4)
+    return _rows(machine, "/etc/group", width=4)
 
 
 def _users(machine: MachineView) -> dict[str, Fields]:
-    shadow = _rows(machine, "/etc/shadow", 9)
+    shadow = _rows(machine, "/etc/shadow", width=9)
     groups = _groups(machine)
     users = {}
-    for name, (_, _, _, gid, comment, _, shell) in _rows(machine, "/etc/passwd", 7).items():
+    for name, (_, _, _, gid, comment, _, shell) in _rows(machine, "/etc/passwd", width=7).items():
         _, password, lastday, _, _, _, inactive, expires, _ = shadow.get(name, [""] * 9)
-        member_of = ",".join(group for group, row in groups.items() if name in row[3].split(","))
+        member_of = ",".join(
+            group for group, row in groups.items() if name in row[_GROUP_MEMBERS].split(",")
+        )
         values = (password, lastday, inactive, expires, gid, comment, shell, member_of)
         users[name] = dict(zip(_OPTIONS, values, strict=True))
     return users

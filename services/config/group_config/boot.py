@@ -30,7 +30,7 @@ def restore_files(store: Store, system: System) -> None:
     wanted = store.wanted(state)
     live = store.live
     originals = store.runtime / "originals"
-    if not originals.exists():
+    if not originals.exists():  # /run starts empty, so its originals are saved again at each boot
         originals.mkdir()
         for path in filter(file_copies.is_volatile, state.held):
             file_copies.copy(live.slot(path), store.originals.slot(path))
@@ -50,7 +50,8 @@ def restore_files(store: Store, system: System) -> None:
             system.run(command)
         targets = BOOT_TARGETS if systemctl.command("daemon-reload") in commands else ()
         has_work = state.commands or state.bootcmd or state.addresses
-        if names := (*targets, START_UNIT) if has_work else targets:
+        names = (*targets, START_UNIT) if has_work else targets
+        if names:
             system.run(systemctl.command("--no-block", "start", *names))
 
 

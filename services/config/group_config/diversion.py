@@ -38,6 +38,7 @@ class Diversion:
         return f"/{self._store.originals.slot(real).relative_to(self._store.root)}"
 
     def _real(self, path: str) -> str:
+        """Resolve the links in a path's directory, which is the form that held paths have."""
         directory, name = posixpath.split(path)
         real = os.path.realpath(self._store.live.slot(directory))
         real = posixpath.normpath(f"/{os.path.relpath(real, self._store.root.resolve())}/{name}")
@@ -56,6 +57,7 @@ class Diversion:
     def listdir(self, directory: str) -> list[str]:
         names = set(self._machine.listdir(directory))
         if self._held:
+            # `_real` leaves the last name alone, so a dummy name is added and removed again.
             real = posixpath.dirname(self._real(f"{directory}/-"))
             held = {posixpath.basename(p) for p in self._held if posixpath.dirname(p) == real}
             names = (names - held) | {name for name in held if self.node(f"{real}/{name}")}
@@ -84,7 +86,7 @@ class Diversion:
 
 
 def for_platform(machine: MachineView, store: Store, state: State) -> Diversion:
-    """Return the machine for the platform's config, which shares the held directories."""
+    """Return the machine as the platform's config sees it. Held directories are not diverted."""
     wanted = store.wanted(state)
     held = (path for path in state.held if not file_copies.is_directory(wanted.slot(path)))
     return Diversion(machine, store, held)
@@ -93,20 +95,22 @@ def for_platform(machine: MachineView, store: Store, state: State) -> Diversion:
 def without_contradictions(desired: DesiredState, state: State) -> DesiredState:
     """Drop what the platform's config says about units and passwords, if the cluster's differs."""
 
-    def yielding(unit: Unit) -> Unit:
+    def reconciled(unit: Unit) -> Unit:
         if unit.name in state.stopped and unit.command != "stop":
-            return replace(unit, command="", enabled=unit.enabled and None)
+            return replace(unit, command="", enabled=None if unit.enabled else unit.enabled)
         if unit.name in state.running:
             command = "" if unit.command == "stop" else unit.command
-            return replace(unit, command=command, enabled=unit.enabled or None)
+            return replace(unit, command=command, enabled=True if unit.enabled else None)
         return unit
 
-    changed = state.accounts.get("originals", {})
+    changed_fields = state.accounts.get("originals", {})
     return replace(
         desired,
-        units=tuple(map(yielding, desired.units)),
+        units=tuple(map(reconciled, desired.units)),
         users=tuple(
-            replace(user, password=None) if "password" in changed.get(user.name, ()) else user
+            replace(user, password=None)
+            if "password" in changed_fields.get(user.name, ())
+            else user
             for user in desired.users
         ),
     )

@@ -85,7 +85,7 @@ def build(
     draft = Draft(base)
     draft.notes = changes.notes
     for failure in execute(filter(_changes_files, changes.steps), draft):
-        raise ConfigError(failure.notice.text)
+        raise ConfigError(failure.notice.text)  # the first failure is enough
     for path in rendered:
         draft.make_directories(path.rpartition("/")[0])
         if (node := draft.node(path)) and node.kind == "directory":
@@ -99,4 +99,4 @@ def build(
 def _changes_files(step: Step) -> bool:
     if not isinstance(step, Run):
         return True
-    return step.argv[0] == "systemctl" and not {"enable", "disable"}.isdisjoint(step.argv)
+    return step.argv[0] == "systemctl" and ("enable" in step.argv or "disable" in step.argv)

@@ -35,7 +35,9 @@ class FileCopies:
     """Where the slots of volatile paths are, if they should not outlive their paths."""
 
     def slot(self, path: str) -> Path:
-        directory = (is_volatile(path) and self.volatile_directory) or self.directory
+        directory = self.directory
+        if is_volatile(path) and self.volatile_directory:
+            directory = self.volatile_directory
         return directory / hashlib.sha256(os.fsencode(path)).hexdigest()[:32]
 
     def text(self, path: str) -> str:
@@ -81,17 +83,19 @@ def same(one: Path, other: Path) -> bool:
         return False
     if stat.S_ISLNK(left.st_mode):
         return os.readlink(one) == os.readlink(other)
-    return not stat.S_ISREG(left.st_mode) or (
-        left.st_size == right.st_size and files.sha256(one) == files.sha256(other)
-    )
+    if stat.S_ISREG(left.st_mode):
+        return left.st_size == right.st_size and files.sha256(one) == files.sha256(other)
+    return True
 
 
 def may_differ(wanted: Path, present: Path, keeps_edits: bool) -> bool:
-    """Return whether a node that was installed earlier is left as others have changed it.
+    """Return whether a node that was installed earlier may keep the changes that others made.
 
     A service may take over its directory, and `runcmd` may edit any file.
     """
-    return is_directory(present) if is_directory(wanted) else keeps_edits and present.is_file()
+    if is_directory(wanted):
+        return is_directory(present)
+    return keeps_edits and present.is_file()
 
 
 def copy(source: Path, target: Path) -> None:
@@ -139,7 +143,10 @@ def _remove(path: Path) -> None:
     if _status(path) is None:
         return
     try:
-        path.rmdir() if is_directory(path) else path.unlink()
+        if is_directory(path):
+            path.rmdir()
+        else:
+            path.unlink()
     except OSError as error:
         if error.errno not in (errno.ENOTEMPTY, errno.EBUSY):
             raise

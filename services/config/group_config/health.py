@@ -49,7 +49,8 @@ def failing_checks(system: System) -> dict[str, str]:
         path.rpartition("/")[2]: f"the health check {path} {how}"
         for path, how in _UNHEALTHY.findall(outcome.output)
     }
-    if outcome.failure and not (failing and outcome.failure.startswith("exited")):
+    is_explained = failing and outcome.failure.startswith("exited")
+    if outcome.failure and not is_explained:
         failing[""] = f"the health checks {outcome.failure}"
     if system.run(_SSHD).failure:
         failing["25-sshd"] = "sshd rejects its configuration"
@@ -100,8 +101,8 @@ def lost_paths(system: System, working: Sequence[str], timeout_s: int = CONTACT_
     lost: list[str] = []
     while working:
         try:
-            found = system.paths()
-            lost = list(dict.fromkeys(filter(None, map(found.get, working))))
+            problems = system.paths()
+            lost = list(dict.fromkeys(problems[name] for name in working if problems.get(name)))
         except ConfigError as error:
             lost = [error.message]
         if not lost or system.now() >= deadline:
@@ -140,10 +141,10 @@ class Watch:
         states = self._system.units(names)
         problems = failing_units(states, self._system.now())
         for name, state in states.items():
-            now, then = (int(each.get("NRestarts") or 0) for each in (state, self._start[name]))
-            if name in self._bystanders and now <= then + 1 and is_running(state):
+            new_restarts = _restart_count(state) - _restart_count(self._start[name])
+            if name in self._bystanders and new_restarts <= 1 and is_running(state):
                 problems.pop(name, None)
-            elif now > then:
+            elif new_restarts > 0:
                 problems.setdefault(name, f"{name} has ended and was restarted")
             must_run = name in ESSENTIAL_UNITS and is_running(self._before.units[name])
             if must_run and not is_running(state):
@@ -152,6 +153,10 @@ class Watch:
             if name not in self._before.failing_units:
                 raise ConfigError(f"{problem}: see `journalctl -u {name}`")
         return [f"as before, {problem}" for problem in problems.values()]
+
+
+def _restart_count(state: UnitState) -> int:
+    return int(state.get("NRestarts") or 0)
 
 
 def check_again(system: System, before: Baseline) -> list[str]:

@@ -23,6 +23,7 @@ def parameters(held: Iterable[str], wanted: FileCopies) -> Iterator[str]:
             yield "/proc/sys/kernel/hostname"
         elif _SYSCTL_FILE.fullmatch(path):
             for name in _ASSIGNMENT.findall(wanted.text(path)):
+                # If the first separator is a dot, dots and slashes swap their meanings.
                 has_dots = re.match(r"[^/]*\.", name)
                 yield f"/proc/sys/{name.translate(_SWAPPED) if has_dots else name}"
 
@@ -51,14 +52,15 @@ def write(values: Mapping[str, str], tree: Tree) -> list[str]:
 def firewall(system: System) -> list[str] | None:
     """Return an nft command that cancels each table, rule and dropping policy, or None."""
     listed = system.run(("nft", "--json", "list", "ruleset"))
+    # The output includes nft's warnings. The JSON is one line: {"nftables": [{"table": {…}}, …]}
+    json_start = listed.output.find("{")
+    json_line = listed.output[json_start:].partition("\n")[0]
     try:
-        objects = json.loads(listed.output[listed.output.find("{") :].partition("\n")[0])[
-            "nftables"
-        ]
+        objects = json.loads(json_line)["nftables"]
     except (ValueError, LookupError):
         return None
     commands = []
-    for kind, item in (entry for each in objects for entry in each.items()):
+    for kind, item in (entry for wrapper in objects for entry in wrapper.items()):
         if kind == "table":
             commands.append(f"delete table {item['family']} {item['name']}")
         elif kind == "chain" and item.get("policy") == "drop":

@@ -48,7 +48,8 @@ class Parsed:
         """Return the config with further findings."""
         located = (notice.locate(self.source) for notice in notices)
         unique = {finding.text: finding for finding in located}
-        new = [f for text, f in unique.items() if all(text != old.text for old in self.findings)]
+        known_texts = {finding.text for finding in self.findings}
+        new = [finding for text, finding in unique.items() if text not in known_texts]
         return replace(self, findings=tuple(sorted((*self.findings, *new), key=lambda f: f.line)))
 
 
@@ -69,9 +70,10 @@ def parse(data: bytes, context: Context, fetch: Fetch) -> Parsed:
     decoded = userdata.decode(data)
     source = "\n".join(part.text for part in (decoded, *decoded.parts) if part.text)
     findings = (*rules.disk_sections(decoded, result.desired), *result.findings)
-    parsed = Parsed(result.desired and _adapted(result.desired), findings, source[:_MAX_SEARCHED])
+    desired = _adapted(result.desired) if result.desired else None
+    parsed = Parsed(desired, findings, source[:_MAX_SEARCHED])
     if parsed.desired is None:
-        return parsed.with_notices(())
+        return parsed.with_notices(())  # which sorts the findings
     _, notices = resources.read(parsed.desired.files)
     return parsed.with_notices((*rules.refusals(parsed.desired), *notices))
 
@@ -92,7 +94,7 @@ def _adapted(desired: DesiredState) -> DesiredState:
             if file.path != FROM_IGNITION
         ),
         links=tuple(replace(link, overwrite=True) for link in desired.links),
-        directories=tuple(replace(each, overwrite=True) for each in desired.directories),
+        directories=tuple(replace(directory, overwrite=True) for directory in desired.directories),
         env_files=tuple(e for e in desired.env_files if e.path != addresses.ENVIRONMENT),
     )
 
@@ -102,18 +104,17 @@ def merge(states: Sequence[DesiredState]) -> DesiredState:
     merged = merge_states(states)
     kinds: dict[str, type] = {}
     for state in states:
-        kinds |= {each.path: Directory for each in state.directories}
-        kinds |= {each.path: File for each in state.files}
-        kinds |= {each.path: Link for each in state.links}
-    directories = {each.path: each for each in merged.directories if kinds[each.path] is Directory}
+        kinds |= {directory.path: Directory for directory in state.directories}
+        kinds |= {file.path: File for file in state.files}
+        kinds |= {link.path: Link for link in state.links}
+    directories = {node.path: node for node in merged.directories if kinds[node.path] is Directory}
+    links = {link.path: link for link in merged.links if kinds[link.path] is Link}
     return replace(
         merged,
         first_boot_only=False,
         directories=tuple(directories[path] for path in sorted(directories)),
         files=tuple(file for file in merged.files if kinds[file.path] is File),
-        links=tuple(
-            {each.path: each for each in merged.links if kinds[each.path] is Link}.values()
-        ),
+        links=tuple(links.values()),
         units=_folded(merged.units),
     )
 
@@ -126,20 +127,22 @@ def _folded(units: Iterable[Unit]) -> tuple[Unit, ...]:
         old = result.get(key, Unit(unit.name))
         if unit.command:
             result.pop(key, None)
-        drop_ins = {each.name: each.content for each in old.drop_ins}
-        for each in unit.drop_ins:
-            if unit.runtime and each.name == _SETTINGS:  # these add up, setting by setting
-                drop_ins[_CLUSTER_SETTINGS] = drop_ins.get(_CLUSTER_SETTINGS, "") + each.content
+        drop_ins = {drop_in.name: drop_in.content for drop_in in old.drop_ins}
+        for drop_in in unit.drop_ins:
+            if unit.runtime and drop_in.name == _SETTINGS:  # these add up, setting by setting
+                drop_ins[_CLUSTER_SETTINGS] = drop_ins.get(_CLUSTER_SETTINGS, "") + drop_in.content
             else:
-                drop_ins[each.name] = each.content
+                drop_ins[drop_in.name] = drop_in.content
         turns_on = unit.content or unit.enabled or unit.command not in ("", "stop")
-        decides = unit.masked or unit.enabled is False or (unit.enabled and old.command == "stop")
+        turns_off = unit.masked or unit.enabled is False
+        cancels_old_command = turns_off or (unit.enabled and old.command == "stop")
+        keeps_old_mask = unit.masked is None and not turns_on
         result[key] = replace(
             unit,
             content=old.content if unit.content is None else unit.content,
             drop_ins=tuple(DropIn(*entry) for entry in drop_ins.items()),
             enabled=old.enabled if unit.enabled is None else unit.enabled,
-            masked=unit.masked if unit.masked is not None or turns_on else old.masked,
-            command=unit.command or ("" if decides else old.command),
+            masked=old.masked if keeps_old_mask else unit.masked,
+            command=unit.command or ("" if cancels_old_command else old.command),
         )
     return tuple(result.values())

@@ -32,7 +32,7 @@ def finish(store: Store, system: System, *, reason: str = "", at_boot: bool = Fa
     undo = store.undo()
     state = store.state()
     restored: list[str] = []
-    if undo and undo.id == state.id:
+    if undo and undo.id == state.id:  # it was committed
         store.save_result(Result(undo.serial, "applied", "", state.notes, undo.concerns_metadata))
     elif undo:
         store.release_reserve()
@@ -43,7 +43,8 @@ def finish(store: Store, system: System, *, reason: str = "", at_boot: bool = Fa
             if restarts:
                 restored = _restore_files(undo, store)
             else:
-                restored = _revert(undo, store, system, reason.startswith(health.NO_CONTACT))
+                is_cut_off = reason.startswith(health.NO_CONTACT)
+                restored = _revert(undo, store, system, is_cut_off)
         except OSError as error:
             reason += f"; {error.filename} is not restored yet: {(error.strerror or '').lower()}"
             raise
@@ -68,6 +69,7 @@ def _restore_files(undo: Undo, store: Store, *, volatile: bool = False) -> list[
 
 
 def _revert(undo: Undo, store: Store, system: System, is_cut_off: bool) -> list[str]:
+    """Restore the files, units and network of a running machine. Return the restored paths."""
     for name in ("bootcmd", "runcmd"):
         system.stop_script(name)
     if started := [name for name in undo.touched if name not in undo.running]:
@@ -92,7 +94,7 @@ def _revert(undo: Undo, store: Store, system: System, is_cut_off: bool) -> list[
         kernel.remove_new_firewall_rules(undo.firewall or [], system)
     state = store.state()
     renderer = Renderer(store, system, store.wanted(state))
-    templates = [Resource(**each) for each in state.templates if each["dest"] in restored]
+    templates = [Resource(**fields) for fields in state.templates if fields["dest"] in restored]
     for template in templates:
         renderer.request_reload(template)
     renderer.reload(templates)

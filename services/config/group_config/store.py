@@ -199,7 +199,8 @@ class Store:
             (self.trial / "undo.json").unlink(missing_ok=True)
             files.sync_directory(self.trial)
         for directory in {self.trial, *self.directory.glob("wanted-*")}:
-            if directory.exists() and not (state.held and directory.name == f"wanted-{state.id}"):
+            is_needed = state.held and directory.name == f"wanted-{state.id}"
+            if directory.exists() and not is_needed:
                 files.remove_tree(directory)
         self.originals.keep_only(state.held)
         if not state.layers:
@@ -210,9 +211,8 @@ def _load(kind: type[_Record], path: Path) -> _Record | None:
     """Read a record. Fields that a later release has added are ignored."""
     try:
         stored = json.loads(path.read_bytes())
-        return kind(
-            **{each.name: stored[each.name] for each in fields(kind) if each.name in stored}
-        )
+        known_names = [known.name for known in fields(kind)]
+        return kind(**{name: stored[name] for name in known_names if name in stored})
     except FileNotFoundError:
         return None
     except (ValueError, TypeError) as error:
