@@ -111,7 +111,8 @@ class Engines:
         subnet, Docker is restarted, but only if the flags have just changed and no container is on
         the bridge. Otherwise EngineError tells the owner what to do.
         """
-        flags = f"bip={gateway(subnet)}\nfixed_cidr={halves(subnet)[0]}\nmtu={mtu}\n"
+        docker_half, _ = halves(subnet)
+        flags = f"bip={gateway(subnet)}\nfixed_cidr={docker_half}\nmtu={mtu}\n"
         changed = write_if_changed(self.paths.saved / "docker.env", flags, 0o600)
         bridge = host.interface(DOCKER_BRIDGE)
         if not (bridge and self._has_docker):
@@ -143,7 +144,8 @@ class Engines:
             for other in host.interfaces
             if other.name != PODMAN_BRIDGE
         )
-        wanted = podman_network(halves(subnet)[1] if shared else subnet, mtu)
+        _, podman_half = halves(subnet)
+        wanted = podman_network(podman_half if shared else subnet, mtu)
         present = _read_json(link, {})
         try:
             if present != wanted:
@@ -167,6 +169,7 @@ class Engines:
         for _ in range(_MOVE_ATTEMPTS):
             with (self.paths.root / "run/lock/netavark.lock").open("ab") as lock:
                 fcntl.lockf(lock, fcntl.LOCK_EX)  # podman holds it while it connects a container.
+                # `brif` has an entry for each interface on the bridge.
                 if bridge.exists() and not any((bridge / "brif").iterdir()):
                     proc.run(["ip", "link", "delete", PODMAN_BRIDGE], timeout=TIMEOUT_S)
                 if in_place or not bridge.exists():

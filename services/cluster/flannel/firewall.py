@@ -31,10 +31,10 @@ def nat_rules(state: State, host_networks: Sequence[IPv4Network]) -> str:
     network = state.config.network
     subnet = state.subnet
     options = state.options
-    inside = "".join(f" ip daddr != {other}" for other in host_networks)
+    except_host = "".join(f" ip daddr != {other}" for other in host_networks)
     rules = [
         "ct status dnat return",
-        f"ip saddr {subnet} ip daddr {network}{inside} snat to ip saddr",
+        f"ip saddr {subnet} ip daddr {network}{except_host} snat to ip saddr",
     ]
     if options.ip_masq:
         action = "masquerade" if options.ip_masq_fully_random_disable else "masquerade fully-random"
@@ -73,9 +73,10 @@ def forward_rules(network: IPv4Network | None, present: Sequence[str]) -> list[s
     The rules have to be in iptables' own table. Docker sets the policy DROP there, and a rule in
     another table cannot override that.
     """
-    wanted = [f"-A {_CHAIN} {side} {network} -j ACCEPT" for side in ("-s", "-d") if network]
+    wanted = [f"-A {_CHAIN} {side} {network} -j ACCEPT" for side in ("-s", "-d")] if network else []
+    in_chain = [line for line in present if line.startswith(f"-A {_CHAIN} ")]
     lines = []
-    if [line for line in present if line.startswith(f"-A {_CHAIN} ")] != wanted:
+    if in_chain != wanted:
         # The first line creates the chain, or empties it if it exists.
         lines += [f":{_CHAIN} - [0:0]", *wanted]
     if wanted and not any(line.endswith(f" -j {_CHAIN}") for line in present):

@@ -48,7 +48,7 @@ class Endpoint:
             "wireguard": {"PublicKey": b64encode(self.public_key).decode(), "Port": self.port},
         }.get(self.backend)
         fields = {"PublicIP": str(self.address), "PublicIPv6": None, "BackendType": self.backend}
-        return fields | {"BackendData": data} if data else fields
+        return (fields | {"BackendData": data}) if data else fields
 
     def encode(self) -> bytes:
         return json.dumps(self.to_json(), separators=(",", ":")).encode()
@@ -69,7 +69,8 @@ class Endpoint:
                 key = decode_key(_field(data, "PublicKey", ""))
             except ValueError:
                 raise ValueError("its PublicKey is not 32 bytes in Base64") from None
-            if not 0 <= (port := _field(data, "Port", 0)) <= 65535:
+            port = _field(data, "Port", 0)
+            if not 0 <= port <= 65535:
                 raise ValueError("its Port is out of range")
             return cls(address, backend, public_key=key, port=port)
         return cls(address, backend)

@@ -91,11 +91,11 @@ def device_commands(backend: Backend, own: Lease, uplink: Uplink, host: HostNetw
     if own.endpoint.mac:  # Only VXLAN has a MAC. Its device is also bound to the uplink's index.
         alias += f", {own.endpoint.mac}, {uplink.interface.index}"
     commands = []
-    for found in host.interfaces:
-        has_other_parameters = found.name == name and found.alias != alias
-        is_of_previous_backend = found.name != name and found.alias.startswith(_MARK)
+    for interface in host.interfaces:
+        has_other_parameters = interface.name == name and interface.alias != alias
+        is_of_previous_backend = interface.name != name and interface.alias.startswith(_MARK)
         if has_other_parameters or is_of_previous_backend:
-            commands.append(f"link delete {found.name}")
+            commands.append(f"link delete {interface.name}")
     if not name:  # host-gw has no device.
         return commands
     device = host.interface(name)
@@ -182,6 +182,7 @@ def apply_vxlan_entries(device: str, wanted: Tables) -> None:
         if present.get(mac) != address:
             commands.append(f"fdb replace {mac} dev {device} dst {address} self permanent")
     run_batch("bridge", commands)
+    # The neighbours map gateways to MACs.
     entries = ip_json("ip", "-4", "neighbour", "show", "dev", device, "nud", "permanent")
     present = {entry["dst"]: entry.get("lladdr") for entry in entries}
     gone = present.keys() - wanted.neighbours.keys()
@@ -205,8 +206,11 @@ def run_batch(program: str, commands: Sequence[str]) -> None:
     result = proc.run(argv, stdin=script, check=False, timeout=TIMEOUT_S)
     if result.returncode:
         output = result.stderr.decode(errors="replace")
-        found = re.search(r"Command failed -:(\d+)", output)
-        command = commands[int(found[1]) - 1] if found else "-batch"
-        reason = " ".join(output[: found.start() if found else None].split())
+        # The reason comes first, and then the failed command's line number: `Command failed -:3`.
+        command = "-batch"
+        if failure := re.search(r"Command failed -:(\d+)", output):
+            command = commands[int(failure[1]) - 1]
+            output = output[: failure.start()]
+        reason = " ".join(output.split())
         hint = "this kernel does not support the backend" if "Unknown device type" in reason else ""
         raise LinkError(f"`{program} {command}` failed: {reason.rstrip('.')}", hint)

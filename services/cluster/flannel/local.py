@@ -46,7 +46,8 @@ class Outcome:
 def describe(error: Exception) -> str:
     """Return an error and its hint as one line."""
     hint = getattr(error, "hint", "")
-    return " ".join(f"{error}{'; ' if hint else ''}{hint}".split())
+    text = f"{error}; {hint}" if hint else str(error)
+    return " ".join(text.split())
 
 
 class Local:
@@ -84,7 +85,8 @@ class Local:
         """
         if backend.type == "vxlan":
             digest = hashlib.sha256(f"flannel {self._machine_id}".encode()).digest()
-            mac = bytes((digest[0] & 0xFC | 0x02, *digest[1:6])).hex(":")  # local and unicast
+            first_byte = (digest[0] & 0xFC) | 0x02  # Its two low bits say: local and unicast.
+            mac = bytes((first_byte, *digest[1:6])).hex(":")
             return Endpoint(chosen.public, backend.type, backend.vni, mac)
         if backend.type == "wireguard":
             key = self._key_pair().public

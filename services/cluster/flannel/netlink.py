@@ -10,7 +10,9 @@ from collections.abc import Iterator
 _HEADER = struct.Struct("=IHHII")
 """Length, type, flags, sequence number and port."""
 _COMMAND = struct.Struct("=BBxx")
+"""Command and version."""
 _ATTRIBUTE = struct.Struct("=HH")
+"""Length and type."""
 _NETLINK_GENERIC = 16
 _REQUEST = 0x1
 _ACK = 0x4
@@ -26,10 +28,15 @@ _FAMILY_NAME = 2
 _TIMEOUT_S = 30.0
 
 
+def _padding(length: int) -> int:
+    """Return the number of bytes from `length` to the next multiple of 4."""
+    return -length % 4
+
+
 def attribute(kind: int, payload: bytes) -> bytes:
     """Encode an attribute."""
     length = _ATTRIBUTE.size + len(payload)
-    return _ATTRIBUTE.pack(length, kind) + payload + bytes(-length % 4)
+    return _ATTRIBUTE.pack(length, kind) + payload + bytes(_padding(length))
 
 
 def nested(kind: int, *children: bytes) -> bytes:
@@ -43,7 +50,7 @@ def attributes(data: bytes) -> Iterator[tuple[int, bytes]]:
     while offset + _ATTRIBUTE.size <= len(data):
         length, kind = _ATTRIBUTE.unpack_from(data, offset)
         yield kind & _TYPE_MASK, data[offset + _ATTRIBUTE.size : offset + length]
-        offset += max(_ATTRIBUTE.size, length + -length % 4)
+        offset += max(_ATTRIBUTE.size, length + _padding(length))
 
 
 def call(family: str, command: int, payload: bytes, *, dump: bool = False) -> list[bytes]:
@@ -71,8 +78,9 @@ def _exchange(
             length, kind, *_ = _HEADER.unpack_from(data, offset)
             message = data[offset + _HEADER.size : offset + length]
             if kind in (_ERROR, _DONE):  # An acknowledgement is an error with the code 0.
-                if code := -struct.unpack_from("=i", message)[0]:
-                    raise OSError(code, os.strerror(code))
+                (negated_errno,) = struct.unpack_from("=i", message)
+                if negated_errno:
+                    raise OSError(-negated_errno, os.strerror(-negated_errno))
                 return replies
             replies.append(message[_COMMAND.size :])
-            offset += length + -length % 4
+            offset += length + _padding(length)

@@ -83,7 +83,7 @@ class _Fields:
 
     def take(self, name: str, default: Any) -> Any:
         """Remove a setting and return its value, which must have the type of `default`."""
-        value = self._left.pop(name.lower(), (name, default))[1]
+        _, value = self._left.pop(name.lower(), (name, default))
         if type(value) is not type(default):
             kinds = {str: "a string", int: "a whole number", bool: "true or false"}
             raise ConfigError(
@@ -99,6 +99,7 @@ class _Fields:
         return value
 
     def unread(self) -> list[str]:
+        """Return the names of the remaining settings, escaped as in JSON but without quotes."""
         return [f"{self._prefix}{json.dumps(key)[1:-1]}" for key, _ in self._left.values()]
 
 
@@ -116,7 +117,7 @@ def parse(data: bytes) -> NetworkConfig:
     fields.take("EnableNFTables", True)  # It chooses between two ways to write the same rules.
     network = _network(fields.take("Network", ""))
     length = _subnet_len(network, fields.take("SubnetLen", 0))
-    size = 1 << (32 - length)
+    size = 1 << (32 - length)  # The number of addresses in a subnet.
     # As in flannel, the default range leaves out the network's first subnet. For 10.1.0.0/16 with
     # subnets of /24, it is 10.1.1.0 to 10.1.255.0.
     low = _bound(fields, "SubnetMin", network, size) or network.network_address + size
@@ -182,8 +183,8 @@ def _backend(fields: _Fields, notes: list[str]) -> Backend:
     if kind == "vxlan":
         backend = Backend(
             kind,
-            fields.number("Port", 8472, 1, _MAX_U16),
-            fields.number("MTU", 0, _MIN_MTU, _MAX_U16),
+            port=fields.number("Port", default=8472, low=1, high=_MAX_U16),
+            mtu=fields.number("MTU", default=0, low=_MIN_MTU, high=_MAX_U16),
             vni=_vni(fields),
             gbp=fields.take("GBP", False),
             learning=fields.take("Learning", False),
@@ -194,10 +195,10 @@ def _backend(fields: _Fields, notes: list[str]) -> Backend:
             raise ConfigError("Backend.Mode is not separate, auto or ipv4: only IPv4 is supported")
         backend = Backend(
             kind,
-            fields.number("ListenPort", 51820, 1, _MAX_U16),
-            fields.number("MTU", 0, _MIN_MTU, _MAX_U16),
+            port=fields.number("ListenPort", default=51820, low=1, high=_MAX_U16),
+            mtu=fields.number("MTU", default=0, low=_MIN_MTU, high=_MAX_U16),
             psk=_psk(fields.take("PSK", "")),
-            keepalive=fields.number("PersistentKeepaliveInterval", 0, 1, _MAX_U16),
+            keepalive=fields.number("PersistentKeepaliveInterval", default=0, low=1, high=_MAX_U16),
         )
     elif kind == "host-gw":
         backend = Backend(kind)

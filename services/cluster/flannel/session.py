@@ -64,11 +64,11 @@ def _has_credentials(options: Options) -> bool:
 
 def member_addresses(identity: Identity | None) -> list[IPv4Address]:
     """Return the IPv4 addresses of a secure cluster's members, this machine's first."""
-    found = []
+    addresses = []
     for name in (identity.address, *identity.members) if identity else ():
         with suppress(ValueError):
-            found.append(IPv4Address(name))
-    return found
+            addresses.append(IPv4Address(name))
+    return addresses
 
 
 async def run(
@@ -116,7 +116,8 @@ async def run(
         controller.must_claim = asks_member and not PATHS.granted.exists()
         stack.enter_context(monitor.watching(controller.wake))
         if options.healthz_port:
-            stack.callback((await serve_health(options.healthz_ip, options.healthz_port)).close)
+            health_server = await serve_health(options.healthz_ip, options.healthz_port)
+            stack.callback(health_server.close)
         started(controller)
         await controller.run()
 
@@ -138,7 +139,8 @@ async def serve_health(address: str, port: int) -> asyncio.Server:
     async def respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with closing(writer), suppress(OSError, EOFError, asyncio.LimitOverrunError):
             async with asyncio.timeout(_HEALTH_TIMEOUT_S):
-                found = (await reader.readuntil(b"\r\n\r\n")).split()[1:2] == [b"/healthz"]
+                request = await reader.readuntil(b"\r\n\r\n")
+            found = request.split()[1:2] == [b"/healthz"]  # as in `GET /healthz HTTP/1.1`
             status, body = ("200 OK", "flanneld is running") if found else ("404 Not Found", "")
             head = f"HTTP/1.1 {status}\r\nContent-Length: {len(body)}\r\nConnection: close"
             writer.write(f"{head}\r\n\r\n{body}".encode())

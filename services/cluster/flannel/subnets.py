@@ -101,7 +101,8 @@ class Subnets:
             # the chosen subnet before, and those for the subnets that this machine gives up.
             for subnet_name in (name, *choice.dropped):
                 owner = snapshot.last_owner(subnet_name)
-                if owner and (subnet_name, owner) != (name, claim.machine):
+                keeps_permission = subnet_name == name and owner == claim.machine
+                if owner and not keeps_permission:
                     await self._revoke(owner, subnet_name)
             if revision := await self._write(snapshot, claim, name, choice.dropped):
                 if self._permissions is not None:
@@ -125,7 +126,7 @@ class Subnets:
                 await self._revoke(machine, name)
                 held = allocation.holds(snapshot, name, machine, secure=self._secure)
                 keys = (OWNERS + name, SUBNETS + name) if held else (OWNERS + name,)
-                await self._transact({OWNERS + name: owner.modified}, [], keys)
+                await self._transact({OWNERS + name: owner.modified}, puts=[], deletes=keys)
 
     async def _revoke(self, machine: str, name: str) -> None:
         if self._permissions is not None:
@@ -220,9 +221,8 @@ def decode_claim(machine: str, fields: Json) -> Claim:
     endpoint = Endpoint.from_json(fields.get("lease"))
     if endpoint.backend not in network_config.BACKENDS:
         raise ValueError("its backend is not supported")
-    return Claim(
-        machine, endpoint, IPv4Network(previous) if previous else None, (*map(IPv4Network, avoid),)
-    )
+    previous_subnet = IPv4Network(previous) if previous else None
+    return Claim(machine, endpoint, previous_subnet, tuple(map(IPv4Network, avoid)))
 
 
 def _entry(kv: Json) -> Entry:

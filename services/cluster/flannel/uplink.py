@@ -69,7 +69,7 @@ class HostNetwork:
     routes: tuple[Route, ...]
 
     def interface(self, name: str) -> Interface | None:
-        return next((found for found in self.interfaces if found.name == name), None)
+        return next((link for link in self.interfaces if link.name == name), None)
 
     def attached(
         self, network: IPv4Network, uplink: Uplink, subnet: IPv4Network | None
@@ -85,7 +85,7 @@ class HostNetwork:
         bridge for containers within `subnet`, which is this machine's part of `network`. So an
         address whose network is within `subnet` is ignored too, unless the uplink has it.
         """
-        found: list[IPv4Network] = []
+        used: list[IPv4Network] = []
         for interface in self.interfaces:
             if interface.name.startswith(_OVERLAY_PREFIXES):
                 continue
@@ -94,13 +94,13 @@ class HostNetwork:
                 if is_in_own_subnet and interface != uplink.interface:
                     continue
                 is_part_of_network = address.network.subnet_of(network)
-                found.append(address.network if is_part_of_network else IPv4Network(address.ip))
-        found += [
+                used.append(address.network if is_part_of_network else IPv4Network(address.ip))
+        used += [
             IPv4Network(route.gateway)
             for route in self.routes
             if route.gateway and _is_default(route)
         ]
-        return tuple(dict.fromkeys(net for net in found if net.subnet_of(network)))
+        return tuple(dict.fromkeys(net for net in used if net.subnet_of(network)))
 
     def own_routes(self) -> list[Route]:
         """Return the routes that lead to no container, in the kernel's order of preference.
@@ -119,7 +119,9 @@ class HostNetwork:
 
 def ip_json(*argv: str) -> list[dict[str, Any]]:
     """Run `ip` or `bridge`, and return its JSON output. Raises ProgramError."""
-    return list(json.loads(proc.run([argv[0], "-json", *argv[1:]], timeout=TIMEOUT_S).text or "[]"))
+    program, *arguments = argv
+    output = proc.run([program, "-json", *arguments], timeout=TIMEOUT_S).text
+    return list(json.loads(output or "[]"))
 
 
 def read() -> HostNetwork:
@@ -182,7 +184,7 @@ def choose(host: HostNetwork, options: Options, members: Sequence[IPv4Address] =
         if wanted
         else _defaults(host, options, members, candidates)
     )
-    for interface, address in matches:
+    for interface, address in matches:  # The first match wins.
         return Uplink(interface, address, IPv4Address(options.public_ip or address))
     if not wanted:
         raise UplinkError("no interface has an IPv4 address", command="networkctl status")

@@ -26,22 +26,28 @@ from services.lib.errors import StrakeError
 _FAMILY = "wireguard"
 _GET_DEVICE = 0
 _SET_DEVICE = 1
-# The attributes of a device, of a peer and of an allowed IP range, and then the flags of a peer.
+# The attributes of a device.
 _IFNAME = 2
 _PRIVATE_KEY = 3
 _LISTEN_PORT = 6
 _PEERS = 8
+# The attributes of a peer.
 _PUBLIC_KEY = 1
 _PRESHARED_KEY = 2
 _FLAGS = 3
 _ENDPOINT = 4
 _KEEPALIVE = 5
 _ALLOWED_IPS = 9
+# The attributes of an allowed IP range.
 _IP_FAMILY = 1
 _IP_ADDRESS = 2
 _IP_PREFIX = 3
+# The flags of a peer.
 _REMOVE_ME = 1
 _REPLACE_ALLOWED_IPS = 2
+
+_LIST_ITEM = 0
+"""The attribute type of each entry in a list of peers or of allowed IP ranges."""
 _PEERS_PER_MESSAGE = 50
 _PKCS8_X25519 = bytes.fromhex("302e020100300506032b656e04220420")
 """What precedes an X25519 private key in its DER encoding (RFC 8410)."""
@@ -74,7 +80,9 @@ def load_keys(path: Path) -> KeyPair:
     """Read the private key in `wg`'s format, or create it. Raises StrakeError or OSError."""
     if not path.exists():
         key = bytearray(os.urandom(32))
-        key[0], key[31] = key[0] & 248, key[31] & 127 | 64  # RFC 7748, section 5
+        # Clamp the key, as in RFC 7748, section 5.
+        key[0] &= 248
+        key[31] = (key[31] & 127) | 64
         write_if_changed(path, b64encode(key).decode(), 0o600)
     try:
         private = decode_key(path.read_text())
@@ -113,11 +121,10 @@ class Device:
         """Set the key, the port and the peers. Raises WireGuardError."""
         name = attribute(_IFNAME, backend.device.encode() + b"\0")
         # The kernel ignores a key and a port that it has already.
-        identity = attribute(_PRIVATE_KEY, keys.private) + attribute(
-            _LISTEN_PORT, _u16(backend.port)
-        )
+        private_key = attribute(_PRIVATE_KEY, keys.private)
+        port = attribute(_LISTEN_PORT, _u16(backend.port))
         try:
-            netlink.call(_FAMILY, _SET_DEVICE, name + identity)
+            netlink.call(_FAMILY, _SET_DEVICE, name + private_key + port)
             present = _allowed_ips(netlink.call(_FAMILY, _GET_DEVICE, name, dump=True))
             changes = [_removal(key) for key in present if key not in peers]
             for key, peer in peers.items():
@@ -136,29 +143,32 @@ class Device:
 
 def _allowed_ips(replies: Sequence[bytes]) -> dict[bytes, frozenset[IPv4Network]]:
     """Return the IPv4 networks of each peer. A peer can continue in the next reply."""
-    found: dict[bytes, set[IPv4Network]] = {}
+    by_key: dict[bytes, set[IPv4Network]] = {}
     for reply in replies:
-        for _, encoded in attributes(dict(attributes(reply)).get(_PEERS, b"")):
+        device = dict(attributes(reply))
+        for _, encoded in attributes(device.get(_PEERS, b"")):
             peer = dict(attributes(encoded))
-            networks = found.setdefault(peer[_PUBLIC_KEY], set())
+            networks = by_key.setdefault(peer[_PUBLIC_KEY], set())
             for _, allowed in attributes(peer.get(_ALLOWED_IPS, b"")):
                 fields = dict(attributes(allowed))
                 if fields[_IP_FAMILY] == _u16(socket.AF_INET):
                     networks.add(
                         IPv4Network((fields[_IP_ADDRESS], fields[_IP_PREFIX][0]), strict=False)
                     )
-    return {key: frozenset(networks) for key, networks in found.items()}
+    return {key: frozenset(networks) for key, networks in by_key.items()}
 
 
 def _removal(key: bytes) -> bytes:
-    return nested(0, attribute(_PUBLIC_KEY, key), attribute(_FLAGS, struct.pack("=I", _REMOVE_ME)))
+    return nested(
+        _LIST_ITEM, attribute(_PUBLIC_KEY, key), attribute(_FLAGS, struct.pack("=I", _REMOVE_ME))
+    )
 
 
 def _update(key: bytes, peer: Peer, flags: int) -> bytes:
     sockaddr_in = _u16(socket.AF_INET) + struct.pack("!H4s8x", peer.port, peer.address.packed)
     allowed = (
         nested(
-            0,
+            _LIST_ITEM,
             attribute(_IP_FAMILY, _u16(socket.AF_INET)),
             attribute(_IP_ADDRESS, subnet.network_address.packed),
             attribute(_IP_PREFIX, bytes((subnet.prefixlen,))),
@@ -166,7 +176,7 @@ def _update(key: bytes, peer: Peer, flags: int) -> bytes:
         for subnet in sorted(peer.subnets)
     )
     return nested(
-        0,
+        _LIST_ITEM,
         attribute(_PUBLIC_KEY, key),
         attribute(_PRESHARED_KEY, peer.psk or bytes(32)),
         attribute(_FLAGS, struct.pack("=I", flags)),

@@ -34,7 +34,7 @@ async def deny_by_default(registry: Store, *guards: Guard) -> None:
         if await registry.get([_ALLOWED, records.BOUND_GROUPS]):
             return
         snapshot = await store.read(registry)
-        wanted = []
+        writes = []
         live = {machine.id: machine.metadata for machine in await Registry(registry).machines()}
         for node in snapshot.nodes().values():
             if metadata := _to_store(snapshot, node, live.get(node.id, node.metadata)):
@@ -43,31 +43,34 @@ async def deny_by_default(registry: Store, *guards: Guard) -> None:
                 fields = changes.load(item.value) if item and item.value else {}
                 fields["metadata"] = {**metadata, **fields.get("metadata", {})}
                 put = key, changes.dump(fields)
-                wanted.append(Change((*undecided, *snapshot.unchanged(key)), (put,)))
-        if not wanted or all(await registry.commit(wanted)):
-            denial = Change(undecided, ((records.BOUND_GROUPS, _MARK),))
+                writes.append(Change(guards=(*undecided, *snapshot.unchanged(key)), puts=(put,)))
+        if not writes or all(await registry.commit(writes)):
+            denial = Change(guards=undecided, puts=((records.BOUND_GROUPS, _MARK),))
             if all(await registry.commit([denial])):
                 return
     raise StoreError("too many concurrent changes of the machines' metadata", "try again")
 
 
 def _to_store(snapshot: Snapshot, node: Node, effective: Mapping[str, str]) -> dict[str, str]:
-    """Return the metadata of its own that a worker keeps. `effective` is what places its units.
+    """Return the part of a worker's own metadata to store. `effective` is what places its units.
 
-    That is all which its groups need. Of the rest, it is nothing if the worker's token limits its
-    claims, and nothing that a config has replaced, since the stored value would win over that.
+    A key is stored if one of the worker's groups uses it. Any other key is stored unless the
+    worker's token limits its claims, or a config has replaced the value: the stored value would win
+    over the config's.
     """
     if (granted := snapshot.granted(node.id)) is None:
         return {}
     known = {*snapshot.histories, *(layer.group for layer in node.status.layers)}
     own_groups = list(filter(node.belongs_to, known))
-    return {
-        key: value
-        for key, value in node.status.metadata.items()
-        if key not in granted and (key + value).isprintable()
-        if any(groups.names(group, (key,)) for group in own_groups)
-        or (not node.assigned and effective.get(key) == value)
-    }
+    metadata = {}
+    for key, value in node.status.metadata.items():
+        if key in granted or not (key + value).isprintable():
+            continue
+        is_used_by_group = any(groups.names(group, (key,)) for group in own_groups)
+        is_in_effect = effective.get(key) == value
+        if is_used_by_group or (is_in_effect and not node.assigned):
+            metadata[key] = value
+    return metadata
 
 
 async def show(registry: Store, _request: Request) -> HttpResponse:
@@ -82,14 +85,16 @@ async def change(registry: Store, request: Request) -> HttpResponse:
     from the worker. The request is then refused, unless it has `force`.
     """
     fields = request.json()
-    if not isinstance(allowed := fields.get("allowed"), bool):
+    allowed = fields.get("allowed")
+    if not isinstance(allowed, bool):
         raise RequestError(400, "allowed must be true or false")
-    found = _describe(await store.read(registry))
+    before = _describe(await store.read(registry))
     if allowed:
         await registry.commit([Change(puts=((_ALLOWED, _MARK),), deletes=(records.BOUND_GROUPS,))])
-    elif found["allowed"] and found["claims"] and fields.get("force") is not True:
+    elif before["allowed"] and before["claims"] and fields.get("force") is not True:
         commands = "".join(
-            f"\n  fleetctl metadata set {claim['id']} {claim['group']}" for claim in found["claims"]
+            f"\n  fleetctl metadata set {claim['id']} {claim['group']}"
+            for claim in before["claims"]
         )
         raise RequestError(
             409,
@@ -98,7 +103,7 @@ async def change(registry: Store, request: Request) -> HttpResponse:
         )
     else:
         await registry.commit([Change(puts=((records.BOUND_GROUPS, _MARK),), deletes=(_ALLOWED,))])
-    return reply(found | {"allowed": allowed})
+    return reply(before | {"allowed": allowed})
 
 
 def _describe(snapshot: Snapshot) -> Json:

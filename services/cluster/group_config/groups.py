@@ -60,4 +60,5 @@ def names(group: str, keys: Collection[str]) -> bool:
 
 def precedence(group: str) -> tuple[int, str]:
     """Return the sort key of a group: `all` first, then by the number of keys, then by name."""
-    return 0 if group == ALL else 1 + group.count(","), group
+    key_count = 0 if group == ALL else 1 + group.count(",")
+    return key_count, group

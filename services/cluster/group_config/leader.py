@@ -58,7 +58,7 @@ class Leader:
                         self._observe(item)
 
     def _observe(self, item: Item) -> None:
-        group = item.key.removeprefix(keys.GROUPS)
+        group = item.key.removeprefix(keys.GROUPS)  # For any other key, both histories are empty.
         before = self._snapshot.history(group)
         self._snapshot.observe(item)
         _log_outcomes(before, self._snapshot.history(group))
@@ -94,9 +94,8 @@ class Leader:
         with suppress(TimeoutError):
             async with asyncio.timeout(_CONFLICT_S):
                 for change in changes:
-                    while change.guards == self._snapshot.unchanged(
-                        *(guard.key for guard in change.guards)
-                    ):
+                    guarded_keys = [guard.key for guard in change.guards]
+                    while change.guards == self._snapshot.unchanged(*guarded_keys):
                         self._changed.clear()
                         await self._changed.wait()
 

@@ -30,7 +30,9 @@ def uncovered(names: Iterable[str], held: Sequence[Permission]) -> list[str]:
     """
 
     def is_covered(name: str) -> bool:
-        below = permissions.under("READ", name.rstrip("/") + "/")
-        return any(grant.key <= below.key and below.range_end <= grant.range_end for grant in held)
+        needed = permissions.under("READ", name.rstrip("/") + "/")
+        return any(
+            grant.key <= needed.key and needed.range_end <= grant.range_end for grant in held
+        )
 
     return [name for name in names if not is_covered(name)]

@@ -51,9 +51,9 @@ def status_json(
         for machine in registered
         if not (machine.id in nodes and nodes[machine.id].live)
     }
-    held = {layer.group for node in nodes.values() for layer in node.status.layers}
-    found = []
-    for group in sorted(only or snapshot.histories.keys() | held, key=groups.precedence):
+    on_machines = {layer.group for node in nodes.values() for layer in node.status.layers}
+    described = []
+    for group in sorted(only or snapshot.histories.keys() | on_machines, key=groups.precedence):
         history = snapshot.history(group)
         machines = [
             _node_json(snapshot, history, node, wanted[node.id])
@@ -66,15 +66,15 @@ def status_json(
                 machine.id,
                 machine.address,
                 machine.hostname,
-                None,
-                "unsupported",
-                "its fleetd is too old",
+                layer=None,
+                state="unsupported",
+                detail="its fleetd is too old",
             )
             for machine in older.values()
             if groups.selects(group, machine.metadata) and not snapshot.is_evicted(machine.id)
         ]
-        found.append(_group_json(history, sorted(machines, key=lambda row: row["id"])))
-    return found
+        described.append(_group_json(history, sorted(machines, key=lambda row: row["id"])))
+    return described
 
 
 def _group_json(history: History, machines: list[Json]) -> Json:
@@ -118,7 +118,8 @@ def _node_json(snapshot: Snapshot, history: History, node: Node, wanted: Iterabl
     # If the pending revision has yet to reach the machine, that revision is its goal.
     if awaits(node, history):
         goal = history.layer(history.pending)
-    status, state, detail = node.status, *_describe(snapshot, history, node, goal)
+    status = node.status
+    state, detail = _describe(snapshot, history, node, goal)
     fields = _machine_json(
         node.id, status.address, status.hostname, node.layer(history.group), state, detail
     )
@@ -157,11 +158,11 @@ def _describe(
     # A machine may be busy with a target that changes only its other groups.
     may_change_group = node.target is None or _find(node.target.layers, history.group) != layer
     if node.busy and may_change_group:
-        return "reverting" if undoing and layer else "applying", failure
+        return ("reverting" if undoing and layer else "applying"), failure
     if layer == goal:
         if layer and history.has_lost(layer):
             return "kept", "the registry has lost this revision"
-        return "reverted" if failure else "current", failure
+        return ("reverted" if failure else "current"), failure
     # The machine has failed with the layers that it should have, and no new revision is to come.
     if snapshot.has_given_up(node) and not awaits(node, history):
         return "failed", status.detail
