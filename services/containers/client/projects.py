@@ -27,8 +27,8 @@ def records(client: Client, host: Host) -> dict[str, Any]:
     the deployment is left out.
     """
     survey = _survey(client, host)
-    found = survey["Deployments"].items()
-    return {name: record for name, record in found if name not in survey["Containers"]}
+    deployments = survey["Deployments"].items()
+    return {name: record for name, record in deployments if name not in survey["Containers"]}
 
 
 def is_project(record: Any, *, or_removed: bool = False) -> bool:
@@ -70,17 +70,18 @@ def first_of_service(client: Client, target: Locator) -> Locator:
     gives shop-web-1. If it has several services, `shop` works only if one of them is called shop
     too, and gives shop-shop-1. Otherwise, this raises Invalid.
     """
-    found = members(client, target, services=True)
+    containers = members(client, target, services=True)
     # Without its number, a container's name is that of its service: shop-web-1 gives shop-web.
-    found_services = {member.name.rpartition("-")[0] for member in found}
-    if len(found_services) < 2:
-        return (found or [target])[0]
+    services = {member.name.rpartition("-")[0] for member in containers}
+    if len(services) < 2:
+        return containers[0] if containers else target
     # The name means a project with several services. Look for a service with the project's name.
     project = _survey(client, target.host)["Deployments"].get(target.name)
-    for instance, names in _instances(project["Current"]["Deployment"]) if project else ():
-        if target.name in names:
-            return target._replace(name=instance)
-    choices = ", ".join(member.name for member in found)
+    if project:
+        for instance, names in _instances(project["Current"]["Deployment"]):
+            if target.name in names:
+                return target._replace(name=instance)
+    choices = ", ".join(member.name for member in containers)
     raise Invalid(f"{target.name} is a project with several services", f"name one of {choices}")
 
 
@@ -148,20 +149,23 @@ def running(client: Client, targets: Iterable[Locator]) -> dict[Locator, Selecti
 
     A host that does not respond is skipped, because the caller's own request reports it.
     """
-    found: dict[Locator, Selection] = {}
+    by_project: dict[Locator, Selection] = {}
     for target in targets:
         with suppress(StrakeError):
             for name, record in _survey(client, target.host)["Deployments"].items():
                 if (service := service_of(target.name, record)) and is_active(client, target):
-                    selection = found.setdefault(target._replace(name=name), Selection(record, {}))
+                    selection = by_project.setdefault(
+                        target._replace(name=name), Selection(record, {})
+                    )
                     selection.services[target.name] = service
-    return found
+    return by_project
 
 
 def is_active(client: Client, target: Locator) -> bool:
     """Return whether a container, or the first one of a project or a service, is not stopped."""
-    first = members(client, target, services=True)[:1] or [target]
-    status = client.request(target.host, "GET", f"/container/{first[0].name}/status").data
+    containers = members(client, target, services=True)
+    first = containers[0] if containers else target
+    status = client.request(target.host, "GET", f"/container/{first.name}/status").data
     return bool(status["ActiveState"] != "inactive")
 
 

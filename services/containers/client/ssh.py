@@ -23,6 +23,7 @@ READY = b"gear-api-ready\n"
 
 _NOT_INSTALLED = 127
 _SSH_FAILED = 255
+_KEPT_OUTPUT_BYTES = 256
 _REMOTE_SCRIPT = (
     'PATH="$PATH:/usr/local/bin:$HOME/.local/bin"; '
     "command -v gear >/dev/null && exec gear {0}; exec strake run gear {0}"
@@ -113,7 +114,7 @@ def _open(host: Host, options: Sequence[str]) -> socket.socket:
             seen = b""
             with suppress(ConnectionError):
                 while not seen.endswith(READY) and (data := session.recv(4096)):
-                    seen = seen[-256:] + data
+                    seen = seen[-_KEPT_OUTPUT_BYTES:] + data
             if not seen.endswith(READY):
                 raise _explain(host, process.wait(), stderr, seen)
         except BaseException:

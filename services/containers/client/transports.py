@@ -29,7 +29,8 @@ def transport_to(host: Host, default: str, tls_directory: str) -> HttpTransport:
     """Return a transport that connects when it is first used."""
     if host.is_local:
         return HttpTransport(connect_unix)
-    if (host.scheme or ("https" if host.port == TLS_PORT else default)) == "https":
+    scheme = host.scheme or ("https" if host.port == TLS_PORT else default)
+    if scheme == "https":
         return HttpTransport(partial(connect_tls, host, certificates(tls_directory)), f"{host}: ")
     settings = cache(partial(ssh.configuration, host))
 

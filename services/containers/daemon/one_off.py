@@ -34,7 +34,7 @@ def run(request: Request) -> Response:
         *("--service-type=exec", "--property=Delegate=yes", "--description=gear job"),
         *(("--pipe", "--wait") if request.follows else ()),
         *(*podman, "--log-driver=none", *entrypoint, image),
-        *(word.replace("$", "$$") for word in words),
+        *(word.replace("$", "$$") for word in words),  # systemd would expand $NAME.
     ]
     try:
         proc.run(argv, on_line=request.progress, output=proc.Output.DISCARD)

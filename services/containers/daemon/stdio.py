@@ -38,7 +38,7 @@ def _connect() -> socket.socket:
         error.hint = "log in as root, or add the user to the group docker"
         raise
     except Unreachable:
-        if os.geteuid():
+        if os.geteuid() != 0:
             raise
     from services.containers.daemon import activation
 
@@ -47,7 +47,8 @@ def _connect() -> socket.socket:
 
 
 def _forward_input(connection: socket.socket) -> None:
-    # If the server stops reading, its answer is still on the way, so only the input's end closes.
+    # The connection is shut down only when the input ends. If the server just stops reading, its
+    # answer may still be on the way.
     with suppress(OSError):
         while data := os.read(0, _BUFFER_BYTES):
             connection.sendall(data)

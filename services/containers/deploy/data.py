@@ -141,11 +141,12 @@ class Data:
         holders = [
             machine_id for machine_id, machine in self.machines.items() if volume in machine.volumes
         ]
-        if recorded := [
+        recorded = [
             machine_id
             for machine_id in holders
             if (machine_id, volume) in self.record.current_hosts
-        ]:
+        ]
+        if recorded:
             return recorded
         not_outdated = [
             machine_id for machine_id in holders if (machine_id, volume) not in self.record.copies
@@ -175,7 +176,7 @@ class Data:
         the current one. If the group is not placed, this raises Conflict. If its members are on
         both hosts already, the group is *split*: each host keeps its members and its own pgdata.
         """
-        found = []
+        groups = []
         claimed: set[tuple[str, str]] = set()
         for members, _, reason in self._tied():
             volumes = {name for member in members for name in self.volumes_of(member)}
@@ -184,32 +185,36 @@ class Data:
             }
             ids = [member.id for member in members]
             is_placed = any(member.on or member.id in moves for member in members)
-            ambiguous = {name: keys for name, keys in current_hosts.items() if len(keys) > 1}
+            ambiguous = {
+                name: machine_ids
+                for name, machine_ids in current_hosts.items()
+                if len(machine_ids) > 1
+            }
             if ambiguous and not is_placed:
-                name, keys = next(iter(ambiguous.items()))
+                name, machine_ids = next(iter(ambiguous.items()))
                 raise Conflict(
-                    f"{self._labels(keys)} each have a volume {name}, and gear cannot tell which"
-                    " is current",
+                    f"{self._labels(machine_ids)} each have a volume {name}, and gear cannot tell"
+                    " which is current",
                     f"choose one with --move {ids[0]}=HOST, or remove the others",
                 )
             candidates = [
                 machine_id
-                for keys in current_hosts.values()
-                for machine_id in keys
+                for machine_ids in current_hosts.values()
+                for machine_id in machine_ids
                 if machine_id in sites
             ]
             if not is_placed:
                 # A directory cannot be copied, so its host comes before the hosts of volumes.
-                candidates[:0] = self._directory_host(members, sites, claimed)
+                candidates = self._directory_host(members, sites, claimed) + candidates
             member_hosts = {moves.get(member.id, member.on) for member in members} - {""}
             is_split = bool(ambiguous) and len(member_hosts) > 1
-            found.append(Group(ids, reason, candidates[0] if candidates else "", is_split))
-        return found
+            groups.append(Group(ids, reason, candidates[0] if candidates else "", is_split))
+        return groups
 
     def transfers(self, instance: Instance) -> list[Transfer]:
         """Return the volumes that must be copied to an instance's host. Raises Conflict."""
         target = self.machines[instance.on]
-        found: list[Transfer] = []
+        transfers: list[Transfer] = []
         # The instance's previous host, as a list that is empty for a new instance.
         was_on = [other.on for other in self.record.deployed.instances if other.id == instance.id]
         for volume in self.volumes_of(instance):
@@ -237,16 +242,15 @@ class Data:
                     for machine_id in was_on
                     if machine_id in current_hosts and volume not in target.volumes
                 ]
-                found += (
+                transfers += (
                     Transfer(volume, self.machines[machine_id], is_written=False)
                     for machine_id in sources
                 )
                 continue
             if len(current_hosts) > 1:
                 # Several hosts have such a volume. The instance keeps the one that it has used.
-                current_hosts = [
-                    machine_id for machine_id in was_on if machine_id in current_hosts
-                ] or current_hosts
+                used_before = [machine_id for machine_id in was_on if machine_id in current_hosts]
+                current_hosts = used_before or current_hosts
             if not current_hosts and volume in target.volumes:
                 # Only an outdated copy is left, and the instance would start on it. `enforce`
                 # refuses that, unless the user has passed `--use-outdated`.
@@ -260,8 +264,8 @@ class Data:
                 data_rules.enforce(facts, self.overrides)
             if current_hosts and target.id not in current_hosts:
                 self._check_transfer(instance, volume, self.machines[current_hosts[0]])
-                found.append(Transfer(volume, self.machines[current_hosts[0]]))
-        return found
+                transfers.append(Transfer(volume, self.machines[current_hosts[0]]))
+        return transfers
 
     def renamed_volumes(self) -> Iterator[Facts]:
         """Yield the facts about each container that seems to lose its data by being renamed.
@@ -336,17 +340,16 @@ class Data:
             if not self.is_written(mount.source)
         }
         for name in names - only_read:
-            keys = self.hosts_with(name)
-            used = [machine_id for machine_id in keys if self._users(machine_id, name)]
+            holders = self.hosts_with(name)
+            used = [machine_id for machine_id in holders if self._users(machine_id, name)]
             chosen = [
                 instance.on
                 for instance in self.wanted.instances
-                if instance.on in keys and name in self.volumes_of(instance)
+                if instance.on in holders and name in self.volumes_of(instance)
             ]
             current_hosts -= {(machine_id, name) for machine_id in self.machines}
-            current_hosts |= {
-                (machine_id, name) for machine_id in (keys if len(keys) == 1 else {*used, *chosen})
-            }
+            listed = holders if len(holders) == 1 else {*used, *chosen}
+            current_hosts |= {(machine_id, name) for machine_id in listed}
         current_hosts = {
             (machine_id, source)
             for machine_id, source in current_hosts
@@ -374,7 +377,7 @@ class Data:
     def _volume_warnings(self, volume: str, machine: SurveyedHost) -> Iterator[str]:
         current_hosts = self.hosts_with(volume)
         holders = [
-            machine_id for machine_id, machine in self.machines.items() if volume in machine.volumes
+            machine_id for machine_id, other in self.machines.items() if volume in other.volumes
         ]
         was_deployed = self.record.current or self.record.origin
         if len(current_hosts) > 1:
@@ -492,5 +495,5 @@ class Data:
             if volume in installed.container.named_volumes
         ]
 
-    def _labels(self, keys: Sequence[str]) -> str:
-        return " and ".join(str(self.machines[machine_id].host) for machine_id in keys)
+    def _labels(self, machine_ids: Sequence[str]) -> str:
+        return " and ".join(str(self.machines[machine_id].host) for machine_id in machine_ids)

@@ -1,7 +1,7 @@
 """The model of a deployment: its components, their links and their instances.
 
-For example, `{"Name": "web", "Image":
-"nginx", "Count": 2}` is the component web, with the instances web-1 and web-2.
+For example, `{"Name": "web", "Image": "nginx", "Count": 2}` is the component web, with the
+instances web-1 and web-2.
 
 A description comes from the user's file. gear adds the instances with their hosts and ports, and
 stores the result on those hosts, in the deployment's *record*. The user gets it as a *result file*.
@@ -215,7 +215,9 @@ class Description:
         stem = shortened(self.id_prefix + component, MAX_LENGTH - len(ending))
         # gear recognizes a deployment's instances by their prefix. If shortening would cut into the
         # prefix, the name is returned at its full length, and the caller refuses it as too long.
-        return (stem if stem.startswith(self.id_prefix) else self.id_prefix + component) + ending
+        if not stem.startswith(self.id_prefix):
+            stem = self.id_prefix + component
+        return stem + ending
 
     def fixed_addresses(self, network: str) -> set[str]:
         """Return the IP addresses that the file assigns in a network."""
@@ -272,7 +274,8 @@ class Description:
             if component.is_job or component.template.settings.release
         }
         for name in reversed(order):
-            early.update(graph[name] if name in early else ())
+            if name in early:
+                early.update(graph[name])
         return sorted(order, key=lambda name: name not in early)
 
     def isolated(self, names: Iterable[str]) -> Description:

@@ -67,10 +67,10 @@ def from_json(document: object, files: Files | None = None) -> Description:
     description = Description(
         {component.name: component for component in components},
         tuple(instances),
-        fields.get("IdPrefix", ""),
-        fields.get("RandomizeIds", False),
-        fields.get("Name", "") and check_name(fields["Name"], "deployment name"),
-        fields.get("OneHost", False),
+        id_prefix=fields.get("IdPrefix", ""),
+        randomize_ids=fields.get("RandomizeIds", False),
+        name=check_name(fields["Name"], "deployment name") if fields.get("Name") else "",
+        is_project=fields.get("OneHost", False),
     )
     return checked(description)
 
@@ -86,7 +86,7 @@ def checked(description: Description) -> Description:
             message = f"{component.name} depends on {unknown[0]!r}, which is not in the deployment"
             raise Invalid(message, f"use {', '.join(components)}")
     _check_addresses(components.values())
-    description.start_order()
+    description.start_order()  # This raises for a cycle.
     return description
 
 
@@ -110,9 +110,9 @@ def format_2_fields(description: Description) -> list[str]:
             *documents.format_2_fields(component.template),
             *_newer_json(component, stored=False),
         ]
-        found += (
-            ["PublicPorts"] if len(component.mapped_ports) < len(component.template.ports) else []
-        )
+        has_udp_or_repeated_port = len(component.mapped_ports) < len(component.template.ports)
+        if has_udp_or_repeated_port:
+            found.append("PublicPorts")
     return list(dict.fromkeys(found))
 
 
@@ -171,18 +171,18 @@ def component_from_json(fields: Mapping[str, Any], files: Files | None = None) -
         file_variables = {**file_variables, **variables}
     component = Component(
         replace(template, volumes=parse_volumes(_strings(fields, "Volumes"))),
-        fields.get("Count", 1),
-        tuple(map(_link_rule, fields.get("Links", ()))),
-        _variables(fields),
-        fields.get("Affinity", ""),
-        _strings(fields, "Fleet"),
-        "Isolate" in fields,
-        _strings(fields, "DependsOn"),
-        fields.get("Once", False),
-        fields.get("Pull", False),
-        tuple(path for path, _ in loaded),
-        file_variables,
-        secret_files,
+        count=fields.get("Count", 1),
+        links=tuple(map(_link_rule, fields.get("Links", ()))),
+        variables=_variables(fields),
+        affinity=fields.get("Affinity", ""),
+        fleet_options=_strings(fields, "Fleet"),
+        states_isolation="Isolate" in fields,
+        depends_on=_strings(fields, "DependsOn"),
+        is_job=fields.get("Once", False),
+        pull=fields.get("Pull", False),
+        environment_files=tuple(path for path, _ in loaded),
+        file_variables=file_variables,
+        secret_files=secret_files,
     )
     for port in template.ports:
         if not port.external and port not in component.mapped_ports:
@@ -243,19 +243,21 @@ def _link_rule(document: object) -> LinkRule:
     fields = known_fields(document, "a link", **types)
     if not fields.get("To"):
         raise Invalid("a link has no To")
-    ports = dict.fromkeys((_port(number, 1) for number in fields.get("Ports", ())), 0)
+    ports = dict.fromkeys((_port(number) for number in fields.get("Ports", ())), 0)
     pairs = [
         known_fields(alias, "an alias", Internal=int, External=int)
         for alias in fields.get("AliasPorts", ())
     ]
     _check_distinct("alias of port", (str(pair.get("Internal")) for pair in pairs))
-    ports |= {_port(pair.get("Internal"), 1): _port(pair.get("External", 0), 0) for pair in pairs}
+    ports |= {
+        _port(pair.get("Internal")): _port(pair.get("External", 0), lowest=0) for pair in pairs
+    }
     return LinkRule(
         fields["To"], ports, fields.get("NonLocal", False), fields.get("MatchPort", False)
     )
 
 
-def _port(value: object, lowest: int) -> int:
+def _port(value: object, *, lowest: int = 1) -> int:
     if isinstance(value, bool) or not isinstance(value, int) or not lowest <= value < 65536:
         raise Invalid(f"{value!r} is not a port from 1 to 65535")
     return value
@@ -277,10 +279,11 @@ def _instance(document: object, number: int) -> Instance:
 
 def _port_mapping(document: object) -> PortMapping:
     fields = known_fields(document, "a port", Internal=int, External=int, Target=dict)
-    mapping = PortMapping(_port(fields.get("Internal"), 1), _port(fields.get("External", 0), 0))
+    mapping = PortMapping(_port(fields.get("Internal")), _port(fields.get("External", 0), lowest=0))
     target = known_fields(fields.get("Target", {}), "a Target", Host=str, Port=int)
     if not target.get("Port"):
         return mapping
+    # The parser of links checks the address. The link's other end is only a placeholder.
     local = {"FromHost": target.get("Host"), "FromPort": target["Port"]}
     (link,) = links_from_json([{**local, "ToHost": "localhost", "ToPort": mapping.internal}])
     return mapping._replace(target=Address(link.from_host, link.from_port))
@@ -296,20 +299,23 @@ def _check_distinct(what: str, names: Iterable[str]) -> None:
 
 def _check_links(component: Component, components: Mapping[str, Component]) -> None:
     for rule in component.links:
-        start = f"{component.name} links to {rule.to!r}"
+        subject = f"{component.name} links to {rule.to!r}"
         if rule.to not in components:
             raise Invalid(
-                f"{start}, which is not in the deployment", f"use {', '.join(components)}"
+                f"{subject}, which is not in the deployment", f"use {', '.join(components)}"
             )
-        public = {port.internal: port.address for port in components[rule.to].mapped_ports}
-        if not public:
-            raise Invalid(f"{start}, which has no PublicPorts")
-        if unknown := rule.ports.keys() - public.keys():
-            raise Invalid(f"{start} on port {min(unknown)}, which is not in its PublicPorts")
-        for address in filter(None, (public[port] for port in rule.ports or public)):
+        address_by_port = {port.internal: port.address for port in components[rule.to].mapped_ports}
+        if not address_by_port:
+            raise Invalid(f"{subject}, which has no PublicPorts")
+        if unknown := rule.ports.keys() - address_by_port.keys():
+            raise Invalid(f"{subject} on port {min(unknown)}, which is not in its PublicPorts")
+        bound_addresses = (
+            address_by_port[port] for port in rule.ports or address_by_port if address_by_port[port]
+        )
+        for address in bound_addresses:
             if address.startswith("127.") or not is_ipv4(address):
                 hint = "to keep the port private, give both containers the same Networks instead"
-                raise Invalid(f"{start}, but a link cannot reach its address {address}", hint)
+                raise Invalid(f"{subject}, but a link cannot reach its address {address}", hint)
 
 
 def _without_empty(**fields: object) -> dict[str, Any]:
@@ -325,9 +331,9 @@ def _component_json(component: Component, stored: bool) -> dict[str, Any]:
         Environment=documents.variables_to_json(component.variables),
         Affinity=component.affinity,
         Volumes=[_volume_text(volume) for volume in template.volumes],
-        HealthCheck=template.health != Health() and _without_empty(**health),
+        HealthCheck=_without_empty(**health) if template.health != Health() else None,
         # The gear of base 2027-01-04, which may read a stored form, has another default.
-        SystemdSlice=(stored or template.slice != DEFAULT_SLICE) and template.slice,
+        SystemdSlice=template.slice if stored or template.slice != DEFAULT_SLICE else "",
         SocketActivation=template.socket_activated,
         Fleet=list(component.fleet_options),
     )
@@ -338,6 +344,7 @@ def _component_json(component: Component, stored: bool) -> dict[str, Any]:
 
 
 def _newer_json(component: Component, stored: bool) -> dict[str, Any]:
+    """Return the fields of a component that came with record format 2."""
     secrets = settings.to_json(component.template.settings).get("Secrets", ())
     for secret in secrets:
         secret["File"] = component.secret_files.get(secret["Name"], "")
@@ -348,7 +355,7 @@ def _newer_json(component: Component, stored: bool) -> dict[str, Any]:
         Once=component.is_job,
         Pull=component.pull,
         EnvironmentFiles=list(component.environment_files),
-        FileVariables=stored and documents.variables_to_json(component.file_variables),
+        FileVariables=documents.variables_to_json(component.file_variables) if stored else None,
         Secrets=secrets,
     )
 

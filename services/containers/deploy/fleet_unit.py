@@ -70,14 +70,16 @@ def text(
         *map(syntax.command_word, (container.image, *process.command)),
     )
     name = container.name
-    others = set(component.needs)
-    targets = [instance for instance in deployment.instances if instance.component in others]
+    needed_components = set(component.needs)
+    needed_instances = [
+        instance for instance in deployment.instances if instance.component in needed_components
+    ]
     sections = {
         "Unit": [
             f"Description=Container {name} of the deployment {deployment.name}",
             "Wants=network-online.target",
             "After=network-online.target",
-            *(f"After={name_of(target.id)}" for target in targets),
+            *(f"After={name_of(needed.id)}" for needed in needed_instances),
         ],
         "Service": [
             "Type=notify",
@@ -189,12 +191,12 @@ def _unsupported(component: Component) -> Iterator[str]:
     )
     yield from (name for name in documents.format_2_fields(template) if name in refused)
     yield from settings.format_3_fields(template.settings)
+    has_repeated_port = len(component.mapped_ports) < len(template.ports)
     flags = {
         "SocketActivation": template.socket_activated,
         "Once": component.is_job,
         "Pull": component.pull,
-        "an internal port that is published twice": len(component.mapped_ports)
-        < len(template.ports),
+        "an internal port that is published twice": has_repeated_port,
     }
     yield from (name for name, is_set in flags.items() if is_set)
 
@@ -214,7 +216,8 @@ def _options(container: Container) -> Iterator[str]:
         yield f"--health-start-period={container.health.timeout}s"
     yield from podman_arguments(container.links)
     yield from options.process(container)
-    yield from ["--no-healthcheck"] if container.settings.no_health_check else []
+    if container.settings.no_health_check:
+        yield "--no-healthcheck"
 
 
 def _volumes(container: Container) -> Iterator[str]:

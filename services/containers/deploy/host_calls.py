@@ -23,12 +23,13 @@ class HostCalls:
 
     def call(self, machine: SurveyedHost, method: str, path: str, body: Any = None) -> None:
         """Send a request to `/container/PATH`, where `path` starts with the container's name."""
+        container = path.partition("/")[0]
 
         def forward(line: str) -> None:
             """Pass on warnings and the output of release steps. The rollout reports the rest."""
             if line.startswith("warning: "):
                 self.say(f"warning: {machine.host}: {line.removeprefix('warning: ')}")
-            elif line.startswith(f"{path.partition('/')[0]} | "):
+            elif line.startswith(f"{container} | "):
                 self.say(line)
 
         route = f"/container/{path}"
@@ -49,13 +50,17 @@ class HostCalls:
                 if (names := [step.name for step in steps if step.machine is machine])
             }
             path = "/deployments/verify"
-            found = self.client.request(machine.host, "POST", path, body, query=self._query).data
+            problems = self.client.request(machine.host, "POST", path, body, query=self._query).data
             return [
-                f"{name} on {machine.host}: {problem}" for name in found for problem in found[name]
+                f"{name} on {machine.host}: {problem}"
+                for name in problems
+                for problem in problems[name]
             ]
 
         machines = dict.fromkeys(step.machine for steps in steps_by_role.values() for step in steps)
-        return [warning for found in each(self.client, machines, verify_on) for warning in found]
+        return [
+            warning for warnings in each(self.client, machines, verify_on) for warning in warnings
+        ]
 
     @property
     def _query(self) -> dict[str, str]:

@@ -18,7 +18,7 @@ from services.containers.deploy.request import DeployRequest
 from services.containers.deploy.survey import SurveyedHost
 
 Supplies = dict[tuple[str, str], ImageSource]
-"""By machine and image name."""
+"""Where each machine gets each image, by machine ID and image name."""
 
 
 @dataclass(frozen=True)
@@ -80,21 +80,21 @@ class ImagePlan:
             if component.build and (name, target.architecture) not in built:
                 from services.containers.deploy import builds  # tarfile is slow to load.
 
-                old = self.machines.get(was_on.get(instance.id, ""), target)
-                machine = old if old.architecture == target.architecture else target
-                built[name, target.architecture] = (
-                    machine,
-                    builds.run(self.client, machine.host, name, component.build, self.say),
+                previous_host = self.machines.get(was_on.get(instance.id, ""), target)
+                machine = (
+                    previous_host if previous_host.architecture == target.architecture else target
                 )
-        found = {}
+                image_id = builds.run(self.client, machine.host, name, component.build, self.say)
+                built[name, target.architecture] = (machine, image_id)
+        supplies = {}
         for instance in self.wanted.instances:
             name = self.image_name(instance)
             target = self.machines[instance.on]
             if (name, target.architecture) in built:
                 machine, image_id = built[name, target.architecture]
                 source = None if machine is target else machine.host
-                found[target.id, name] = ImageSource(target, name, image_id, source, built=True)
-        return found
+                supplies[target.id, name] = ImageSource(target, name, image_id, source, built=True)
+        return supplies
 
     def unknown_images(self, supplies: Supplies) -> Iterator[str]:
         """Yield a warning for each image whose result a dry run cannot know."""
@@ -135,10 +135,8 @@ class ImagePlan:
         placed = {(instance.id, instance.on) for instance in current.description.instances}
         kept = {}
         for instance in self.wanted.instances:
-            if (self.request.amends or ids[instance.id] in self.record.rejected_images) and (
-                instance.id,
-                instance.on,
-            ) in placed:
+            may_keep = self.request.amends or ids[instance.id] in self.record.rejected_images
+            if may_keep and (instance.id, instance.on) in placed:
                 component = self.wanted.components[instance.component]
                 old = current.description.components.get(instance.component)
                 image = self.machines[instance.on].images.get(component.template.image)
@@ -162,7 +160,7 @@ class ImagePlan:
         changes = [step for step in steps if step.action is not Action.KEEP]
         new = {step.container.image_id for step in changes if step.action is not Action.DELETE}
         if is_undone:
-            return rejected | (new - old) if self.request.pull else rejected
+            return (rejected | (new - old)) if self.request.pull else rejected
         if not self.request.rollback:
             return rejected - new
         pulled = {

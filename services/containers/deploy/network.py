@@ -20,21 +20,27 @@ class Network(NamedTuple):
     wanted: Description
 
     def locate(self, source: Instance, target: Instance, port: PortMapping) -> tuple[str, int]:
+        """Return the address and the port at which `source` reaches a port of `target`."""
         ports = self.wanted.components[target.component].mapped_ports
-        bound = next(it.address for it in ports if it.internal == port.internal)
+        bound = next(mapped.address for mapped in ports if mapped.internal == port.internal)
         return bound or self._address(source.on, target.on), port.external
 
     def followed(self, link: Link, was_on: str, now_on: str) -> Link:
-        """Return a hand-made link that leads to the same service after both ends may have moved."""
+        """Return a hand-made link that leads to the same service after both ends may have moved.
+
+        `was_on` and `now_on` are the old and the new machine of the container that has the link.
+        """
         is_local = link.to_host == "localhost" or link.to_host.startswith("127.")
-        named = (key for key in self.machines if link.to_host in self._names(key))
+        named = (
+            machine_id for machine_id in self.machines if link.to_host in self._names(machine_id)
+        )
         old_machine = was_on if is_local else next(named, "")
         machine = old_machine
         port = link.to_port
         published = {
-            (it.on, mapping.external): (it.id, mapping.internal)
-            for it in self.record.deployed.instances
-            for mapping in it.ports
+            (deployed.on, mapping.external): (deployed.id, mapping.internal)
+            for deployed in self.record.deployed.instances
+            for mapping in deployed.ports
         }
         service = published.get((old_machine, link.to_port))
         for instance in self.wanted.instances:
@@ -42,21 +48,25 @@ class Network(NamedTuple):
                 if (instance.id, mapping.internal) == service:
                     machine = instance.on
                     port = mapping.external
-        if (machine, port) == (old_machine, link.to_port) and (was_on == now_on or not is_local):
+        target_stayed = (machine, port) == (old_machine, link.to_port)
+        left_local_target = is_local and was_on != now_on
+        if target_stayed and not left_local_target:
             return link
         return link._replace(to_host=self._address(now_on, machine), to_port=port)
 
-    def _names(self, key: str) -> set[str]:
-        machine = self.machines[key]
+    def _names(self, machine_id: str) -> set[str]:
+        machine = self.machines[machine_id]
         own = (str(interface.ip) for interface in machine.addresses)
-        return {self.record.contacts[key].address, machine.host.name, *own}
+        return {self.record.contacts[machine_id].address, machine.host.name, *own}
 
     def _address(self, source: str, target: str) -> str:
         address = "localhost" if source == target else self.record.contacts[target].address
         if not address:
-            one = self.machines[target].host
-            other = self.machines[source].host
-            raise Conflict(f"{one} has no IPv4 address that links on {other} could use")
+            target_host = self.machines[target].host
+            source_host = self.machines[source].host
+            raise Conflict(
+                f"{target_host} has no IPv4 address that links on {source_host} could use"
+            )
         return address
 
 
@@ -67,18 +77,26 @@ def link_address(target: SurveyedHost, peers: Sequence[SurveyedHost], stored: st
     """
     own = [str(interface.ip) for interface in target.addresses]
 
-    def works(name: str, others_too: bool) -> bool:
+    def works(name: str, *, allow_nat: bool) -> bool:
         answers = [[name] if is_ipv4(name) else peer.resolved.get(name, ()) for peer in peers]
-        found = {address for answer in answers for address in answer}
-        usable = all(answers) and not any(address.startswith("127.") for address in found)
-        return bool(name) and usable and (others_too or found.issubset(own))
+        resolved = {address for answer in answers for address in answer}
+        usable = all(answers) and not any(address.startswith("127.") for address in resolved)
+        return bool(name) and usable and (allow_nat or resolved.issubset(own))
 
     # An address that is not the machine's own may lead to it through NAT, if the user has typed it.
     typed = "" if target.host.is_local else target.host.name
-    for name, others_too in ((stored, stored == typed), (typed, not target.host.port)):
-        if works(name, others_too):
-            return name
-    theirs = [interface for peer in peers for interface in peer.addresses]
-    unique = [it for it in target.addresses if all(it.ip != other.ip for other in theirs)]
-    unique.sort(key=lambda it: not any(other.ip in it.network for other in theirs))
+    if works(stored, allow_nat=stored == typed):
+        return stored
+    if works(typed, allow_nat=not target.host.port):
+        return typed
+    # Otherwise take an address that no peer has too, if possible in a subnet with a peer.
+    peer_addresses = [interface for peer in peers for interface in peer.addresses]
+    unique = [
+        candidate
+        for candidate in target.addresses
+        if all(candidate.ip != other.ip for other in peer_addresses)
+    ]
+    unique.sort(
+        key=lambda candidate: not any(other.ip in candidate.network for other in peer_addresses)
+    )
     return str(unique[0].ip) if unique else ""

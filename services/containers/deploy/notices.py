@@ -23,15 +23,14 @@ from services.containers.lifecycle import guards
 
 def key_of(warning: str) -> str:
     """Return what a record keeps of a warning. It stays the same when the file's lines move."""
-    text = re.sub(r"^.*?:[0-9]+: ", "", warning, count=1)
+    text = re.sub(r"^.*?:[0-9]+: ", "", warning, count=1)  # Drop "FILE:LINE: ".
     return f"{zlib.crc32(text.encode(errors='replace')):08x}"
 
 
 def about_project(steps: Sequence[Step]) -> Iterator[str]:
     """Yield the warnings that hold for as long as the file and its hosts stay as they are."""
-    for machine in dict.fromkeys(
-        step.machine for step in steps if step.action is not Action.DELETE
-    ):
+    machines = (step.machine for step in steps if step.action is not Action.DELETE)
+    for machine in dict.fromkeys(machines):
         yield from plan.ambiguous_names(steps, machine)
 
 

@@ -99,7 +99,8 @@ def _deployed(record: Record, units: Mapping[str, Unit], cluster: FleetCluster) 
     """Return, for each instance that the cluster has, the step that would restore it."""
     steps = {}
     for _, instance in record.containers:
-        if unit := units.get(name := fleet_unit.name_of(instance)):
+        name = fleet_unit.name_of(instance)
+        if unit := units.get(name):
             values = cluster.variables(name, unit.variables_id) if unit.variables_id else None
             steps[instance] = _Step(
                 Action.UPDATE, instance, unit.text, unit.variables_id, values or {}
@@ -235,7 +236,8 @@ def _steps(
     steps = []
     for name in wanted.start_order():
         for instance in wanted.instances_of(name):
-            old = units.get(unit_name := fleet_unit.name_of(instance.id))
+            unit_name = fleet_unit.name_of(instance.id)
+            old = units.get(unit_name)
             if old and instance.id not in before:
                 message = f"the cluster has a unit {unit_name} that is not in the deployment"
                 raise Conflict(message, "destroy it, or set an IdPrefix in the file")
@@ -248,12 +250,14 @@ def _steps(
             )
             if container.isolate:
                 # An isolated unit keeps its range of UIDs. A new one gets the first free range.
-                uid = (old and fleet_unit.first_uid(old.text)) or next(free_uids)
-                container = replace(container, first_uid=uid)
+                old_uid = fleet_unit.first_uid(old.text) if old else 0
+                container = replace(container, first_uid=old_uid or next(free_uids))
             # The same values keep their ID, so that the unit file stays the same.
             last = before.get(instance.id)
-            is_same = last and last.variables == variables
-            variables_id = last.variables_id if last and is_same else unit_variables.new_id()
+            if last and last.variables == variables:
+                variables_id = last.variables_id
+            else:
+                variables_id = unit_variables.new_id()
             component = wanted.components[name]
             text = fleet_unit.text(wanted, component, container, variables_id, variables)
             text = normalized(unit_name, text)
@@ -350,7 +354,8 @@ def _roll_out(
     except BaseException as error:
         # If a step cannot be undone, the claims stay stored, so that the next run can clean up.
         with uninterrupted():
-            if not (failures := _undo(cluster, begun, units, before, request.timeout, say)):
+            failures = _undo(cluster, begun, units, before, request.timeout, say)
+            if not failures:
                 with suppress(FleetError):
                     save(record)
         if begun:

@@ -130,7 +130,7 @@ class _Deployment:
             )
         for warning in warnings:
             self._say(f"warning: {warning}")
-        warnings[:0] = self._said + self._warn_once(notices.about_project(steps))
+        warnings = self._said + self._warn_once(notices.about_project(steps)) + warnings
         for step in steps:
             if step.keeps_image and not self._request.amends:
                 self._say(f"{step.name} keeps its image; to try the newer one again, pass --pull")
@@ -164,8 +164,9 @@ class _Deployment:
         """Give the warnings that no earlier run has given, and return them. A dry run gives all."""
         given = []
         for warning in warnings:
-            self._warned.add(checksum := notices.key_of(warning))
-            if self._request.dry_run or checksum not in self._record.warned:
+            key = notices.key_of(warning)
+            self._warned.add(key)
+            if self._request.dry_run or key not in self._record.warned:
                 self._say(f"warning: {warning}")
                 given.append(warning)
         return given
@@ -174,9 +175,10 @@ class _Deployment:
         """Give a project on another host copies of the files that it mounts from this one."""
         if not any(component.mounted_files for component in wanted.components.values()):
             return wanted
-        hosts = (self._machines[instance.on] for instance in wanted.instances)
+        machines = (self._machines[instance.on] for instance in wanted.instances)
         is_remote = any(
-            not host.host.is_local and host.id != own_machine_id.find() for host in hosts
+            not machine.host.is_local and machine.id != own_machine_id.find()
+            for machine in machines
         )
         deployed = self._record.deployed.components
         components = {}
@@ -212,7 +214,8 @@ class _Deployment:
             return self._request.links
         current = self._record.current
         previous = self._record.rollback_target()
-        return dict.fromkeys(current.links if current else (), ()) | dict(previous.links)
+        cleared: dict[str, tuple[Link, ...]] = dict.fromkeys(current.links, ()) if current else {}
+        return cleared | dict(previous.links)
 
     def _warnings(self, steps: Sequence[Step]) -> Iterator[str]:
         """Yield the warnings about a plan. Raises Conflict if it would lose data."""

@@ -309,10 +309,9 @@ def _surplus(
     """
     per_host, hosts_with_one_more = divmod(len(ids), hosts)
     load: Counter[str] = Counter()
-    for identifier in sorted(
-        (instance_id for instance_id in ids if on[instance_id]),
-        key=lambda instance_id: instance_id not in moves,
-    ):
+    placed = (instance_id for instance_id in ids if on[instance_id])
+    moved_first = sorted(placed, key=lambda instance_id: instance_id not in moves)
+    for identifier in moved_first:
         host = on[identifier]
         may_have_one_more = load[host] == per_host and hosts_with_one_more > 0
         if load[host] < per_host or may_have_one_more or identifier in moves:
@@ -353,14 +352,8 @@ def _check_ports_of_groups(wanted: Description, tied: Mapping[str, Group]) -> No
     for instance in (instance for instance in wanted.instances if instance.id in tied):
         group = tied[instance.id]
         for port in wanted.components[instance.component].template.ports:
-            if other := next(
-                (
-                    name
-                    for other_port, name in seen
-                    if other_port.collides(port) and name in group.ids
-                ),
-                "",
-            ):
+            colliding = (name for other_port, name in seen if other_port.collides(port))
+            if other := next((name for name in colliding if name in group.ids), ""):
                 raise Conflict(
                     f"{other} and {instance.id} both need port {port.external}, but must be on one"
                     f" host: they share {group.reason}",

@@ -4,8 +4,8 @@ Each instance has its host and ports already. It gets one step, and so does each
 to go. For example, the hosts run db-1, web-1 and web-2. The file now has a new image for web, and a
 count of 1. The steps are KEEP for db-1, UPDATE for web-1, and DELETE for web-2.
 
-The record tells which containers belong to
-the deployment, and which variables and links the user has added by hand, which are kept.
+The record tells which containers belong to the deployment, and which variables and links the user
+has added by hand, which are kept.
 """
 
 from __future__ import annotations
@@ -110,7 +110,9 @@ class Step:
         image declares as volumes. They are taken from the installed version, because only the host
         can look into the new image.
         """
-        old = self.installed or (self.source and self.source.containers[self.name])
+        old = self.installed
+        if not old and self.source:
+            old = self.source.containers[self.name]
         places = tuple(
             (source, self.machine.places[source])
             for source in data_directories(self.container)
@@ -124,9 +126,9 @@ class Step:
     @property
     def is_new_version(self) -> bool:
         """Whether the step creates a container, or gives one another image or other settings."""
-        return self.action is Action.CREATE or (
-            not self.is_job and bool(self.reasons) and self.action is not Action.DELETE
-        )
+        if self.action is Action.CREATE:
+            return True
+        return not self.is_job and bool(self.reasons) and self.action is not Action.DELETE
 
     def body(self, exact: bool) -> dict[str, Any]:
         """Return the request that installs or runs the container. `exact` names its image by ID."""
@@ -233,11 +235,11 @@ def steps(
     """
     network = Network(record, machines, wanted)
     owned = sorted(
-        (on, name)
-        for on, name in record.containers
-        if on in machines and name in machines[on].names
+        (machine_id, name)
+        for machine_id, name in record.containers
+        if machine_id in machines and name in machines[machine_id].names
     )
-    found: list[Step] = []
+    planned: list[Step] = []
     for component_name in wanted.start_order():
         for instance in wanted.instances_of(component_name):
             machine = machines[instance.on]
@@ -251,20 +253,25 @@ def steps(
             container = replace(container, image_id=image_ids[instance.id])
             if not component.is_job:
                 container = replace(container, after=_started_before(wanted, instance))
-            targets = frozenset((*(rule.to for rule in component.links), *component.depends_on))
+            dependencies = frozenset(
+                (*(rule.to for rule in component.links), *component.depends_on)
+            )
+            # This action is provisional. `_compared` and the loop at the end may change it.
             step = Step(
                 Action.KEEP if component.is_job else Action.CREATE,
                 machine,
                 container,
                 variables,
                 component_name,
-                targets,
+                dependencies,
                 transfers=transfers[instance.id],
                 is_job=component.is_job,
                 create_paths=_paths_to_create(wanted, container),
             )
             candidates = [
-                machines[on] for on, name in owned if name == instance.id and not component.is_job
+                machines[machine_id]
+                for machine_id, name in owned
+                if name == instance.id and not component.is_job
             ]
             current_host = _current_host(step, candidates, record)
             step = _compared(step, current_host, network, (links or {}).get(instance.id))
@@ -278,32 +285,33 @@ def steps(
             elif component_name in wanted.inactive and step.is_job and record.current:
                 image_id = record.current.image_ids.get(instance.id, container.image_id)
                 step = replace(step, container=replace(container, image_id=image_id))
-            found.append(_with_renamed_peers(step, found))
+            planned.append(_with_renamed_peers(step, planned))
     # Whether a job runs, or a container restarts, depends on the other steps.
-    has_new_version = any(step.is_new_version for step in found)
-    for index, step in enumerate(found):
-        may_run = step.is_job and runs_jobs and step.component not in wanted.inactive
-        if may_run and (has_new_version or not _has_run(step, record)):
-            found[index] = replace(step, action=Action.RUN)
-        elif step.component not in wanted.inactive and _must_restart(
-            step, wanted.components[step.component].restarts_with, found[:index]
-        ):
-            found[index] = replace(step, action=Action.RESTART)
-    staying = {(step.machine.id, step.name) for step in found if not step.is_job}
-    return found + [
-        Step(Action.DELETE, machines[on], machines[on].containers[name].container)
-        for on, name in owned
-        if (on, name) not in staying
+    has_new_version = any(step.is_new_version for step in planned)
+    for index, step in enumerate(planned):
+        if step.component in wanted.inactive:
+            continue
+        if step.is_job and runs_jobs and (has_new_version or not _has_run(step, record)):
+            planned[index] = replace(step, action=Action.RUN)
+        elif _must_restart(step, wanted.components[step.component].restarts_with, planned[:index]):
+            planned[index] = replace(step, action=Action.RESTART)
+    staying = {(step.machine.id, step.name) for step in planned if not step.is_job}
+    return planned + [
+        Step(Action.DELETE, machines[machine_id], machines[machine_id].containers[name].container)
+        for machine_id, name in owned
+        if (machine_id, name) not in staying
     ]
 
 
 def _paths_to_create(wanted: Description, container: Container) -> list[str]:
     """Return a container's mounts that are, or are above, a directory that any service may make."""
-    made = [
+    creatable = [
         f"{path}/" for component in wanted.components.values() for path in component.create_paths
     ]
     sources = (mount.source for mount in container.volumes if mount.is_host_path)
-    return [source for source in sources if any(path.startswith(f"{source}/") for path in made)]
+    return [
+        source for source in sources if any(path.startswith(f"{source}/") for path in creatable)
+    ]
 
 
 def _with_renamed_peers(step: Step, earlier: Sequence[Step]) -> Step:
@@ -351,7 +359,7 @@ def _must_restart(step: Step, restarts_with: Collection[str], earlier: Sequence[
     )
 
 
-def ambiguous_names(found: Sequence[Step], machine: SurveyedHost) -> Iterator[str]:
+def ambiguous_names(planned: Sequence[Step], machine: SurveyedHost) -> Iterator[str]:
     """Warn of each name that a container finds both inside and outside of the deployment.
 
     For example, a proxy is in the networks of the projects shop and blog, and both have a service
@@ -359,7 +367,7 @@ def ambiguous_names(found: Sequence[Step], machine: SurveyedHost) -> Iterator[st
     """
     own = [
         NetworkMember(step.name, network.name, network.aliases)
-        for step in found
+        for step in planned
         if step.machine is machine and step.action is not Action.DELETE and not step.is_job
         for network in step.container.settings.networks
     ]
@@ -379,35 +387,39 @@ def ambiguous_names(found: Sequence[Step], machine: SurveyedHost) -> Iterator[st
                 )
 
 
-def check_moves(found: Sequence[Step], requested: Collection[str]) -> Iterator[str]:
+def check_moves(planned: Sequence[Step], requested: Collection[str]) -> Iterator[str]:
     """Refuse a move that would lose data, and yield warnings about the others.
 
     gear does not copy directories of the host. If a container that writes to one moves, the move is
     refused, unless the user has asked for it with `--move`. `requested` names those containers.
     """
-    for step in found:
+    for step in planned:
         if not step.source:
             continue
-        for path in step.source.containers[step.name].container.volumes:
-            if path.source.startswith("/") and not path.read_only:
-                fact = f"{step.name} keeps data in {path.source}, which stays on {step.source.host}"
+        for mount in step.source.containers[step.name].container.volumes:
+            if mount.source.startswith("/") and not mount.read_only:
+                fact = (
+                    f"{step.name} keeps data in {mount.source}, which stays on {step.source.host}"
+                )
                 if step.name not in requested:
                     raise Conflict(fact, f"copy it, and pass --move {step.name}={step.host}")
                 yield fact
 
 
-def lost_variables(found: Sequence[Step], record: Record) -> Iterator[str]:
+def lost_variables(planned: Sequence[Step], record: Record) -> Iterator[str]:
     """Warn of the variables from `gear set-env` that a new instance lacks.
 
     For example, the user has given web-1 a TOKEN with `gear set-env`. If the count rises, the new
     web-2 has no TOKEN. If web-1 goes away, every new instance is checked, because any of them may
     be web-1 under a new name.
     """
-    created = [step for step in found if step.action is Action.CREATE]
-    machines = {step.machine.id: step.machine for step in found} if created else {}
-    staying = {step.name for step in found if step.action is not Action.DELETE}
+    created = [step for step in planned if step.action is Action.CREATE]
+    machines = {step.machine.id: step.machine for step in planned} if created else {}
+    staying = {step.name for step in planned if step.action is not Action.DELETE}
     for instance in record.deployed.instances:
-        if old := instance.on in machines and machines[instance.on].containers.get(instance.id):
+        machine = machines.get(instance.on)
+        old = machine.containers.get(instance.id) if machine else None
+        if old:
             _, deployed_variables = _definition_of(record, instance.id)
             added = old.variables.keys() - deployed_variables.keys()
             for step in created:
@@ -505,7 +517,8 @@ def _compared(
         if relinked:
             reasons = [*reasons, "links"]
         return replace(step, action=Action.UPDATE, reasons=reasons)
-    if not (running and old.started) and not old.has_finished:
+    is_up = running and old.started
+    if not is_up and not old.has_finished:
         return replace(step, action=Action.START)
     return replace(step, action=Action.RELINK if relinked else Action.KEEP)
 

@@ -164,9 +164,11 @@ class Record:
             if old := previous.description.components.get(name):
                 needs = tuple(other for other in old.depends_on if other in components)
                 components[name] = replace(old, depends_on=needs, count=components[name].count)
-                first = previous.description.instances_of(name)[:1]
-                image_ids |= {id_: previous.image_ids[was.id] for id_ in instances for was in first}
-                links |= {id_: previous.links.get(id_, ()) for id_ in instances}
+                old_instances = previous.description.instances_of(name)
+                for instance_id in instances:
+                    if old_instances:
+                        image_ids[instance_id] = previous.image_ids[old_instances[0].id]
+                    links[instance_id] = previous.links.get(instance_id, ())
         target = Revision(
             replace(current.description, components=components), current.machines, image_ids, links
         )
@@ -225,23 +227,27 @@ def from_json(document: Any) -> Record:
         if document["Format"] <= FORMAT:
             document = upgrade(document)
             return Record(
-                document["Name"],
-                document["Id"],
-                document["Serial"],
-                document["Current"] and _revision(document["Current"]),
-                document["Previous"] and _revision(document["Previous"]),
-                {machine: Contact(*pair) for machine, pair in document["Contacts"].items()},
-                frozenset((machine, name) for machine, name in document["Claims"]),
-                frozenset((machine, name) for machine, name in document["Copies"]),
-                frozenset((machine, name) for machine, name in document["Homes"]),
-                frozenset(document["Former"]),
-                document["Origin"],
-                frozenset(DataMount(*fields) for fields in document["Mounts"]),
-                frozenset((machine, name) for machine, name in document["FormerPlaces"]),
-                frozenset(document["OwnVolumes"]),
-                frozenset(document["RejectedImages"]),
-                frozenset(document["Warned"]),
-                frozenset(document["DueJobs"]),
+                name=document["Name"],
+                id=document["Id"],
+                serial=document["Serial"],
+                current=document["Current"] and _revision(document["Current"]),
+                previous=document["Previous"] and _revision(document["Previous"]),
+                contacts={
+                    machine: Contact(*pair) for machine, pair in document["Contacts"].items()
+                },
+                claims=frozenset((machine, name) for machine, name in document["Claims"]),
+                copies=frozenset((machine, name) for machine, name in document["Copies"]),
+                current_hosts=frozenset((machine, name) for machine, name in document["Homes"]),
+                former=frozenset(document["Former"]),
+                origin=document["Origin"],
+                mounts=frozenset(DataMount(*fields) for fields in document["Mounts"]),
+                former_places=frozenset(
+                    (machine, name) for machine, name in document["FormerPlaces"]
+                ),
+                own_volumes=frozenset(document["OwnVolumes"]),
+                rejected_images=frozenset(document["RejectedImages"]),
+                warned=frozenset(document["Warned"]),
+                due_jobs=frozenset(document["DueJobs"]),
             )
     except (LookupError, TypeError, ValueError, AttributeError, StrakeError) as error:
         raise ApiError("the record is damaged") from error
@@ -333,7 +339,8 @@ def check_same(wanted: Description, record: Record, origin: str, *, is_only: boo
         return
     own = component_names(wanted)
     old = record.deployed
-    problem = "" if is_only and component_names(old) <= own else "containers that this file lacks"
+    has_all_components = component_names(old) <= own
+    problem = "" if is_only and has_all_components else "containers that this file lacks"
     if record.origin and os.path.dirname(origin) != os.path.dirname(record.origin):
         for name in old.components.keys() & wanted.components.keys():
             images = (version.components[name].template.image for version in (old, wanted))

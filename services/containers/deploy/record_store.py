@@ -31,20 +31,21 @@ class RecordStore:
         a copy only if it still has the deployment's data, or an image for a rollback. A record
         with neither containers nor data is deleted from all machines.
         """
-        self.record = record = replace(record, serial=self.record.serial + 1)
+        record = replace(record, serial=self.record.serial + 1)
+        self.record = record
         document = records.to_json(record)
         path = f"/deployment/{record.name}"
         # `current` has the deployed containers, and `claims` any further ones that a run is about
         # to create or has left behind. `current_hosts` and `copies` list the data.
         is_empty = not (record.current or record.claims or record.current_hosts or record.copies)
 
-        def save(machine: SurveyedHost) -> None:
+        def save_on(machine: SurveyedHost) -> None:
             if is_empty or (machine.id in leaving and not record.is_needed_on(machine.id)):
                 self.client.request(machine.host, "DELETE", path)
             else:
                 self.client.request(machine.host, "PUT", path, document)
 
-        each(self.client, self.machines.values(), save)
+        each(self.client, self.machines.values(), save_on)
 
     def moved(self, volume: str, source: SurveyedHost, target: SurveyedHost) -> None:
         """Record that a volume's data is on another host, before anything there writes to it.
@@ -53,6 +54,6 @@ class RecordStore:
         """
         old = (source.id, volume)
         new = (target.id, volume)
-        current_hosts = self.record.current_hosts - {old} | {new}
-        copies = self.record.copies - {new} | {old}
+        current_hosts = (self.record.current_hosts - {old}) | {new}
+        copies = (self.record.copies - {new}) | {old}
         self.save(replace(self.record, current_hosts=current_hosts, copies=copies))

@@ -83,9 +83,9 @@ class RecordUpdates:
         # declares. A step that only changes variables creates none.
         started = [step for step in started if step.reasons != ["variables"]]
         machines = list(dict.fromkeys(step.machine for step in started))
-        found = each(self.client, machines, lambda machine: volumes_of(self.client, machine))
+        volumes_now = each(self.client, machines, lambda machine: volumes_of(self.client, machine))
         current_hosts = set(record.current_hosts)
-        for machine, volumes in zip(machines, found, strict=True):
+        for machine, volumes in zip(machines, volumes_now, strict=True):
             for step in (step for step in started if step.machine is machine):
                 written = {mount.source for mount in step.container.mounts if not mount.read_only}
                 new = volumes - machine.volumes

@@ -88,14 +88,14 @@ class Relocations:
 
     def check(self) -> Iterator[str]:
         """Yield a warning for each copy that may be incomplete. Raises Conflict."""
-        found = [*self.data.renamed_volumes(), *self._second_databases()]
+        all_facts = [*self.data.renamed_volumes(), *self._second_databases()]
         for step in self.steps:
             if step.action not in (Action.KEEP, Action.DELETE):
                 for mount in step.new_container.mounts:
                     if not is_system_path(mount.source):
-                        found += self._facts(step, mount)
+                        all_facts += self._facts(step, mount)
                         yield from self._hidden_files(step, mount)
-        for facts in found:
+        for facts in all_facts:
             yield from data_rules.enforce(facts, self.request.overrides)
 
     def copies_for(self, step: Step) -> list[tuple[Volume, DataPlace]]:
@@ -151,12 +151,12 @@ class Relocations:
         """
         is_filled = mount.source in self.data.wanted.components[step.component].filled_paths
         if is_filled and not step.host.is_local:
-            found = self.ask(step.machine, mount.source)
-            if found and not found.files:
+            contents = self.ask(step.machine, mount.source)
+            if contents and not contents.files:
                 yield Facts(
                     container=step.name,
                     place=f"{mount.source} on {step.host}",
-                    contents=found,
+                    contents=contents,
                     earlier_place=f"{mount.source} on this machine",
                 )
 
@@ -184,9 +184,9 @@ class Relocations:
         """
         for other in step.machine.mounts:
             is_foreign = (step.machine.id, other.container) not in self.data.record.containers
-            is_same_server = not data_rules.servers_of(other.image, other.path).isdisjoint(
-                data_rules.servers_of(step.container.image, mount.path)
-            )
+            other_servers = data_rules.servers_of(other.image, other.path)
+            own_servers = data_rules.servers_of(step.container.image, mount.path)
+            is_same_server = not other_servers.isdisjoint(own_servers)
             # A server's directory is a volume that its image declares, or a known database's path.
             is_private_data = other.is_server_directory or self._is_copy_of(step, other.container)
             if (
@@ -223,8 +223,9 @@ class Relocations:
         for (one, mount), (other, other_mount) in combinations(servers, 2):
             is_pair = one.machine is other.machine and one is not other
             # Two servers that both run already, and keep their volumes, are not refused now.
-            is_new = not all(step.installed and step.installed.running for step in (one, other))
-            is_new |= any("volumes" in step.reasons for step in (one, other))
+            both_run = all(step.installed and step.installed.running for step in (one, other))
+            changes_volumes = any("volumes" in step.reasons for step in (one, other))
+            is_new = not both_run or changes_volumes
             if is_pair and is_new and mount.shares_writes(other_mount):
                 yield Facts(
                     container=other.name,
@@ -266,8 +267,8 @@ class Relocations:
             is_inside = old_mount.is_host_path and mount.path.startswith(f"{old_mount.path}/")
             if is_inside and mount not in old_mounts:
                 covered = old_mount.source + mount.path.removeprefix(old_mount.path)
-                found = self.ask(step.machine, covered)
-                if found and found.files and covered != mount.source:
+                contents = self.ask(step.machine, covered)
+                if contents and contents.files and covered != mount.source:
                     yield f"{mount.source} hides the files of {covered} from {step.name}"
 
     def _earlier_places(self, step: Step, mount: Volume) -> list[DataPlace]:

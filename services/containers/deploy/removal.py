@@ -27,15 +27,13 @@ def choose_volumes(
     request: DeployRequest, record: Record, machines: Mapping[str, SurveyedHost], say: Progress
 ) -> _Volumes:
     """Return the volumes that only this deployment has. Tell the user which go and which stay."""
-    declared = (
-        record.own_volumes | request.description.own_volumes
-    ) - request.description.external_volumes
+    description = request.description
+    declared = (record.own_volumes | description.own_volumes) - description.external_volumes
     chosen = []
     for machine_id, machine in machines.items():
         # `containers` has only the deployment's own, while `mounts` covers the whole host.
-        foreign_containers = {
-            mount.container for mount in machine.mounts
-        } - machine.containers.keys()
+        all_containers = {mount.container for mount in machine.mounts}
+        foreign_containers = all_containers - machine.containers.keys()
         # These are the volumes on this machine that the record lists, as current or outdated, and
         # those that the deployment's containers mount.
         recorded = record.current_hosts | record.copies
@@ -44,9 +42,8 @@ def choose_volumes(
             mount.source for mount in machine.mounts if mount.container not in foreign_containers
         )
         for volume in sorted(machine.volumes & (known | declared)):
-            foreign_users = {
-                mount.container for mount in machine.mounts if mount.source == volume
-            } & foreign_containers
+            users = {mount.container for mount in machine.mounts if mount.source == volume}
+            foreign_users = users & foreign_containers
             label = f"the volume {volume} on {machine.host}"
             is_named_after_container = bool(volume_owner(volume))
             if foreign_users:
