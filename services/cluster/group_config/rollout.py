@@ -104,7 +104,7 @@ class Rollout:
         snapshot = self._snapshot
         nodes = self._snapshot.nodes()
         # A machine that has a status but is not among the nodes has been evicted.
-        changes = [self._forget(m) for m in snapshot.statuses if m not in nodes]
+        changes = [self._forget(machine) for machine in snapshot.statuses if machine not in nodes]
         survey = _Survey(list(nodes.values()))
         for node in nodes.values():
             if self._is_expected(node):
@@ -146,13 +146,13 @@ class Rollout:
         if not node.passed_over:
             self._retries.pop(node.id, None)
             return True
-        target = self._snapshot.revision(keys.TARGETS + node.id)
-        has_registered_since = self._snapshot.revision(keys.LIVE + node.id) >= target
+        target_revision = self._snapshot.revision(keys.TARGETS + node.id)
+        has_registered_since = self._snapshot.revision(keys.LIVE + node.id) >= target_revision
         # A fleetd that has ignored a target will probably ignore the next one too, and hold up the
         # other machines for `ANSWER_S` again. So it waits longer, unless it has registered again.
-        first = 2 * ANSWER_S if node.unresponsive and not has_registered_since else RETRY_S
-        delay = Backoff(first, MAX_RETRY_S).delay(self._retried(node) + 1)
-        return self.timers.expired(delay, "resting", node.id, target)
+        first_delay = 2 * ANSWER_S if node.unresponsive and not has_registered_since else RETRY_S
+        delay = Backoff(first_delay, MAX_RETRY_S).delay(self._retried(node) + 1)
+        return self.timers.expired(delay, "resting", node.id, target_revision)
 
     def _is_expected(self, node: Node) -> bool:
         """Return whether a rollout should wait for a machine instead of ending without it."""
@@ -233,15 +233,15 @@ class Rollout:
         target = keys.TARGETS + node.id
         status = keys.STATUSES + node.id
         if not node.live:
-            yield Change(self._snapshot.unchanged(target, status), (), (target,))
+            yield Change(self._snapshot.unchanged(target, status), deletes=(target,))
         elif self.timers.expired(ANSWER_S, "ordered", self._snapshot.unchanged(target)):
             withdrawn = keys.encode_target(Target(serial=0))  # Serial 0 marks a withdrawn target.
-            yield Change(self._snapshot.unchanged(target, status), ((target, withdrawn),))
+            yield Change(self._snapshot.unchanged(target, status), puts=((target, withdrawn),))
 
     def _forget(self, machine: str) -> Change:
         self._retries.pop(machine, None)
         names = tuple(prefix + machine for prefix in (keys.TARGETS, keys.STATUSES, keys.LIVE))
-        return Change(self._snapshot.unchanged(*names), (), names)
+        return Change(self._snapshot.unchanged(*names), deletes=names)
 
     # Turns
 
@@ -265,7 +265,7 @@ class Rollout:
         guarded_keys = (keys.TURN, keys.STATUSES + turn.machine, keys.TARGETS + turn.machine)
         # `reason` is empty unless the machine has failed, and `turn.group` unless it was a trial.
         if not (node and reason and turn.group):
-            yield Change(self._snapshot.unchanged(*guarded_keys), (), (keys.TURN,))
+            yield Change(self._snapshot.unchanged(*guarded_keys), deletes=(keys.TURN,))
             return
         stored = self._snapshot.history(turn.group)
         key = keys.GROUPS + turn.group
@@ -298,18 +298,20 @@ class Rollout:
         machines of its group are down stays pending.
         """
         for revision, stored in self._pending():
-            if _has_worked_once(stored, survey) and not any(
-                awaits(node, stored) for node in survey.expected
-            ):
-                done = replace(stored, lost={}).update(replace(revision, outcome=Outcome.APPLIED))
-                key = keys.GROUPS + stored.group
-                guards = self._snapshot.unchanged(key, keys.TURN)
-                yield Change(guards, ((key, history.encode(done)),))
+            if not _has_worked_once(stored, survey):
+                continue
+            if any(awaits(node, stored) for node in survey.expected):
+                continue
+            done = replace(stored, lost={}).update(replace(revision, outcome=Outcome.APPLIED))
+            key = keys.GROUPS + stored.group
+            guards = self._snapshot.unchanged(key, keys.TURN)
+            yield Change(guards, puts=((key, history.encode(done)),))
 
     def _trials(self, survey: _Survey) -> Iterator[_Order]:
         """Yield the next trial of each pending revision."""
         for revision, stored in self._pending():
-            for node in _trial_candidates(stored, survey)[:1]:
+            if candidates := _trial_candidates(stored, survey):
+                node = candidates[0]
                 # A stuck machine keeps its present layers of the other groups. It has failed with
                 # the wanted ones, and that failure must not be blamed on this revision.
                 base = node.status.layers if node.stuck else self._snapshot.wanted(node)
@@ -318,12 +320,12 @@ class Rollout:
 
     def _pending(self) -> list[tuple[Revision, History]]:
         """Return the pending revisions, oldest first."""
-        found = [
+        pending = [
             (stored.pending, stored)
             for stored in self._snapshot.histories.values()
             if stored.pending
         ]
-        return sorted(found, key=lambda pair: (pair[0].time, pair[1].group))
+        return sorted(pending, key=lambda pair: (pair[0].time, pair[1].group))
 
 
 def _trial_candidates(stored: History, survey: _Survey) -> list[Node]:

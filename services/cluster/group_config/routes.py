@@ -79,12 +79,13 @@ class ConfigApi:
         fields = request.json()
         configs = _read_configs(fields)
         checked = {data: await self._validate(data) for data in dict.fromkeys(configs.values())}
-        if errors := [
+        errors = [
             f"{group}: {finding}"
             for group, data in configs.items()
             for finding in checked[data].findings
             if finding.level == "error"
-        ]:
+        ]
+        if errors:
             raise RequestError(422, "\n".join(errors), "nothing was stored")
         author = _author(request.caller, fields.get("author"))
         remarks = {
@@ -193,6 +194,8 @@ def _author(caller: Caller, claimed: object) -> str:
     address, and is recorded as "local" if it claims no name.
     """
     name = drop_unprintable(str(claimed or ""))[:_MAX_AUTHOR]
-    if caller.name or not caller.address:
-        return caller.name or name or "local"
+    if caller.name:
+        return caller.name
+    if not caller.address:
+        return name or "local"
     return f"{name} from {caller.address}" if name else caller.address

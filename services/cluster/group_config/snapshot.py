@@ -196,20 +196,22 @@ class Snapshot:
 
     def nodes(self) -> dict[str, Node]:
         """Return the machines that have a status and are not evicted, sorted by ID."""
-        return {
-            machine: Node(
+        nodes = {}
+        for machine, status in sorted(self.statuses.items()):
+            enrolled = self._enrollments.get(machine, _Enrollment())
+            if enrolled.is_evicted:
+                continue
+            nodes[machine] = Node(
                 machine,
                 status,
-                self.targets.get(machine),
-                keys.LIVE + machine in self._revisions,
-                self.metadata(machine, status.metadata),
-                enrolled.is_member,
-                tuple(self._overrides.get(machine, ())) if enrolled.is_bound else (),
-                self.granted(machine) if self.binds_groups else None,
+                target=self.targets.get(machine),
+                live=keys.LIVE + machine in self._revisions,
+                metadata=self.metadata(machine, status.metadata),
+                is_member=enrolled.is_member,
+                assigned=tuple(self._overrides.get(machine, ())) if enrolled.is_bound else (),
+                granted=self.granted(machine) if self.binds_groups else None,
             )
-            for machine, status in sorted(self.statuses.items())
-            if not (enrolled := self._enrollments.get(machine, _Enrollment())).is_evicted
-        }
+        return nodes
 
     def history(self, group: str) -> History:
         return self.histories.get(group) or History(group)

@@ -151,10 +151,9 @@ async def _commit(
         changed = [
             stored for stored in edited if stored is not snapshot.histories.get(stored.group)
         ]
-        before = _digests(snapshot.histories.values())
-        after = _digests(
-            (snapshot.histories | {stored.group: stored for stored in changed}).values()
-        )
+        digests_before = _digests(snapshot.histories.values())
+        new_histories = snapshot.histories | {stored.group: stored for stored in changed}
+        digests_after = _digests(new_histories.values())
         puts = [(keys.GROUPS + stored.group, history.encode(stored)) for stored in changed]
         guards = (
             # Every edit writes this key, so two concurrent edits cannot both commit. Otherwise one
@@ -162,8 +161,8 @@ async def _commit(
             Guard(keys.EDITED, revision=marker.revision if marker else 0),
             *snapshot.unchanged(*(key for key, _ in puts)),
         )
-        puts += [(keys.TEXTS + digest, texts[digest]) for digest in after - before]
-        deletes = tuple(keys.TEXTS + digest for digest in before - after)
+        puts += [(keys.TEXTS + digest, texts[digest]) for digest in digests_after - digests_before]
+        deletes = tuple(keys.TEXTS + digest for digest in digests_before - digests_after)
         change = Change(guards, (*puts, (keys.EDITED, b"")), deletes)
         if not changed or (await store.commit([change]))[0]:
             return [
@@ -205,4 +204,6 @@ async def _retry(store: Store, snapshot: Snapshot, stored: History) -> int:
 
 
 def _digests(histories: Iterable[History]) -> set[str]:
-    return {r.digest for stored in histories for r in stored.revisions if r.digest}
+    return {
+        revision.digest for stored in histories for revision in stored.revisions if revision.digest
+    }

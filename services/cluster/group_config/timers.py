@@ -26,11 +26,13 @@ class Timers:
     def begin_step(self, now: float) -> None:
         self._now = now
         self.deadline = math.inf
-        self._before, self._since = self._since, {}
+        self._before = self._since
+        self._since = {}
 
     def expired(self, seconds: float, *condition: Hashable) -> bool:
         """Note that a condition holds, and return whether it has held for `seconds`."""
-        end = self._since.setdefault(condition, self._before.get(condition, self._now)) + seconds
+        since = self._since.setdefault(condition, self._before.get(condition, self._now))
+        end = since + seconds
         if end > self._now:
             self.deadline = min(self.deadline, end)
         return end <= self._now

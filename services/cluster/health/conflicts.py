@@ -49,13 +49,13 @@ class ConflictSearch:
             machine.address for machine in state.machines.values() if machine.role == MEMBER
         }
         self._former = enrolled - {"", *state.trust.members}
-        found = []
+        problems = []
         clones, _revision = await store.read(records.CLONES)
         for item in clones:
             host = item.key.removeprefix(records.CLONES)
             original = (item.value or b"").decode(errors="replace")
             message = f"{host} is a clone of the member {original}, and has the CA's key"
-            found.append(Problem("clone", message, f"give {host} a factory reset", subject=host))
+            problems.append(Problem("clone", message, f"give {host} a factory reset", subject=host))
         successors, _revision = await store.read(records.SUCCESSORS)
         for item in successors:
             host = item.key.removeprefix(records.SUCCESSORS)
@@ -66,8 +66,8 @@ class ConflictSearch:
                 f"run `sudo fleetctl member rejoin {host}` on each member of this one, or shut"
                 f" them down; if the restore was a drill, shut down {host}"
             )
-            found.append(Problem(_KIND, message, hint, "critical", host))
-        return found
+            problems.append(Problem(_KIND, message, hint, "critical", host))
+        return problems
 
     async def probe(self, unhealthy: Iterable[str]) -> list[Problem]:
         """Ask the former members, and the present ones that are `unhealthy`, for their cluster."""
@@ -84,7 +84,10 @@ class ConflictSearch:
         try:
             theirs = other.cluster_id()
             # An etcd without data has the cluster ID "", which cannot be compared.
-            if not theirs or Etcd(LOOPBACK, self._own.paths).cluster_id() in ("", theirs):
+            if not theirs:
+                return None
+            ours = Etcd(LOOPBACK, self._own.paths).cluster_id()
+            if not ours or ours == theirs:
                 return None
         except CertificateError:
             return self._with_retired_ca(other) if host in self._former else None
@@ -128,12 +131,12 @@ class ConflictSearch:
         return None
 
 
-def _escalate_if_several(found: Collection[Problem]) -> list[Problem]:
+def _escalate_if_several(problems: Collection[Problem]) -> list[Problem]:
     """Make all problems critical if there are several.
 
     One evicted member that still runs may just have missed its eviction. Several may have a quorum
     of their own, and so schedule units.
     """
-    if len(found) > 1:
-        return [problem._replace(severity="critical") for problem in found]
-    return list(found)
+    if len(problems) > 1:
+        return [problem._replace(severity="critical") for problem in problems]
+    return list(problems)

@@ -62,14 +62,12 @@ def of_etcd(members: Sequence[EtcdMember], secure: bool) -> list[Problem]:
     # second voter must be up, and merely out of this client's reach. In such a partial view, a
     # member that seems to be down gets only a warning.
     is_partial = 2 * sum(member.state is State.HEALTHY for member in voters) <= len(voters)
-    found = [
-        problem._replace(severity="warning")
-        if is_partial and member.state is State.DOWN
-        else problem
-        for member in members
-        if (problem := _of_member(member, secure))
-    ]
-    return [*found, *_of_space(members, secure)]
+    problems = []
+    for member in members:
+        if problem := _of_member(member, secure):
+            is_uncertain = is_partial and member.state is State.DOWN
+            problems.append(problem._replace(severity="warning") if is_uncertain else problem)
+    return [*problems, *_of_space(members, secure)]
 
 
 def _no_quorum(members: Sequence[EtcdMember], secure: bool) -> Problem:
@@ -273,7 +271,10 @@ def of_units(units: Iterable[Json], machines: Sequence[Json]) -> Iterator[Proble
         desired = unit.get("desiredState", "inactive")
         machine_id = unit.get("machineID")
         if desired != "inactive" and not unit.get("finished") and machine_id not in running:
-            (down if machine_id and desired == "launched" else waiting).append(unit["name"])
+            if machine_id and desired == "launched":
+                down.append(unit["name"])
+            else:
+                waiting.append(unit["name"])
     if down:
         message = f"units are waiting for their machine, which is down: {_some(down)}"
         yield Problem("waiting-units", message, f"run `fleetctl explain {down[0]}`", "critical")
@@ -365,7 +366,9 @@ def expiry(what: str, expires: float, notice_s: float, now: float, hint: str) ->
             "certificate-expiry", f"{what} expired on {date(expires)}", hint, "critical", what
         )
     message = f"{what} expires on {date(expires)}"
-    return Problem("certificate-expiry", message, hint, "warning", what, expires - notice_s)
+    return Problem(
+        "certificate-expiry", message, hint, "warning", what, not_before=expires - notice_s
+    )
 
 
 def encode(found: Iterable[Problem]) -> list[Json]:

@@ -208,7 +208,11 @@ class Monitor:
         # `machine-clock`. Drop that second report of the same fault on the machine itself.
         own_notice = ("machine-clock", self._host.machine_id)
         report.problems = _without_consequences(
-            [found for found in report.problems if (found.kind, found.subject) != own_notice]
+            [
+                problem
+                for problem in report.problems
+                if (problem.kind, problem.subject) != own_notice
+            ]
         )
         return report
 
@@ -218,7 +222,9 @@ class Monitor:
         if diagnosis.has_quorum(report.members):
             await self._read_registry(report)
         if self._conflicts:
-            unhealthy = (m.host for m in report.members if m.state is not State.HEALTHY)
+            unhealthy = (
+                member.host for member in report.members if member.state is not State.HEALTHY
+            )
             report.problems += await self._conflicts.probe(unhealthy)
 
     async def _check_fully_as_worker(self, report: Report) -> None:
@@ -251,7 +257,7 @@ class Monitor:
         A member of an older release responds with 404, which is no problem in itself.
         """
         try:
-            found = await self._host.members.call("GET", path)
+            response = await self._host.members.call("GET", path)
         except StoreError as error:
             if not (isinstance(error, MemberError) and error.status == _NOT_FOUND):
                 message = (
@@ -263,14 +269,16 @@ class Monitor:
                 )
                 report.problems.append(Problem("no-member-api", message, hint, "critical"))
             return False
-        told = decode(found["problems"])
+        told = decode(response["problems"])
         if any(problem.kind in _CUT_OFF for problem in told):
             return False  # Only that member may be cut off, so this machine has to look itself.
         report.problems += (problem for problem in told if problem.kind not in _OF_THIS_MACHINE)
         # If a member's clock is known to be wrong, a difference says nothing about this machine.
-        if "time" in found and not any(problem.kind == "clock" for problem in told):
-            report.doubts_clock = abs(found["time"] - time.time()) > diagnosis.MAX_SKEW_S
-        report.facts |= {name: found[name] for name in ("scheduler", "backup") if name in found}
+        if "time" in response and not any(problem.kind == "clock" for problem in told):
+            report.doubts_clock = abs(response["time"] - time.time()) > diagnosis.MAX_SKEW_S
+        report.facts |= {
+            name: response[name] for name in ("scheduler", "backup") if name in response
+        }
         return True
 
     async def _read_registry(self, report: Report) -> bool:
@@ -318,18 +326,15 @@ class Monitor:
         from_token = host.identity.metadata if host.identity else {}
         # For example, fleet.conf says `role=web`, but `fleetctl metadata set` has stored `role=db`.
         # The stored value wins, so editing fleet.conf has no effect, which is reported.
-        for key, value in {**host.settings().metadata, **architecture.declared()}.items():
-            if value not in ("", own.metadata.get(key), from_token.get(key)) and overrides:
-                message = (
-                    f"{key}={value} in this machine's own metadata is overridden by the cluster"
-                )
-                hint = (
-                    f"run `fleetctl metadata set {own.id[:8]} {key}={value}`, or remove the setting"
-                )
-                if key in changes.load(overrides).get("metadata", {}):
-                    report.problems.append(
-                        Problem("metadata-overridden", message, hint, subject=key)
-                    )
+        declared = {**host.settings().metadata, **architecture.declared()}
+        for key, value in declared.items():
+            if not overrides or value in ("", own.metadata.get(key), from_token.get(key)):
+                continue
+            if key not in changes.load(overrides).get("metadata", {}):
+                continue
+            message = f"{key}={value} in this machine's own metadata is overridden by the cluster"
+            hint = f"run `fleetctl metadata set {own.id[:8]} {key}={value}`, or remove the setting"
+            report.problems.append(Problem("metadata-overridden", message, hint, subject=key))
 
     async def _check_scheduler(self, report: Report) -> None:
         """Check that there is a scheduler, and that workers cannot choose their group configs.
@@ -337,7 +342,8 @@ class Monitor:
         A worker that reports `role=db` about itself *claims* the config of the group `role=db`,
         with its secrets. A secure cluster should deny such claims.
         """
-        leader = (await self._value("engine") or b"").decode(errors="replace").partition(" ")[0]
+        engine = (await self._value("engine") or b"").decode(errors="replace")
+        leader, _, _lease = engine.partition(" ")
         report.facts["scheduler"] = leader
         layout = (await self._value("version") or b"").decode(errors="replace")
         if layout not in ("", str(changes.LAYOUT_VERSION)):
@@ -366,18 +372,20 @@ class Monitor:
 
         with suppress(StoreError, ValueError):  # If etcd is full, another check reports that.
             issuer = records.Trust.decode(await self._value(records.TRUST) or b"{}").issuer
-            found = await status.read(self._host.registry.store)
-            last = found.last_good
+            backups = await status.read(self._host.registry.store)
+            last = backups.last_good
             report.facts["backup"] = last and {
                 "time": last.time,
                 "destination": last.destination,
                 "encrypted": last.encrypted,
             }
             is_full = "NOSPACE" in diagnosis.alarms(report.members)
-            if problem := status.problem(found, issuer, time.time(), is_full):
-                text = problem.message, problem.hint
-                failing = Problem("backup", *text, "critical")
-                report.problems.append(failing if problem.failing else Problem("no-backup", *text))
+            if problem := status.problem(backups, issuer, time.time(), is_full):
+                message, hint, is_failing = problem
+                if is_failing:
+                    report.problems.append(Problem("backup", message, hint, "critical"))
+                else:
+                    report.problems.append(Problem("no-backup", message, hint))
 
 
 def _of_certificates(identity: Identity, facts: Json) -> Iterator[Problem]:
@@ -388,17 +396,20 @@ def _of_certificates(identity: Identity, facts: Json) -> Iterator[Problem]:
     now = time.time()
     paths = identity.paths
     try:
-        own = certificate.read(paths.certificate.read_text()).expires
+        own_expires = certificate.read(paths.certificate.read_text()).expires
         cas = token.fingerprints(paths.ca.read_text()).values()
-        ca = facts["caExpires"] = max(certificate.read(pem).expires for pem in cas)
+        ca_expires = max(certificate.read(pem).expires for pem in cas)
+        facts["caExpires"] = ca_expires
     except (OSError, ValueError) as error:
         message = f"this machine's certificates cannot be read: {error}"
         yield Problem("certificate-expiry", message, "see `journalctl -u fleet`", "critical")
         return
     hint = "fleet should have renewed it: see `journalctl -u fleet`"
-    notice = _OVERDUE * identity.certificate_lifetime
-    yield diagnosis.expiry("the machine's cluster certificate", own, notice, now, hint)
-    yield diagnosis.expiry("the cluster's CA", ca, _CA_NOTICE_S, now, "run `fleetctl rotate-ca`")
+    notice_s = _OVERDUE * identity.certificate_lifetime
+    yield diagnosis.expiry("the machine's cluster certificate", own_expires, notice_s, now, hint)
+    yield diagnosis.expiry(
+        "the cluster's CA", ca_expires, _CA_NOTICE_S, now, "run `fleetctl rotate-ca`"
+    )
 
 
 def _without_consequences(found: Sequence[Problem]) -> list[Problem]:

@@ -50,14 +50,14 @@ class Follower:
         self._host = host
         self._jobs = jobs
         self._store = host.registry.store
-        self._target_key, self._status_key, self._live_key = (
-            prefix + host.machine_id for prefix in (keys.TARGETS, keys.STATUSES, keys.LIVE)
-        )
+        self._target_key = keys.TARGETS + host.machine_id
+        self._status_key = keys.STATUSES + host.machine_id
+        self._live_key = keys.LIVE + host.machine_id
         # `jobs.exist` is false in an image without the config service, which takes no targets.
         stored = record.load(jobs) if jobs.exist else Record(Status(state=State.UNSUPPORTED))
-        self._record, self._is_new = stored or Record(), stored is None
-        """`_is_new` says that there was no stored record, and is cleared at the first contact with
-        etcd."""
+        self._record = stored or Record()
+        self._is_new = stored is None
+        """Whether there was no stored record. It is cleared at the first contact with etcd."""
         self._started_new = self._is_new
         self._target = Target(0)
         self._target_revision = 0
@@ -128,15 +128,16 @@ class Follower:
             self._host.etcd, self._full_target_key, {"count_only": True}
         )
         async with self._writing:
-            found = await self._store.get([self._status_key, self._live_key])
-            self._published = item.value if (item := found.get(self._status_key)) else None
+            in_etcd = await self._store.get([self._status_key, self._live_key])
+            status_item = in_etcd.get(self._status_key)
+            self._published = status_item.value if status_item else None
         await self._read_target()
         if self._is_new:
             self._is_new = False
             # Skip any target from before a factory reset (step 2).
             self._update(Record(Status(self._target.serial)))
         await self._publish()
-        if not (is_live and self._live_key in found):
+        if not (is_live and self._live_key in in_etcd):
             await self._store.commit([Change(puts=((self._live_key, b""),), lease=lease)])
         self._announced.set()
         self._target_read.set()
@@ -176,7 +177,8 @@ class Follower:
 
     async def _publish(self) -> None:
         async with self._writing:
-            if (value := self._encode(self._record)) != self._published:
+            value = self._encode(self._record)
+            if value != self._published:
                 await self._store.commit([Change(puts=((self._status_key, value),))])
                 self._published = value
 
@@ -242,14 +244,15 @@ class Follower:
                     self._jobs.save_text(digest, await texts.fetch(self._host, digest))
             begun = self._record.begin(target, dict(self._host.machine().metadata))
             async with self._writing:
-                put = self._status_key, self._encode(begun)
+                value = self._encode(begun)
                 guard = Guard(self._target_key, revision=revision)
+                change = Change(guards=(guard,), puts=((self._status_key, value),))
                 self._published = None  # If the commit raises, etcd may have either status.
-                if all(await self._store.commit([Change((guard,), (put,))])):
+                if all(await self._store.commit([change])):
                     self._jobs.request(target)
                     record.save(begun, self._jobs)
                     self._record = begun
-                    self._published = put[1]
+                    self._published = value
         except StrakeError as error:
             self._answer_at_once(
                 Status(target.serial, State.POSTPONED, status.layers, error.message)
@@ -265,7 +268,7 @@ class Follower:
         self._templates.reload()
         self._target_done.set()
         status = self._record.status
-        log.info("config %s%s", status.state, status.detail and f": {status.detail}")
+        log.info("config %s%s", status.state, f": {status.detail}" if status.detail else "")
         self._drop_texts()
 
     def _drop_texts(self) -> None:

@@ -74,7 +74,8 @@ class Jobs:
         # The job writes its result twice: to /run in case the disk is full, and to the disk in
         # case the machine reboots.
         for directory in (self.runtime, self.directory):
-            if (result := _read(directory / "result.json")).get("serial") == serial:
+            result = _read(directory / "result.json")
+            if result.get("serial") == serial:
                 return result
         if await self.is_stopping():
             # The shutdown has cancelled the job, which says nothing about the config. Never

@@ -68,15 +68,11 @@ async def _ports(host: FeatureHost, others: Sequence[FleetMachine], is_member: b
     served = (CLIENT_PORT, API_PORT) if identity else (CLIENT_PORT,)
     address = (identity.address if identity else "") or host.machine().address
     ask = partial(_ask_to_connect, host, address)
+    other_members = [machine for machine in others if machine.address in members]
+    workers = [machine for machine in others if machine.address not in members]
     from_members, from_workers = await until_first_error(
-        ask(
-            "the other members",
-            [machine for machine in others if machine.address in members],
-            (*served, PEER_PORT),
-        ),
-        ask(
-            "the workers", [machine for machine in others if machine.address not in members], served
-        ),
+        ask("the other members", other_members, (*served, PEER_PORT)),
+        ask("the workers", workers, served),
     )
     return from_members | from_workers
 
@@ -98,29 +94,32 @@ async def _ask_to_connect(
 
     replies = await until_first_error(*map(ask, machines[:_TRIED]))
     reached = {port for reply in replies for port in reply}
+    if not machines:
+        return {}
     # If no port was reached, the response itself may have been blocked, so it is not known which
     # of the ports is closed.
-    if machines and not reached:
+    if not reached:
         text = f"{who} cannot reach at least one of its TCP ports {', '.join(map(str, ports))}"
         return {f"{who} {port}": text for port in ports}
     return {
         f"{who} {port}": "" if port in reached else f"{who} cannot reach its TCP port {port}"
-        for port in (ports if machines else ())
+        for port in ports
     }
 
 
 async def _containers(host: FeatureHost, others: Sequence[FleetMachine]) -> Results:
     """Test the container network from the host, and both it and DNS from some containers."""
+    peers = _peers(others)
     # A test has its network namespace (None for the host's), its function, and the text for a
     # failure.
-    peers = _peers(others)
     tests: dict[str, tuple[Path | None, Callable[[], bool], str]] = {}
     reaches = partial(_reaches_any, peers)
     if peers:
         text = "it cannot reach the other machines' container network (UDP 8472 or 51820)"
         tests["network"] = None, reaches, text
     servers = _redirected_servers()
-    for path in sorted(path for directory in _NAMESPACES for path in directory.glob("*"))[:_TRIED]:
+    namespaces = sorted(path for directory in _NAMESPACES for path in directory.glob("*"))
+    for path in namespaces[:_TRIED]:
         if peers:
             tests[f"network {path}"] = path, reaches, "its containers cannot reach other machines"
         if servers:
@@ -142,13 +141,13 @@ def _peers(others: Sequence[FleetMachine]) -> list[str]:
     For the subnet 10.1.5.0/24, they are 10.1.5.0 on the tunnel device and 10.1.5.1 on the bridge.
     """
     running = {machine.address for machine in others}
-    found = []
+    addresses = []
     with suppress(state.StateError):
         saved = state.load(state.PATHS)
         for name, value in saved.leases if saved else ():
             if (subnet := leases.subnet_of(name)) and str(leases.address_of(value)) in running:
-                found += [str(subnet.network_address), str(subnet.network_address + 1)]
-    return found[: 2 * _TRIED]
+                addresses += [str(subnet.network_address), str(subnet.network_address + 1)]
+    return addresses[: 2 * _TRIED]
 
 
 def _redirected_servers() -> list[str]:
@@ -170,7 +169,8 @@ async def _run_in(namespace: Path | None, call: Callable[[], bool]) -> bool | No
     def run() -> None:
         if result.set_running_or_notify_cancel():
             try:
-                result.set_result(call() if namespace is None or _enter(namespace) else None)
+                is_inside = namespace is None or _enter(namespace)
+                result.set_result(call() if is_inside else None)
             except OSError:
                 result.set_result(False)
 

@@ -67,19 +67,25 @@ async def _probe(host: FeatureHost) -> Json:
 
 async def _read(host: FeatureHost, names: Sequence[str]) -> Json:
     """Read all keys at one revision, so that a template never mixes old values with new ones."""
-    found: dict[str, dict[str, str] | str] = {}
+    results: dict[str, dict[str, str] | str] = {}
     options = {"limit": str(_MAX_KEYS)}
     for name in names:
         try:
             _, response = await ranges.read(host.etcd, name, options)
         except ranges.DeniedError as error:
-            found[name] = error.message
+            results[name] = error.message
             continue
         options.setdefault("revision", response["header"]["revision"])
         values = {ranges.decode(kv["key"]): kv.get("value", "") for kv in response.get("kvs", ())}
-        found[name] = (
-            f"there are more than {_MAX_KEYS} keys below {name}"
-            if response.get("more")
-            else {key: ranges.decode(v) for key, v in values.items() if ranges.covers(name, key)}
-        )
-    return {"keys": found, "is_member": False}  # Only `_probe` finds out whether this is a member.
+        if response.get("more"):
+            results[name] = f"there are more than {_MAX_KEYS} keys below {name}"
+        else:
+            results[name] = {
+                key: ranges.decode(value)
+                for key, value in values.items()
+                if ranges.covers(name, key)
+            }
+    return {
+        "keys": results,
+        "is_member": False,
+    }  # Only `_probe` finds out whether this is a member.
