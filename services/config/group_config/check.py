@@ -35,7 +35,7 @@ class ShippedRelease:
         self._listed = Inventory()
         for directory in ("/", "/etc", *_UNKNOWN_TREES, *writable_paths.LINKS.values()):
             self._listed.add(directory, Node("directory", 0o755))
-        for directory in _UNKNOWN_TREES:
+        for directory in _UNKNOWN_TREES:  # the entry says that the directory's content is unknown
             self._listed.add(f"{directory}/{UNLISTED}", Node("file"))
         if (root / _RELEASE_ETC).exists():
             with tarfile.open(root / _RELEASE_ETC) as archive:

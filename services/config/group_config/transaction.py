@@ -174,7 +174,8 @@ class _Transaction:
             health.contact(self._system, as_member=self._undo.was_member)
             if lost := health.lost_paths(self._system, self._undo.reachable):
                 raise ConfigError(f"the config cuts the machine off: {'; '.join(lost)}")
-        self._new.notes = [*dict.fromkeys(map(redact, (*self._new.notes, *watch.check())))]
+        self._new.notes += watch.check()
+        self._new.notes = list(dict.fromkeys(map(redact, self._new.notes)))
         problems = self._renderer.problems
         self._store.save_template_problems([*problems.messages.values()], retry=problems.retry)
         self._store.commit(self._new)
@@ -216,9 +217,8 @@ class _Transaction:
                 # setting is refused because it can erase disks, that error is reported with its
                 # text, which is fixed and has no secret.
                 first = min(parsed.errors, key=lambda finding: rules.DISKS not in finding.text)
-                how = (
-                    first.text if rules.DISKS in first.text else "`strakectl config check` says why"
-                )
+                is_about_disks = rules.DISKS in first.text
+                how = first.text if is_about_disks else "`strakectl config check` says why"
                 raise ConfigError(f"{layer['group']} is refused at line {first.line}: {how}")
             decoded = userdata.decode(data)
             # Note the variables such as $private_ipv4 that the config uses. An Ignition config,
@@ -271,7 +271,8 @@ class _Transaction:
         self._undo.reachable = health.working_paths(self._system) if self._in_cluster else []
         self._store.save_undo(self._undo)
         self._store.reserve(_MIN_RESERVE)
-        self._new.notes += filter(None, [etc.snapshot("config", self._store.root)])
+        if note := etc.snapshot("config", self._store.root):
+            self._new.notes.append(note)
         return before
 
     def _add_to_baseline(self, names: Iterable[str], before: health.Baseline) -> None:
@@ -283,8 +284,8 @@ class _Transaction:
 
     def _run_scripts(self, scripts: Iterable[Script]) -> None:
         for script in scripts:
-            for failure in self._system.run_script(script):
-                raise ConfigError(failure)
+            if failures := self._system.run_script(script):
+                raise ConfigError(failures[0])
 
     def _download(self, desired: DesiredState) -> DesiredState:
         users = []
@@ -295,8 +296,9 @@ class _Transaction:
             problems += failures
         desired = replace(desired, users=tuple(users))
         fetched = downloads.resolve(desired, self._fetch, self._base, downloads.memory_limit())
-        for problem in (*problems, *fetched.problems):
-            raise ConfigError(problem)
+        problems += fetched.problems
+        if problems:
+            raise ConfigError(problems[0])
         self._new.notes += fetched.notes
         return fetched.desired
 

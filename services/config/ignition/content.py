@@ -23,6 +23,7 @@ _DEFAULT_TRANSPORT = Transport()
 _UNSUPPORTED_SCHEMES = frozenset({"arn", "gs", "oem", "s3", "tftp"})
 _DATA = re.compile(r"data:([^,]*),(.*)", re.DOTALL)
 _TEXT = re.compile(r"[!$-;=?-Z_a-z~]*+", re.ASCII)
+"""The characters that a data URL may contain without an escape."""
 _HTTP_URL = re.compile(
     r"https?://(?:[^/?#@]*@)?(?:[\w.-]+|\[[0-9A-Fa-f:.]+\])(?::\d+)?(?:[/?#]\S*)?", re.I
 )
@@ -122,8 +123,8 @@ def _data(source: str) -> bytes:
             return encodings.from_base64(_unescaped(body))
         except ValueError as error:
             raise ContentError(f"illegal base64 data: {str(error).lower()}") from error
-    good = _TEXT.match(body)
-    end = good.end() if good else 0
+    valid_prefix = _TEXT.match(body)
+    end = valid_prefix.end() if valid_prefix else 0
     if end < len(body):
         escape = "".join(f"%{byte:02X}" for byte in body[end].encode())
         cause = f"escape it as {escape}"
@@ -139,7 +140,7 @@ def _unescaped(text: str) -> bytes:
     if b"%" not in data:
         return data
     try:
-        # This is as fast as a copy, however many escapes there are.
+        # Turn %41 into \x41 for Python's codec, which is fast however many escapes there are.
         escaped = data.replace(b"\\", b"\\\\").replace(b"%", b"\\x")
         return escaped.decode("unicode_escape").encode("latin-1")
     except ValueError as error:

@@ -24,6 +24,7 @@ def convert(tree: Object, transport: Transport) -> DesiredState:
     storage = tree.get("storage", {})
     passwd = tree.get("passwd", {})
     state = luks.state_entries(tree)
+    # These entries are not applied as they are written, but stand for features of this system.
     omitted = [*state, *luks.state_filesystems(tree), *luks.enrolling_units(tree)]
     omitted += [
         *kernel.addon_files(tree),
@@ -65,7 +66,8 @@ def convert(tree: Object, transport: Transport) -> DesiredState:
         links=tuple(_link(link) for link in storage.get("links", ())),
         units=tuple(units),
     )
-    # Ignition configs name no system. Fedora CoreOS would reject this one, so it is for Flatcar.
+    # An Ignition config does not say which system it is for. On Fedora CoreOS, `core` has the
+    # ID 1000, so a config that gives that ID to another account is for Flatcar.
     return replace(result, renumber_core=core_ids.claims(result, core_ids.IMAGE_ID))
 
 
@@ -206,7 +208,8 @@ def _presets(units: list[desired.Unit]) -> str:
         if unit.enabled is not None:
             template, instance = values.template_of(unit.name)
             names = instances.setdefault((template or unit.name, unit.enabled), [])
-            names += [instance] if instance else []
+            if instance:
+                names.append(instance)
     return "".join(
         f"{' '.join(['enable' if enabled else 'disable', name, *names])}\n"
         for (name, enabled), names in sorted(instances.items())

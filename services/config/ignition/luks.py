@@ -18,12 +18,13 @@ from services.config.ignition.report import Path, Report
 
 Object = Mapping[str, Any]
 
-_ROOT = re.compile(r"/dev/disk/(?:by-partlabel|by-label|system)/(root|ROOT|STATE)")
+_ROOT = re.compile(r"/dev/disk/(?:by-partlabel|by-label|system)/(?P<label>root|ROOT|STATE)")
 _NAME = re.compile(r"\w[\w.+-]{0,99}", re.ASCII)
 _RESERVED_NAMES = ("control", "root", "state")
 _MAX_LABEL_BYTES = 47
 _OWN_OPTION = re.compile(r"-[dMS]|--(header|key-file|key-slot|label|subsystem|type)(=|$)")
 _STATE_OPTION = re.compile(r"(?!-)|-[chs]$|--(cipher|hash|key-size)(=|$)")
+"""An option that STATE takes, or a word without a dash, such as the value of one."""
 _PCRS = re.compile(r"((1?\d|2[0-3])(,(?!$)|$))*")
 _PIN_KEYS = {
     "sss": {"t", "pins"},
@@ -36,13 +37,15 @@ def state_entries(tree: Object) -> list[Object]:
     """Return the entries of `storage.luks` that stand for STATE."""
     storage = tree.get("storage", {})
     created = system_disk.created_labels(tree)
-    found = ((e, _ROOT.fullmatch(e.get("device", ""))) for e in storage.get("luks", ()))
-    arrays = (mirrored_disk.ARRAY,) if mirrored_disk.devices(tree) else ()
-    return [
-        entry
-        for entry, match in found
-        if (match and match[1] not in created) or entry.get("device") in arrays
-    ]
+    is_mirrored = bool(mirrored_disk.devices(tree))
+    entries = []
+    for entry in storage.get("luks", ()):
+        device = entry.get("device", "")
+        match = _ROOT.fullmatch(device)
+        is_root_partition = match is not None and match["label"] not in created
+        if is_root_partition or (is_mirrored and device == mirrored_disk.ARRAY):
+            entries.append(entry)
+    return entries
 
 
 def state_filesystems(tree: Object) -> list[Object]:
@@ -67,30 +70,25 @@ def check_rules(value: Object, path: Path, _version: object, report: Report) -> 
     clevis = value.get("clevis", {})
     custom = clevis.get("custom", {})
     device = value.get("device", "")
-    problems: list[tuple[Path, object, str]] = [
-        (("name",), "/" in value.get("name", ""), "device names cannot contain slashes"),
-        (("device",), not device, "disk device is required"),
-        (("device",), device and values.path_problem(device), values.path_problem(device)),
-        (
-            ("label",),
-            len(value.get("label", "").encode()) > _MAX_LABEL_BYTES,
-            f"luks device labels cannot be longer than {_MAX_LABEL_BYTES} characters",
-        ),
-        (
-            ("clevis",),
-            custom.get("pin") and any(clevis.get(key) for key in ("tang", "tpm2", "threshold")),
-            "cannot use custom clevis config with tpm2, tang, or threshold",
-        ),
-        *(
-            (("clevis", "custom"), not custom.get(key), f"missing required custom clevis {key}")
-            for key in (("pin", "config") if any(custom.values()) else ())
-        ),
-    ]
+    if "/" in value.get("name", ""):
+        report.error((*path, "name"), "device names cannot contain slashes")
+    if not device:
+        report.error((*path, "device"), "disk device is required")
+    elif problem := values.path_problem(device):
+        report.error((*path, "device"), problem)
+    if len(value.get("label", "").encode()) > _MAX_LABEL_BYTES:
+        text = f"luks device labels cannot be longer than {_MAX_LABEL_BYTES} characters"
+        report.error((*path, "label"), text)
+    if custom.get("pin") and any(clevis.get(key) for key in ("tang", "tpm2", "threshold")):
+        text = "cannot use custom clevis config with tpm2, tang, or threshold"
+        report.error((*path, "clevis"), text)
+    if any(custom.values()):
+        for key in ("pin", "config"):
+            if not custom.get(key):
+                report.error((*path, "clevis", "custom"), f"missing required custom clevis {key}")
     for index, server in enumerate(clevis.get("tang", ())):
-        problems += [(("clevis", "tang", index), True, text) for text in _tang_problems(server)]
-    for place, applies, text in problems:
-        if applies:
-            report.error((*path, *place), text)
+        for text in _tang_problems(server):
+            report.error((*path, "clevis", "tang", index), text)
 
 
 def check_limits(tree: Object, report: Report) -> None:
@@ -111,12 +109,14 @@ def check_limits(tree: Object, report: Report) -> None:
         if pins.get("bank", "sha256") != "sha256":
             report.warn((*path, "clevis"), "pcr_bank has no effect: the SHA-256 bank is used")
     for index, entry in enumerate(tree.get("storage", {}).get("filesystems", ())):
+        if entry not in state_filesystems(tree):
+            continue
         ignored = [key for key in ("uuid", "options", "mountOptions") if entry.get(key)]
         if entry.get("format", "ext4") not in ("ext4", "xfs"):
             ignored.append("format")
         if entry.get("path", "/") != "/":
             ignored.append("path")
-        for key in ignored if entry in state_filesystems(tree) else ():
+        for key in ignored:
             text = f"{key} has no effect: STATE always has its own ext4 file system"
             report.warn(("storage", "filesystems", index, key), text)
     for unit in enrolling_units(tree):
@@ -175,8 +175,9 @@ def _common_problems(entry: Object, pins: Object) -> Iterator[tuple[str, str]]:
         yield "keyFile", "the key file is empty"
     if re.search("[\0\n]", "".join((entry.get("label", ""), *entry.get("options", ())))):
         yield "options", "the label and the options cannot contain line breaks or NUL characters"
-    holders = len(pins.get("tang", ())) + pins.get("tpm2", False)
-    if not 0 <= (threshold := pins.get("threshold", 0)) <= holders:
+    holders = len(pins.get("tang", ())) + (1 if pins.get("tpm2") else 0)
+    threshold = pins.get("threshold", 0)
+    if not 0 <= threshold <= holders:
         yield "clevis", f"threshold is {threshold}, but the TPM and Tang servers number {holders}"
     for server in pins.get("tang", ()):
         if not re.fullmatch(r"[\w-]*", server.get("thumbprint", ""), re.ASCII):
@@ -224,17 +225,19 @@ def _pins(clevis: Object) -> Object:
 
 
 def _add_pin(pins: dict[str, Any], pin: str, config: Object) -> None:
+    """Add a Clevis pin to `pins`. `sss` nests others: {"t": 1, "pins": {"tpm2": {}}}."""
     if pin not in _PIN_KEYS:
         raise ValueError(f"want the pin tpm2, tang or sss, not {pin}")
     if unknown := sorted(config.keys() - _PIN_KEYS[pin]):
         raise ValueError(f"{pin} takes {', '.join(sorted(_PIN_KEYS[pin]))}, not {unknown[0]}")
     if pin == "tang":
         server = {"url": config["url"], "thumbprint": str(config.get("thp", ""))}
-        server |= {"advertisement": json.dumps(config["adv"])} if "adv" in config else {}
+        if "adv" in config:
+            server["advertisement"] = json.dumps(config["adv"])
         if problem := next(_tang_problems(server), ""):
             raise ValueError(problem)
         pins["tang"].append(server)
-    elif ("tpm2" if pin == "tpm2" else "threshold") in pins:
+    elif (pin == "tpm2" and "tpm2" in pins) or (pin == "sss" and "threshold" in pins):
         raise ValueError(f"{pin} can be used only once")
     elif pin == "tpm2":
         ids = config.get("pcr_ids", "")

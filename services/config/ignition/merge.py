@@ -32,20 +32,20 @@ def merge(parent: Object, child: Object, kind: str = "Config") -> dict[str, Any]
 
 
 def _lists(parent: Object, child: Object, kind: str, key: str, inner: str) -> list[Any]:
-    before = parent.get(key, [])
-    after = child.get(key, [])
-    if (kind, key) in schema.APPENDED or not (after or kind in schema.SHARED_KEYS):
-        return [*before, *after]
-    names = [schema.key_of(inner, item) for item in before]
-    new = {schema.key_of(inner, item): item for item in after}
-    elsewhere = {
-        schema.key_of(inner, item)
-        for other in schema.SHARED_KEYS.get(kind, ())
-        if key in schema.SHARED_KEYS[kind] and other != key
-        for item in child.get(other, [])
-    }
+    """Merge the list `key` of two objects of the type `kind`. Its items have the type `inner`."""
+    parent_items = parent.get(key, [])
+    child_items = child.get(key, [])
+    changes_nothing = not child_items and kind not in schema.SHARED_KEYS
+    if (kind, key) in schema.APPENDED or changes_nothing:
+        return [*parent_items, *child_items]
+    names = [schema.key_of(inner, item) for item in parent_items]
+    new = {schema.key_of(inner, item): item for item in child_items}
+    # Some lists share their names: a child's link replaces the parent's file of the same path.
+    shared = schema.SHARED_KEYS.get(kind, ())
+    siblings = [other for other in shared if other != key] if key in shared else []
+    elsewhere = {schema.key_of(inner, item) for other in siblings for item in child.get(other, [])}
     result = []
-    for name, item in zip(names, before, strict=True):
+    for name, item in zip(names, parent_items, strict=True):
         if name in new:
             if inner == "Header" and "value" not in new[name]:
                 continue  # a child removes a header by omitting its value

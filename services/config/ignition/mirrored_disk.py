@@ -55,14 +55,18 @@ def check(tree: Object, is_supported: bool, report: Report) -> None:
     if array.get("level") not in ("raid1", "1", "mirror") or array.get("spares"):
         report.error(place, "the system disk can only be a RAID 1 without spares")
     for index, disk in enumerate(storage["disks"]):
-        if (not all(map(_is_generated, disk.get("partitions", ()))) and disk in disks) or (
-            disk.get("device") == BOOT_DISK and disk not in disks
-        ):
+        if disk in disks:
+            adds_partitions = not all(map(_is_generated, disk.get("partitions", ())))
+        else:
+            adds_partitions = disk.get("device") == BOOT_DISK
+        if adds_partitions:
             report.error(("storage", "disks", index), _NO_PARTITIONS)
     for kind in ("filesystems", "luks", "raid"):
         for index, entry in enumerate(storage.get(kind, ())):
+            if entry in own:
+                continue
             named = {entry.get("device"), *entry.get("devices", ())}.intersection(devices(tree))
-            for device in named if entry not in own else ():
+            for device in named:
                 report.error(("storage", kind, index), f"{device} is a disk of the mirror")
 
 

@@ -9,6 +9,9 @@ from services.config.desired import Finding, Level
 Path = tuple[str | int, ...]
 """Keys and indices from the root: ("storage", "files", 0, "mode")."""
 
+_ENTRY_DEPTH = 3
+"""The length of the path of a list's entry, such as ("storage", "files", 0)."""
+
 Lines = Callable[[Path], int]
 """Returns the line of the value at a path, or of its nearest existing ancestor."""
 
@@ -50,7 +53,7 @@ class Report:
 
     def is_faulty(self, entry: Path) -> bool:
         """Return whether an entry of a list, such as ("storage", "files", 0), has an error."""
-        return self._origin(entry)[:3] in self._faulty_entries
+        return self._origin(entry)[:_ENTRY_DEPTH] in self._faulty_entries
 
     def add(self, finding: Finding) -> None:
         """Add a finding that already has a line number."""
@@ -58,7 +61,7 @@ class Report:
 
     def error(self, path: Path, text: str) -> None:
         """Add an error, which rejects the whole config."""
-        self._faulty_entries.add(self._origin(path)[:3])
+        self._faulty_entries.add(self._origin(path)[:_ENTRY_DEPTH])
         self.add(Finding(Level.ERROR, self.lines(path), text))
 
     def warn(self, path: Path, text: str) -> None:

@@ -47,7 +47,8 @@ class _Evaluation:
     def __init__(self, template: Template, inputs: Inputs) -> None:
         self._template = template
         self._inputs = inputs
-        self._steps = self._size = 0
+        self._steps = 0
+        self._size = 0
         self.output: list[str] = []
         self.line = 0
 
@@ -86,7 +87,7 @@ class _Evaluation:
                 inner = scope.new_child({".": value} if value and action.kind == "with" else {})
                 _assign(action, [value], inner)
                 return self.body(action.body if value else action.otherwise, inner)
-            case jump:
+            case jump:  # "break" or "continue"
                 return jump
         return ""
 
@@ -118,18 +119,25 @@ class _Evaluation:
             case Call(name):
                 arguments: list[object] = []
                 for argument in expression.arguments:
-                    arguments.append(self._value(argument, scope))
-                    if name == ("or" if arguments[-1] else "and"):
-                        break
+                    value = self._value(argument, scope)
+                    arguments.append(value)
+                    if (name == "or" and value) or (name == "and" and not value):
+                        break  # the remaining arguments are not evaluated
                 return FUNCTIONS[name].apply(name, self._inputs, arguments)
         return scope.get(expression.name)
 
 
 def _assign(action: Action, values: list[object], scope: _Scope) -> None:
-    """Set the variables of an action to the last of `values`."""
+    """Set the variables of an action to the last of `values`.
+
+    `:=` declares a variable in `scope`. `=` changes it in the innermost scope that has it.
+    """
     for name, value in zip(reversed(action.variables), reversed(values), strict=False):
-        owners = () if action.declares else (each for each in scope.maps if name in each)
-        next(iter(owners), scope)[name] = value
+        if action.declares:
+            scope[name] = value
+        else:
+            owner = next((variables for variables in scope.maps if name in variables), scope)
+            owner[name] = value
 
 
 def _field(subject: object, name: str) -> object:

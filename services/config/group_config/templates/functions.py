@@ -41,10 +41,10 @@ class Inputs:
     def gets(self, pattern: str) -> list[Pair]:
         """Return the pairs that match a pattern of Go's `path.Match`, in which `*` stops at `/`."""
         parts = pattern.replace("[^", "[!").split("/")
-        start = re.split(r"[*?\[]", pattern)[0]
+        literal_prefix = re.split(r"[*?\[]", pattern)[0]
         return [
             Pair(key, self.keys[key])
-            for key in sorted(key for key in self.keys if key.startswith(start))
+            for key in sorted(key for key in self.keys if key.startswith(literal_prefix))
             if key.count("/") + 1 == len(parts) and all(map(fnmatchcase, key.split("/"), parts))
         ]
 
@@ -80,7 +80,8 @@ class Function:
     def check_count(self, name: str, count: int) -> None:
         """Raise TemplateError unless the function takes `count` arguments."""
         least = len(self.required)
-        if not least <= count <= least + (self.max_optional if self.optional else 0):
+        most = least + (self.max_optional if self.optional else 0)
+        if not least <= count <= most:
             raise TemplateError(f"wrong number of arguments for {name}: {count}")
 
     def apply(self, name: str, inputs: Inputs, arguments: list[object]) -> object:
@@ -132,6 +133,7 @@ def _join(items: list[object], separator: str) -> str:
 def _replace(text: str, old: str, new: str, count: int) -> str:
     if text.count(old) * len(new) > MAX_TEXT:
         raise TemplateError("the result of replace is too long")
+    # str.replace cannot take an arbitrarily large count. A negative one means "all".
     return text.replace(old, new, max(-1, min(count, len(text) + 1)))
 
 
@@ -170,6 +172,8 @@ def _divide(left: int, right: int) -> int:
 
 
 def _arithmetic(operation: Callable[[int, int], int]) -> Function:
+    """Return a function of two integers whose result wraps around as Go's int64 does."""
+
     def wrapping(left: int, right: int) -> int:
         return (operation(left, right) + (1 << 63)) % (1 << 64) - (1 << 63)
 
@@ -207,7 +211,9 @@ def _slice(value: object, start: int = 0, end: int | None = None) -> object:
     if not isinstance(value, str | list):
         raise TemplateError(f"cannot slice {type_name(type(value))}")
     items = values.to_bytes(value) if isinstance(value, str) else value
-    if not 0 <= start <= (len(items) if end is None else end) <= len(items):
+    if end is None:
+        end = len(items)
+    if not 0 <= start <= end <= len(items):
         raise TemplateError("index out of range")
     part = items[start:end]
     return part.decode(errors="surrogateescape") if isinstance(part, bytes) else part
@@ -216,7 +222,8 @@ def _slice(value: object, start: int = 0, end: int | None = None) -> object:
 def _compare(operation: Callable[[Any, Any], bool], left: object, right: object) -> bool:
     kinds = {type(left), type(right)}
     is_ordered = kinds == {str} or kinds <= {int, float}
-    if is_ordered or (operation is operator.eq and (kinds == {bool} or type(None) in kinds)):
+    has_only_equality = kinds == {bool} or type(None) in kinds
+    if is_ordered or (has_only_equality and operation is operator.eq):
         return operation(left, right)
     raise TemplateError(f"cannot compare {type_name(type(left))} with {type_name(type(right))}")
 
@@ -233,7 +240,7 @@ KEY_FUNCTIONS = {
     "exists": Function(lambda inputs, key: key in inputs.keys, (str,), reads_inputs=True),
     "get": Function(Inputs.get, (str,), reads_inputs=True),
     "gets": Function(Inputs.gets, (str,), reads_inputs=True),
-    "getv": Function(Inputs.getv, (str,), str, 1, reads_inputs=True),
+    "getv": Function(Inputs.getv, (str,), str, max_optional=1, reads_inputs=True),
     "getvs": Function(Inputs.getvs, (str,), reads_inputs=True),
     "ls": Function(Inputs.ls, (str,), reads_inputs=True),
     "lsdir": Function(Inputs.lsdir, (str,), reads_inputs=True),
@@ -251,13 +258,13 @@ FUNCTIONS = {
     "ge": _order(operator.ge),
     "index": Function(_index, (object,), object),
     "len": Function(_length, (object,)),
-    "slice": Function(_slice, (object,), int, 2),
+    "slice": Function(_slice, (object,), int, max_optional=2),
     "print": Function(values.concatenate, (), object),
     "printf": Function(values.printf, (str,), object),
     "println": Function(lambda *items: " ".join(map(values.text_of, items)) + "\n", (), object),
     # confd's.
     **KEY_FUNCTIONS,
-    "getenv": Function(Inputs.getenv, (str,), str, 1, reads_inputs=True),
+    "getenv": Function(Inputs.getenv, (str,), str, max_optional=1, reads_inputs=True),
     "base": Function(_base, (str,)),
     "dir": Function(_directory, (str,)),
     "split": Function(lambda text, by: text.split(by) if by else list(text), (str, str)),

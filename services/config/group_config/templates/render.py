@@ -111,7 +111,8 @@ class Renderer:
                 file.write(content)
             differs = not file_copies.same(staged, dest)
             check = _filled(resource.check_cmd, staged) if differs else ""
-            if failure := check and self._shell(check):
+            failure = self._shell(check) if check else ""
+            if failure:
                 raise _RejectedError(f"check_cmd {failure}")
             if not file_copies.same(staged, copy):
                 file_copies.copy(staged, copy)
@@ -124,6 +125,7 @@ class Renderer:
             staged.unlink(missing_ok=True)
 
     def _shell(self, command: str) -> str:
+        """Run a command. Return how it has failed, or ""."""
         return self._system.run(("/bin/sh", "-c", command), _COMMAND_TIMEOUT_S).failure
 
     def _environment(self) -> dict[str, str]:
@@ -134,7 +136,8 @@ class Renderer:
 
 
 def _id(kind: str, account: str, look_up: Callable[[str], int | None]) -> int:
-    if (number := int(account) if account.isdecimal() else look_up(account)) is None:
+    number = int(account) if account.isdecimal() else look_up(account)
+    if number is None:
         raise _RejectedError(f"the {kind} {account} does not exist")
     return number
 
@@ -148,7 +151,7 @@ def _visible(resource: Resource, keys: Keys) -> Mapping[str, str]:
     visible: dict[str, str] = {}
     for name in resource.keys:
         found = keys[name]
-        if isinstance(found, str):
+        if isinstance(found, str):  # the reason why the keys cannot be read
             raise TemplateError(found)
         visible |= {key.removeprefix(resource.prefix) or "/": text for key, text in found.items()}
     return visible

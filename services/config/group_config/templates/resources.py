@@ -67,7 +67,7 @@ def read(files: Sequence[File]) -> tuple[list[Resource], list[Notice]]:
             notices += _check_template(resource, path)
             found[resource.dest] = resource
         except ConfigError as error:
-            text = error.message + (error.hint and f": {error.hint}")
+            text = f"{error.message}: {error.hint}" if error.hint else error.message
             notices.append(Notice(text, (path,), Level.ERROR))
     return list(found.values()), notices
 
@@ -88,16 +88,16 @@ def _resource(path: str, files: Mapping[str, File]) -> Resource:
         prefix = _key(table.string("prefix", toml.ANY, ""))
         mode = table.string("mode", _MODE, "")
         resource = Resource(
-            posixpath.normpath(re.sub("/+", "/", table.string("dest"))),
-            src,
-            _text(src, files),
-            [prefix + _key(key) or "/" for key in table.strings("keys")],
-            prefix,
-            int(mode, 8) if mode else None,
-            _account(table, "owner", "uid"),
-            _account(table, "group", "gid"),
-            table.string("check_cmd", toml.ANY, ""),
-            table.string("reload_cmd", toml.ANY, ""),
+            dest=posixpath.normpath(re.sub("/+", "/", table.string("dest"))),
+            src=src,
+            text=_text(src, files),
+            keys=[(prefix + _key(key)) or "/" for key in table.strings("keys")],
+            prefix=prefix,
+            mode=int(mode, 8) if mode else None,
+            owner=_account(table, "owner", "uid"),
+            group=_account(table, "group", "gid"),
+            check_cmd=table.string("check_cmd", toml.ANY, ""),
+            reload_cmd=table.string("reload_cmd", toml.ANY, ""),
         )
         if problem := next(_problems(resource), ""):
             table.fail(problem)
@@ -156,7 +156,10 @@ def _check_template(resource: Resource, path: str) -> Iterator[Notice]:
         text = f"check_cmd in {path} checks the old file: name the new one with {{{{.src}}}}"
         yield Notice(text, (path, "check_cmd"))
     for key in dict.fromkeys(template.literal_keys):
-        name = re.split(r"[*?\[]", resource.prefix + key)[0]
-        if not any(writable_paths.within(name, k) or k.startswith(name) for k in resource.keys):
+        start = re.split(r"[*?\[]", resource.prefix + key)[0]  # up to the first wildcard
+        if not any(
+            writable_paths.within(start, listed) or listed.startswith(start)
+            for listed in resource.keys
+        ):
             text = f"{resource.src} reads {key}, which `keys` in {path} does not include"
             yield Notice(text, (resource.src, key))

@@ -88,6 +88,7 @@ def parse(source: str) -> Template:
 class _Parser:
     def __init__(self, source: str) -> None:
         self._tokens = list(tokens(source))[::-1]
+        """The remaining tokens in reverse: [-1] is the next one, and [0] is the end mark."""
         self._result = Template()
         self._variables = ["$"]
         self._loops = 0
@@ -104,6 +105,7 @@ class _Parser:
         return self._result
 
     def _take(self) -> Token:
+        """Return the next token, and remove it unless it is the end mark."""
         token = self._tokens.pop() if len(self._tokens) > 1 else self._tokens[0]
         self.line = token.line
         return token
@@ -125,7 +127,7 @@ class _Parser:
     def _body(self) -> Body:
         """Parse up to `else`, `end` or the end of the template."""
         nodes: list[Action | str] = []
-        known = len(self._variables)
+        outer_variables = len(self._variables)
         while (token := self._tokens[-1]).kind != "end":
             if token.kind == "text":
                 nodes.append(self._take().text)
@@ -134,7 +136,7 @@ class _Parser:
             else:
                 self.line = token.line
                 nodes.append(self._action(token.line))
-        del self._variables[known:]
+        del self._variables[outer_variables:]
         return tuple(nodes)
 
     def _action(self, line: int) -> Action | str:
@@ -147,24 +149,27 @@ class _Parser:
                 raise TemplateError(f"{{{{{kind}}}}} is outside of {{{{range}}}}")
             self._close()
             return Action(kind, line)
-        return Action("print", line, *self._assignment(1))
+        value, variables, declares = self._assignment(max_variables=1)
+        return Action("print", line, value, variables, declares)
 
     def _control(self, kind: str, line: int) -> Action:
-        known = len(self._variables)
-        value, variables, declares = self._assignment(2 if kind == "range" else 1)
-        self._loops += kind == "range"
+        outer_variables = len(self._variables)
+        outer_loops = self._loops
+        value, variables, declares = self._assignment(max_variables=2 if kind == "range" else 1)
+        if kind == "range":
+            self._loops += 1
         body = self._body()
-        self._loops -= kind == "range"
+        self._loops = outer_loops
         otherwise: Body = ()
         has_else = self._accept("else")
-        if has_else and kind != "range" and self._accept(kind):
+        if has_else and kind != "range" and self._accept(kind):  # `else if` or `else with`
             otherwise = (self._control(kind, self.line),)
         else:
             if has_else:
                 self._close()
                 otherwise = self._body()
             self._end(kind, line)
-        del self._variables[known:]
+        del self._variables[outer_variables:]
         return Action(kind, line, value, variables, declares, body, otherwise)
 
     def _named_template(self, kind: str, line: int) -> Action | str:
@@ -185,7 +190,10 @@ class _Parser:
         return "" if kind == "define" else Action("template", line, value, template=name)
 
     def _assignment(self, max_variables: int) -> tuple[Expression, tuple[str, ...], bool]:
-        """Parse a pipeline with the variables before it, up to the end of the action."""
+        """Parse a pipeline with the variables before it, up to the end of the action.
+
+        Return the pipeline, the names of the variables, and whether they are new (`:=`).
+        """
         names: list[str] = []
         mark = ""
         while self._tokens[-1].kind == "variable" and self._tokens[-2].text in (",", ":=", "="):

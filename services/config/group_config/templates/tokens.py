@@ -9,7 +9,7 @@ from typing import NamedTuple
 from services.config.group_config.templates.values import TemplateError
 
 _SPACE = " \t\r\n"
-_OPEN = re.compile(r"\{\{(-[ \t\r\n])?")
+_OPEN = re.compile(r"\{\{(?P<trim>-[ \t\r\n])?")
 _COMMENT = re.compile(r"/\*.*?\*/(?=(?:[ \t\r\n]-)?\}\})", re.DOTALL)
 _TOKEN = re.compile(
     r"""(?P<close>(?:[ \t\r\n]+-)?\}\})
@@ -38,12 +38,15 @@ def tokens(source: str) -> Iterator[Token]:
     """Yield the tokens, without comments and the white space that `{{-` and `-}}` remove."""
     position = 0
     line = 1
-    trims = False
+    trims_next_text = False
     while True:
         opening = _OPEN.search(source, position)
         text = source[position : opening.start() if opening else None]
-        text = text.lstrip(_SPACE) if trims else text
-        if text := text.rstrip(_SPACE) if opening and opening[1] else text:
+        if trims_next_text:
+            text = text.lstrip(_SPACE)
+        if opening and opening["trim"]:
+            text = text.rstrip(_SPACE)
+        if text:
             yield Token("text", text, line)
         if opening is None:
             yield Token("end", "", line)
@@ -54,7 +57,7 @@ def tokens(source: str) -> Iterator[Token]:
         kind = ""
         if comment := _COMMENT.match(source, position):
             position = comment.end()
-            line = line + comment[0].count("\n")
+            line += comment[0].count("\n")
         while kind != "close":
             match = _TOKEN.match(source, position)
             if match is None:
@@ -65,6 +68,6 @@ def tokens(source: str) -> Iterator[Token]:
             if kind != "space" and not comment:
                 yield Token(kind, match[0], line, adjoins)
             adjoins = kind != "space"
-            trims = match[0] != "}}"
+            trims_next_text = kind == "close" and match[0].endswith("-}}")
             position = match.end()
-            line = line + match[0].count("\n")
+            line += match[0].count("\n")
