@@ -119,19 +119,19 @@ class Surveyor:
         advertised = (url for entry in self._listed for url in self._urls(entry))
         replies |= await self._ask_all(url for url in advertised if url not in replies)
         if self._listed:
-            found = [self._match(entry, replies) for entry in self._listed]
+            members = [self._match(entry, replies) for entry in self._listed]
             peer_ports = [urlsplit(_peer_url(entry)).port for entry in self._listed]
         else:
             # No member list has ever arrived, so each configured URL stands for one member. The
             # loopback address probably repeats one of the others, and is shown only if it is alone.
             # The peer port is assumed only beside the standard client port; 0 means unknown.
-            found = [reply.member for reply in replies.values()]
-            found = [member for member in found if member.host != "127.0.0.1"] or found
+            members = [reply.member for reply in replies.values()]
+            members = [member for member in members if member.host != "127.0.0.1"] or members
             peer_ports = [
-                PEER_PORT if urlsplit(member.url).port == CLIENT_PORT else 0 for member in found
+                PEER_PORT if urlsplit(member.url).port == CLIENT_PORT else 0 for member in members
             ]
-        found = list(await until_first_error(*map(_with_peer_port, found, peer_ports)))
-        return sorted(found, key=lambda member: (member.host, member.url))
+        members = list(await until_first_error(*map(_with_peer_port, members, peer_ports)))
+        return sorted(members, key=lambda member: (member.host, member.url))
 
     def _urls(self, entry: Json) -> list[str]:
         """Return a list with the URL at which to ask a listed member, or an empty list."""
@@ -143,7 +143,7 @@ class Surveyor:
     def _match(self, entry: Json, replies: dict[str, _Reply]) -> EtcdMember:
         """Return the state of an entry of the member list.
 
-        `at_url` is the result at the member's advertised URL, and `found` is a reply with the
+        `at_url` is the result at the member's advertised URL, and `member` is a reply with the
         member's ID from any URL. The cases are, in order:
 
         1. The member responds at its advertised URL.
@@ -155,23 +155,23 @@ class Surveyor:
         member_id = f"{int(entry['ID']):x}"
         urls = self._urls(entry)
         at_url = replies[urls[0]].member if urls else None
-        found = next(
+        member = next(
             (reply.member for reply in replies.values() if reply.member.id == member_id), None
         )
         if at_url and at_url.id == member_id:
-            found = at_url
-        elif at_url and found:
-            found = replace(found, detail=f"it responds at {found.url}, but not at {at_url.url}")
+            member = at_url
+        elif at_url and member:
+            member = replace(member, detail=f"it responds at {member.url}, but not at {at_url.url}")
         elif at_url and at_url.id:
             detail = f"the member {at_url.id} responds in its place"
-            found = EtcdMember(at_url.url, State.FOREIGN, detail)
-        elif not found:
+            member = EtcdMember(at_url.url, State.FOREIGN, detail)
+        elif not member:
             state = State.UNKNOWN if entry.get("clientURLs") else State.UNSTARTED
-            found = at_url or EtcdMember(state=state)
-        host = urlsplit(_peer_url(entry, default=found.url)).hostname or ""
+            member = at_url or EtcdMember(state=state)
+        host = urlsplit(_peer_url(entry, default=member.url)).hostname or ""
         name = entry.get("name", "")
         learner = bool(entry.get("isLearner"))
-        return replace(found, id=member_id, name=name, host=host, learner=learner)
+        return replace(member, id=member_id, name=name, host=host, learner=learner)
 
     async def _ask_all(self, urls: Iterable[str]) -> dict[str, _Reply]:
         unique = list(dict.fromkeys(urls))
@@ -207,8 +207,8 @@ class Surveyor:
                 # Only the metrics have the quota. They are read if the quota is not known yet, and
                 # on every survey once the database has reached half of the quota.
                 if member.size * 2 >= self._quotas.get(url, 0):
-                    found = _QUOTA.search((await session.send("/metrics")).body)
-                    self._quotas[url] = int(float(found[1])) if found else 0
+                    quota_line = _QUOTA.search((await session.send("/metrics")).body)
+                    self._quotas[url] = int(float(quota_line[1])) if quota_line else 0
         return _Reply(replace(member, quota=self._quotas.get(url, 0)), listed)
 
 
@@ -264,12 +264,14 @@ def _skew(date: str, sent: float, received: float) -> int | None:
     `sent`.
     """
     try:
+        # The date looks like `Sun, 06 Nov 1994 08:49:37 GMT`.
         _, day, month, year, clock, zone = date.split()
         # This parser is loaded already, while `email.utils` would cost memory.
         theirs = ssl.cert_time_to_seconds(f"{month} {day} {clock} {year} {zone}")
     except ValueError:
         return None
-    return int(theirs - min(max(theirs, sent), received))
+    ours = min(max(theirs, sent), received)  # The closest time during the request.
+    return int(theirs - ours)
 
 
 def _described(member: EtcdMember, status: Json) -> EtcdMember:

@@ -42,7 +42,8 @@ async def audit(
     }
 
     async def names(directory: str) -> list[str]:
-        return [item.key.removeprefix(directory) for item in (await store.read(directory))[0]]
+        items, _revision = await store.read(directory)
+        return [item.key.removeprefix(directory) for item in items]
 
     return {
         "units": await names("units/"),
@@ -77,12 +78,12 @@ async def _users(
     }
     for name in (MACHINE_PREFIX + machine_id for machine_id in workers):
         expected[name] = {name, WORKER_ROLE, grants.ROLE}
-    found = []
+    unexpected = []
     for name in (await etcd.call("auth/user/list", {})).get("users", ()):
         roles = (await etcd.call("auth/user/get", {"name": name})).get("roles", ())
         if name not in expected or not expected[name].issuperset(roles):
-            found.append(f"{name} (roles: {', '.join(roles) or 'none'})")
-    return found
+            unexpected.append(f"{name} (roles: {', '.join(roles) or 'none'})")
+    return unexpected
 
 
 async def _roles(
@@ -98,7 +99,7 @@ async def _roles(
             for machine_id in workers
         },
     }
-    found = []
+    unexpected = []
     for name in (await etcd.call("auth/role/list", {})).get("roles", ()):
         keys = [
             permission.key.decode(errors="backslashreplace")
@@ -106,8 +107,8 @@ async def _roles(
             if not _is_expected(permission, expected.get(name, []))
         ]
         if keys or name not in expected:
-            found.append(f"{name} (keys: {', '.join(keys) or 'none'})")
-    return found
+            unexpected.append(f"{name} (keys: {', '.join(keys) or 'none'})")
+    return unexpected
 
 
 def _is_expected(permission: Permission, expected: Sequence[Permission]) -> bool:

@@ -27,7 +27,8 @@ def of_machines(
     """Yield the problems of the machines, which are given by host. `ca` is the new fingerprint."""
     host_by_machine_id: dict[str, str] = {}
     for host, facts in machines.items():
-        if (other := host_by_machine_id.setdefault(facts.machine_id, host)) != host:
+        other = host_by_machine_id.setdefault(facts.machine_id, host)
+        if other != host:
             yield f"{other} and {host} have the same machine ID: name each machine once"
         if facts.origin not in ("", ca):
             yield f"{host} already has the CA of another `cluster init`: pass that directory"
@@ -49,15 +50,15 @@ def of_cluster(
     members: Sequence[str], machines: Mapping[str, MachineFacts], cluster: ClusterFacts
 ) -> Iterator[str]:
     """Yield the differences between the machines that the owner has named and the real cluster."""
-    named = {machines[host].etcd_id: host for host in members}
-    for member_id, host in named.items():
+    host_by_etcd_id = {machines[host].etcd_id: host for host in members}
+    for member_id, host in host_by_etcd_id.items():
         if member_id not in cluster.members:
             yield f"the etcd on {host} is not a member of the same cluster as {members[0]}"
         elif cluster.members[member_id] != host:
             known = cluster.members[member_id]
             yield f"etcd knows {host} as {known}: give that to `cluster init --members`"
     for member_id, host in cluster.members.items():
-        if member_id not in named:
+        if member_id not in host_by_etcd_id:
             yield (
                 f"etcd has another member at {host}: give it to `cluster init --members`,"
                 f" or run `etcdctl member remove {int(member_id):x}`"
@@ -68,8 +69,8 @@ def of_cluster(
     # enabled while a member lacks the CA, the owner has enabled it, for users with passwords.
     if cluster.has_auth and not all(machines[host].origin for host in members):
         yield "etcd's authentication is enabled, and its passwords would stop working: disable it"
-    given = {facts.machine_id: host for host, facts in machines.items()}
-    for machine_id, host in given.items():
+    host_by_machine_id = {facts.machine_id: host for host, facts in machines.items()}
+    for machine_id, host in host_by_machine_id.items():
         if machine_id not in cluster.machines:
             yield f"{host} is not in `fleetctl list-machines`"
     if cluster.has_auth:
@@ -77,7 +78,7 @@ def of_cluster(
         # either joined with a token since, or is locked out already, so it has nothing to lose.
         return
     for machine_id, address in cluster.machines.items():
-        if machine_id not in given:
+        if machine_id not in host_by_machine_id:
             yield (
                 f"the machine {machine_id} at {address or 'no address'} would be locked out:"
                 " add it to --workers, or drain it and stop its fleet.service"

@@ -79,11 +79,14 @@ class EtcdSteps:
         Until then, anybody can write to etcd, and could have created them to keep access.
         """
         removed = []
-        for kind, field, names in (("user", "name", "users"), ("role", "role", "roles")):
-            for name in (await self._etcd.call(f"auth/{kind}/list", {})).get(names, ()):
+        for kind, request_field, list_field in (
+            ("user", "name", "users"),
+            ("role", "role", "roles"),
+        ):
+            for name in (await self._etcd.call(f"auth/{kind}/list", {})).get(list_field, ()):
                 is_shared = kind == "role" and name in (WORKER_ROLE, grants.ROLE)
                 if is_shared or name.startswith((MACHINE_PREFIX, USER_PREFIX)):
-                    await self._etcd.call(f"auth/{kind}/delete", {field: name})
+                    await self._etcd.call(f"auth/{kind}/delete", {request_field: name})
                     removed.append(f"the {kind} {name}")
         # Only the key range of this permission is used. It covers the records of the cluster's CA.
         own = permissions.under("WRITE", self._prefix + records.PREFIX)
@@ -128,11 +131,12 @@ class EtcdSteps:
         each directory is read.
         """
         own = [prefix.encode() for prefix in (self._prefix, *_SYSTEM_PREFIXES)]
-        found: list[str] = []
-        start = b"\0"
-        while len(found) < MAX_PREFIXES:
+        directories: list[str] = []
+        start = b"\0"  # The first possible key. As the end of a range, it means no limit.
+        while len(directories) < MAX_PREFIXES:
             request = _range(start, b"\0") | {"limit": 1, "keys_only": True}
-            if not (keys := (await self._etcd.call("kv/range", request)).get("kvs")):
+            keys = (await self._etcd.call("kv/range", request)).get("kvs")
+            if not keys:
                 break
             top = _top_directory(b64decode(keys[0]["key"]), own)
             if top.endswith(b"/") and not _is_above(top, own):
@@ -141,8 +145,8 @@ class EtcdSteps:
                 start = top + b"\0"  # Go on with the next key.
             # etcd's v2 API also stores a directory as a key, such as `/coreos.com` without a slash.
             if top not in own and not _is_above(top + b"/", own):
-                found.append(top.decode(errors="backslashreplace"))
-        return found
+                directories.append(top.decode(errors="backslashreplace"))
+        return directories
 
 
 def _top_directory(key: bytes, own: list[bytes]) -> bytes:

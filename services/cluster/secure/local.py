@@ -41,6 +41,7 @@ def process(unit: str) -> Process | None:
     """Return a service's main process, or None if it is not running. Raises ProgramError."""
     directory = Path("/proc", systemctl.value(unit, "MainPID"))
     with suppress(FileNotFoundError, ProcessLookupError):
+        # In both files, each entry ends with a zero byte.
         arguments, variables = (
             (directory / name).read_text(errors="replace").split("\0")[:-1]
             for name in ("cmdline", "environ")
@@ -76,7 +77,8 @@ async def restart(unit: str) -> None:
 
     async def is_back() -> None:
         # The `InvocationID` changes with each start, so an unchanged state is still the old run.
-        if "ActiveState=active" not in (now := state()) or now == before:
+        current = state()
+        if "ActiveState=active" not in current or current == before:
             raise SecuringError(f"{unit} has not come back: see `journalctl -u {unit}`")
 
     before = state()
@@ -98,12 +100,12 @@ def etcd() -> GatewayClient:
         )
     listeners = f"{variables.get('ETCD_LISTEN_CLIENT_URLS', '')},http://localhost:{CLIENT_PORT}"
     first = next(url for url in map(str.strip, listeners.split(",")) if url.startswith("http:"))
-    for wildcard, own in (
+    for wildcard, loopback in (
         ("//0.0.0.0:", "//127.0.0.1:"),
         ("[::]", "[::1]"),
         ("//:", "//localhost:"),
     ):
-        first = first.replace(wildcard, own)
+        first = first.replace(wildcard, loopback)
     return GatewayClient(GatewayConfig((first,), _REQUEST_TIMEOUT_S))
 
 

@@ -103,8 +103,8 @@ async def add_tls(seed: str, address: str) -> None:
     own = identity.load() or member.prepare(
         MemberSeed.decode(seed), address, read_machine_id(), time.time(), PATHS
     )
-    found = socket.getaddrinfo(address, None, type=socket.SOCK_STREAM)
-    addresses = sorted(str(socket_address[0]) for *_, socket_address in found)
+    resolved = socket.getaddrinfo(address, None, type=socket.SOCK_STREAM)
+    addresses = sorted(str(socket_address[0]) for *_, socket_address in resolved)
     secure = etcd_settings.environment(own)
     await _override(etcd_overrides.transitional(secure, local.etcd_variables(), addresses))
     own.save()  # From now on fleetd uses TLS, so this comes after etcd has it.
@@ -115,7 +115,10 @@ async def join(token: str) -> None:
     """Make this machine a worker."""
 
     async def attempt() -> Identity:
-        return identity.load() or worker.join(tokens.parse(token), read_machine_id())[0]
+        if own := identity.load():
+            return own
+        joined, _has_network = worker.join(tokens.parse(token), read_machine_id())
+        return joined
 
     await _restart_fleet(await local.with_retries(attempt))
 

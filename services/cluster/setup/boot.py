@@ -118,7 +118,8 @@ class Setup:
                 state = "cannot join" if is_permanent else "is still trying to join"
                 line = f"This machine {state} its cluster: {system.describe(error)}"
                 if line != reported:
-                    self._report(reported := line)
+                    reported = line
+                    self._report(line)
                 if is_permanent:
                     return 1
                 self.sleep(next(delays))
@@ -174,18 +175,19 @@ class Setup:
         keys = [f"{prefix}machines/{machine_id}"]
         if own.is_member:  # Reading this needs the rights of a member.
             keys.append(prefix + records.MACHINES + machine_id)
-        for host in (LOOPBACK,) if own.is_member else own.members:
+        hosts = (LOOPBACK,) if own.is_member else own.members
+        for host in hosts:
             with suppress(MembershipError):
                 return all(map(Etcd(host, self.paths).machine_can_read, keys))
         return False
 
     def _first_join(self, configure_etcd: member.ConfigureEtcd) -> Identity:
         """Join as the seed says: as a worker with a token, or as a member."""
-        found = seed.load(self.seeds)
-        if found is None:
+        own_seed = seed.load(self.seeds)
+        if own_seed is None:
             raise SeedError(f"there is no seed in {self.seeds}")
-        if isinstance(found, Token):
-            own = worker.join(found, read_machine_id(), self.paths)[0]
+        if isinstance(own_seed, Token):
+            own, _has_network = worker.join(own_seed, read_machine_id(), self.paths)
             markers.JOINING.set(self.paths, Stage.AGAIN)
             return own
         if directory := system.etcd_data():
@@ -194,7 +196,7 @@ class Setup:
                 "to run the cluster with that data, use `sudo fleetctl member recover`; to secure"
                 " an open cluster, use `fleetctl secure`; or move the data away and reboot",
             )
-        return member.join(found, read_machine_id(), time.time(), configure_etcd, self.paths)
+        return member.join(own_seed, read_machine_id(), time.time(), configure_etcd, self.paths)
 
     def _change_role(self, own: Identity) -> Identity:
         wanted = markers.WANTED_ROLE.get(self.paths)
@@ -227,7 +229,8 @@ class Setup:
         if has_begun_before and not self._has_data():
             if not stage:
                 log.warning("etcd has lost its data, so it joins again as a new member")
-                markers.JOINING.set(paths, stage := Stage.AGAIN)
+                stage = Stage.AGAIN
+                markers.JOINING.set(paths, stage)
             own = member.enter_again(own, subnet, machine_id, time.time(), configure_etcd)
         elif member.has_lost_address(own):
             own = self._move(own, subnet, machine_id)
@@ -265,6 +268,7 @@ class Setup:
                     raise
                 except MembershipError:
                     self.sleep(1)
+            # The error of this last attempt is raised, and so reported.
             return membership.confirm(own.address, own.members, prefix, self.paths)
         except membership.Removed:
             system.set_aside_etcd_data()  # The next attempt then joins as a new member.
@@ -308,17 +312,17 @@ class Setup:
         if markers.OVERRIDES_SEED.get(self.paths):
             return ""
         try:
-            found = seed.load(self.seeds)
+            own_seed = seed.load(self.seeds)
         except StrakeError as error:
             return f"This machine ignores its seed: {system.describe(error)}"
-        if found is None:
+        if own_seed is None:
             return ""
         known = {*token.fingerprints(self.paths.ca.read_text())}
         if self.paths.origin.exists():
             known.add(self.paths.origin.read_text())
-        if found.ca_fingerprint not in known:
+        if own_seed.ca_fingerprint not in known:
             wanted = "another cluster"
-        elif isinstance(found, MemberSeed) != own.is_member:
+        elif isinstance(own_seed, MemberSeed) != own.is_member:
             wanted = "a worker" if own.is_member else "a member"
         else:
             return ""

@@ -106,7 +106,10 @@ def _reached_by(witness: Etcd) -> str:
 def _enrolled_id(witness: Etcd) -> int:
     """Return the etcd member ID that the registry has recorded for this machine, or 0."""
     found = witness.get(system.registry_prefix() + records.MACHINES + read_machine_id())
-    return int(records.Enrollment.decode(found[0]).etcd_id) if found else 0
+    if found is None:
+        return 0
+    value, _revision = found
+    return int(records.Enrollment.decode(value).etcd_id)
 
 
 def is_clone(own: Identity, sleep: Callable[[float], None]) -> bool:

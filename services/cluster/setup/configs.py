@@ -71,7 +71,8 @@ def _config(
     names = (*services, "flanneld") if network else services
     units = "".join(f"  - name: {name}.service\n    {action}\n" for name in names)
     keys = "".join(f"- {json.dumps(key, ensure_ascii=False)}\n" for key in ssh_keys)
-    keys = keys and f"ssh_authorized_keys:\n{keys}"
+    if keys:
+        keys = f"ssh_authorized_keys:\n{keys}"
     if butane and keys:
         keys = f"passwd:\n  users:\n  - name: core\n{textwrap.indent(keys, ' ' * 4)}"
     seed = textwrap.indent(seed, " " * (8 if butane else 4))

@@ -191,10 +191,14 @@ def render(plan: Plan, authority: ClusterCa, now: float) -> tuple[dict[str, str]
         subnet=plan.subnet,
         bootstrap=bootstrap,
     )
-    shared = plan.ssh_keys, bool(plan.network)
-    return {
-        plan.member_file: configs.member_config(seed, *shared, butane=plan.butane),
-        plan.worker_file: configs.worker_config(first_token.encode(), *shared, butane=plan.butane),
+    has_network = bool(plan.network)
+    contents = {
+        plan.member_file: configs.member_config(
+            seed, plan.ssh_keys, has_network, butane=plan.butane
+        ),
+        plan.worker_file: configs.worker_config(
+            first_token.encode(), plan.ssh_keys, has_network, butane=plan.butane
+        ),
         CA_FILE: authority.certificate,
         CERTIFICATE_FILE: certificate,
         KEY_FILE: key,
@@ -203,7 +207,8 @@ def render(plan: Plan, authority: ClusterCa, now: float) -> tuple[dict[str, str]
             plan.name, plan.directory, authority.fingerprint, plan.members, plan.discovery
         ),
         ".gitignore": "*\n",
-    }, bootstrap
+    }
+    return contents, bootstrap
 
 
 def write(directory: Path, contents: Mapping[str, str]) -> None:

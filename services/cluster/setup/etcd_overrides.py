@@ -63,9 +63,9 @@ def transitional(
     for name, port in _LISTENERS.items():
         given = (running.get(name) or f"http://localhost:{port}").split(",")
         plain = [url.strip() for url in given if not url.strip().startswith("https:")]
-        shared = [url for url in map(urlsplit, plain) if url.port == port]
-        hosts = {url.hostname or "" for url in shared}
-        tls = [f"https://{url.netloc}" for url in shared]
+        at_standard_port = [url for url in map(urlsplit, plain) if url.port == port]
+        hosts = {url.hostname or "" for url in at_standard_port}
+        tls = [f"https://{url.netloc}" for url in at_standard_port]
         tls += [
             member_url(host, port) for host in dict.fromkeys(needed) if not _covers(hosts, host)
         ]
@@ -76,7 +76,8 @@ def transitional(
 def _covers(hosts: set[str], address: str) -> bool:
     """Return whether listening on `hosts` includes `address`. An empty host is a wildcard."""
     local = {"localhost"} if address in ("127.0.0.1", "::1") else set()
-    return bool(hosts & {address, "", "::" if ":" in address else "0.0.0.0", *local})
+    wildcard = "::" if ":" in address else "0.0.0.0"
+    return not hosts.isdisjoint({address, "", wildcard, *local})
 
 
 def write(variables: Mapping[str, str]) -> None:

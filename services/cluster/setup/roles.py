@@ -21,8 +21,10 @@ from services.lib.certificates import pki
 from services.lib.errors import StrakeError
 from services.lib.machine.identity import MACHINE_PREFIX, Identity
 
-_GONE, _IS_MEMBER = 410, 400
-"""The HTTP statuses for a withdrawn order, and for a member that asks for a certificate."""
+_GONE = 410
+"""The HTTP status for a withdrawn order."""
+_IS_MEMBER = 400
+"""The HTTP status for a member that asks for a certificate."""
 
 
 class Withdrawn(StrakeError):
