@@ -75,7 +75,8 @@ class DeployRequest:
         # `--remove --volumes` also works after an earlier `--remove`, as long as the hosts still
         # store a record. A record that has never been stored has the serial 0.
         has_volumes = self.remove_volumes and record.serial
-        if (self.rollback or self.remove) and not (record.current or record.claims or has_volumes):
+        is_known = record.current or record.claims or has_volumes
+        if (self.rollback or self.remove) and not is_known:
             raise records.unknown(record.name)
         if self.remove:
             return Description(name=record.name)
@@ -99,11 +100,12 @@ class DeployRequest:
         needed = {name for service in kept for name in record.deployed.dependencies_of(service)}
         kept |= {name for name in needed & wanted.inactive if old[name].is_job}
         components = dict(wanted.components) | {name: old[name] for name in sorted(kept)}
-        for name, component in components.items() if wanted.is_project else ():
-            needs = tuple(other for other in component.depends_on if other in components)
-            components[name] = replace(component, depends_on=needs)
-            if name in old and not self.amends:
-                components[name] = components[name].with_additions_of(old[name])
+        if wanted.is_project:
+            for name, component in components.items():
+                needs = tuple(other for other in component.depends_on if other in components)
+                components[name] = replace(component, depends_on=needs)
+                if name in old and not self.amends:
+                    components[name] = components[name].with_additions_of(old[name])
         return self._limited(replace(wanted, components=components, name=record.name))
 
     def _limited(self, wanted: Description) -> Description:

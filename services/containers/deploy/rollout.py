@@ -205,7 +205,8 @@ class Rollout:
                     machine.host, "POST", "/deployments/prepare", body, progress=quiet
                 )
 
-        each(self.client, [machine for machine, steps in by_machine.items() if steps[1:]], prepare)
+        with_several = [machine for machine, steps in by_machine.items() if len(steps) > 1]
+        each(self.client, with_several, prepare)
 
     def _verify_rest(self, changes: Sequence[Step]) -> list[str]:
         """Check the containers once more after the last change, and return warnings.
@@ -283,9 +284,8 @@ class Rollout:
         # A new container may take the port or the data of an unwanted one, which is then stopped
         # early. That must not happen before the jobs have succeeded. So while a plan with deletions
         # has a pending job, no service goes ahead.
-        must_keep_order = any(step.action is Action.DELETE for step in self.steps) and any(
-            steps[0].is_job for steps in pending.values()
-        )
+        has_deletions = any(step.action is Action.DELETE for step in self.steps)
+        must_keep_order = has_deletions and any(steps[0].is_job for steps in pending.values())
         if self.wanted.is_project and not must_keep_order:
             for name, steps in pending.items():
                 if busy.isdisjoint(needs[name]) and all(map(_is_first_start, steps)):
@@ -474,9 +474,8 @@ class Rollout:
         if step in self._unattended:
             body["NoWait"] = True
         if step.container.settings.release:
-            is_due = step.is_new_version and not (
-                self.is_rollback or step.component in self._journal.release_steps_begun
-            )
+            has_run = step.component in self._journal.release_steps_begun
+            is_due = step.is_new_version and not self.is_rollback and not has_run
             body["SkipRelease"] = not is_due
             if is_due:
                 self._journal.release_steps_begun.add(step.component)
@@ -520,7 +519,8 @@ class Rollout:
         started = [step for step in steps if step not in awaited]
         warnings = self._hosts.verify(Started=started, Needed=awaited, **more_roles)
         self._starting = still_starting
-        self._healthy.update(step.name for step in steps if self.wanted.is_project)
+        if self.wanted.is_project:
+            self._healthy.update(step.name for step in steps)
         return warnings
 
 

@@ -105,11 +105,8 @@ def inspect(request: Request) -> Response:
         container.name: [container.service, *sockets.socket_names(container)]
         for container in containers
     }
-    running = set(
-        systemd.running([unit for own_units in units.values() for unit in own_units])
-        if units
-        else ()
-    )
+    all_units = [unit for own_units in units.values() for unit in own_units]
+    running = set(systemd.running(all_units) if all_units else ())
     sources = set(fields["Places"]).union(*map(storage.data_directories, containers))
     sources.update(
         mount.source for container in containers for mount in storage.directories(container)
@@ -293,13 +290,10 @@ def remove_volume(request: Request) -> Response:
             raise Conflict(f"the volume {name} stays, because {min(users)} uses it")
         if deployment := request.query.get("deployment"):
             supervisor.settle(supervisor.kept_during(_lease_of(deployment)))
-        done = (
-            podman.run("volume", "rm", name, check=False)
-            if name in inventory.all_volumes()
-            else None
-        )
-        if done and done.returncode:
-            raise Conflict(f"the volume {name} stays: {podman.reason(done)}")
+        if name in inventory.all_volumes():
+            done = podman.run("volume", "rm", name, check=False)
+            if done.returncode:
+                raise Conflict(f"the volume {name} stays: {podman.reason(done)}")
     return Response()
 
 
@@ -334,11 +328,16 @@ def release_lease(request: Request) -> Response:
     """Release a deployment's lease, if `token` holds it, and remove the replaced containers."""
     path = _lease_of(request.params["name"])
     paths.make_directory(_LEASES)
+
+    def is_held_by_caller() -> bool:
+        holder, _ = _lease(path)
+        return holder == request.query.get("token")
+
     # This is slow, and must not hold up the renewal of other leases.
-    if _lease(path)[0] == request.query.get("token"):
+    if is_held_by_caller():
         supervisor.settle(supervisor.kept_during(path))
     with _leases_locked():
-        if _lease(path)[0] == request.query.get("token"):
+        if is_held_by_caller():
             path.unlink(missing_ok=True)
     return Response()
 
@@ -430,9 +429,10 @@ def _addresses() -> list[str]:
 
 def _resolve(name: str) -> list[str]:
     try:
-        return socket.gethostbyname_ex(name)[2]
+        _name, _aliases, addresses = socket.gethostbyname_ex(name)
     except (OSError, UnicodeError):
         return []
+    return addresses
 
 
 def _image(name: str) -> dict[str, Any] | None:

@@ -61,8 +61,10 @@ def find_scope(client: Client, request: DeployRequest) -> Scope:
     }
     listed = {name: host for name, host in listed.items() if host not in request.abandoned}
     named = survey.reach(request.hosts or list(listed.values()) or [LOCAL])
-    found, alive = _all_records(survey)
-    name = records.find_name(request.description, request.file_name, found, alive, request.origin)
+    all_records, alive = _all_records(survey)
+    name = records.find_name(
+        request.description, request.file_name, all_records, alive, request.origin
+    )
     stored, lost = _follow_record(survey, name, request)
     # By default, a Compose project is named after its directory. So /srv/a/app and /srv/b/app are
     # both called app. `check_same` raises Conflict if one would replace the other, unrelated one.
@@ -72,9 +74,8 @@ def find_scope(client: Client, request: DeployRequest) -> Scope:
         stored.limited_to(request.services) if request.rollback and request.services else stored
     )
     sites = _sites(request, record, named, lost, has_hosts=bool(request.hosts or listed))
-    wanted = request.target(
-        record, {name for machine in survey.machines.values() for name in machine.names}
-    )
+    installed = {container for machine in survey.machines.values() for container in machine.names}
+    wanted = request.target(record, installed)
     listed_machines = {} if request.rollback else _listed_machines(survey, listed, stored, request)
     if not request.rollback:
         instances = (
@@ -82,10 +83,9 @@ def find_scope(client: Client, request: DeployRequest) -> Scope:
             for instance in wanted.instances
         )
         wanted = replace(wanted, instances=tuple(instances))
-    moves = {name: survey.reach([host])[0].id for name, host in request.moves.items()}
-    if request.hosts and (
-        outside := [machine_id for machine_id in moves.values() if machine_id not in sites]
-    ):
+    moves = {moved: survey.reach([host])[0].id for moved, host in request.moves.items()}
+    outside = [machine_id for machine_id in moves.values() if machine_id not in sites]
+    if request.hosts and outside:
         raise Invalid(
             f"{survey.machines[outside[0]].host} is not among the hosts", "add it to them"
         )
@@ -248,15 +248,15 @@ def _listed_machines(
     known = {
         parse_host(contact.locator): machine_id for machine_id, contact in record.contacts.items()
     }
-    found = {}
+    machine_ids = {}
     for name, host in listed.items():
         is_left_out_by_user = bool(request.hosts) and host not in request.hosts
         machine_id = known.get(host) if is_left_out_by_user else None
         # A host that the user has left out, and that the record knows, is used only if it has been
         # contacted already. Any other host is contacted now.
         if machine_id is None or machine_id in survey.machines:
-            found[name] = machine_id or _reach_other(survey, host)
-    return found
+            machine_ids[name] = machine_id or _reach_other(survey, host)
+    return machine_ids
 
 
 def _taken_over(survey: Survey, name: str, listed: Mapping[str, str]) -> set[tuple[str, str]]:
@@ -291,7 +291,9 @@ def _taken_over(survey: Survey, name: str, listed: Mapping[str, str]) -> set[tup
         for container, on in listed.items()
         if container in survey.machines[on].names
     } - recorded
-    for other in _all_records(survey)[0]:
+    all_records, _ = _all_records(survey)
+    for other in all_records:
         if shared := adopted & other.containers:
-            raise Conflict(f"{min(shared)[1]} belongs to the deployment {other.name}")
+            _, container_name = min(shared)
+            raise Conflict(f"{container_name} belongs to the deployment {other.name}")
     return recorded | adopted

@@ -139,9 +139,10 @@ class Survey:
             self._client, new, lambda host: self._client.request(host, "GET", "/deployments")
         )
         for host, report in zip(new, reports, strict=True):
-            found = _machine(host, report.data)
-            self._by_host[host] = first = self.machines.setdefault(found.id, found)
-            if first.boot != found.boot:
+            machine = _machine(host, report.data)
+            first = self.machines.setdefault(machine.id, machine)
+            self._by_host[host] = first
+            if first.boot != machine.boot:
                 message = f"{first.host} and {host} have the same machine ID"
                 raise Conflict(message, "give one of them a new /etc/machine-id")
         return [self._by_host[host] for host in hosts]
@@ -199,9 +200,9 @@ def volumes_of(client: Client, machine: SurveyedHost) -> frozenset[str]:
 
 def contents_of(client: Client, machine: SurveyedHost, source: str) -> Contents:
     """Return what a volume or a directory has now."""
-    found = client.request(machine.host, "POST", "/deployments/inspect", {"Contents": [source]})
-    files, _, identity, *_, loss = found.data["Contents"][source]
-    return Contents(files, found.data["LastWrites"][source], identity, is_unmounted=bool(loss))
+    response = client.request(machine.host, "POST", "/deployments/inspect", {"Contents": [source]})
+    files, _, identity, *_, loss = response.data["Contents"][source]
+    return Contents(files, response.data["LastWrites"][source], identity, is_unmounted=bool(loss))
 
 
 def each(client: Client, items: Iterable[Item], function: Callable[[Item], Value]) -> list[Value]:

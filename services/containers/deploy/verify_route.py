@@ -65,12 +65,13 @@ def verify(request: Request) -> Response:
         # could be checked.
         if container.has_finished or (container.socket_activated and not network.process_of(name)):
             return []
+        is_unattended = name in unattended
         try:
-            if role != "Others" and _await(
-                container, timeout, role, is_unattended=name in unattended
-            ):
-                operations.mark_finished(name, request.progress)
-                return []
+            if role != "Others":
+                has_finished = _await(container, timeout, role, is_unattended=is_unattended)
+                if has_finished:
+                    operations.mark_finished(name, request.progress)
+                    return []
         except health.Unhealthy as error:
             is_slow = isinstance(error, health.TimedOut) and role != "Affected"
             if is_slow and health.can_write_data(container):
@@ -79,12 +80,13 @@ def verify(request: Request) -> Response:
                 ) from None
             message = f"{name} is unhealthy: {error.message}"
             raise health.Unhealthy(message, error.advice, command=error.command) from None
-        return _problems(container, role, is_unattended=name in unattended)
+        return _problems(container, role, is_unattended=is_unattended)
 
     with ThreadPoolExecutor(16) as pool:
         results = {name: pool.submit(warnings, name) for name in roles}
     for result in results.values():
-        if isinstance(failure := result.exception(), Slow):
+        failure = result.exception()
+        if isinstance(failure, Slow):
             raise failure
     return Response({name: result.result() for name, result in results.items()})
 

@@ -34,13 +34,16 @@ class _Demand(NamedTuple):
     """The port that all instances must share, or 0."""
 
     def accepts(self, address: Address) -> bool:
-        return self.non_local != address.host.startswith("127.") and self.port in (0, address.port)
+        is_non_local = not address.host.startswith("127.")
+        return is_non_local == self.non_local and self.port in (0, address.port)
 
     def candidates(self, internal: int) -> Iterator[Address]:
+        """Yield the addresses to try: further hosts if the port is fixed, else further ports."""
         first = IPv4Address("192.168.1.1" if self.non_local else "127.0.0.1")
         if self.port:
             hosts = (first + offset for offset in range(65000))
-            return (Address(str(it), self.port) for it in hosts if 0 < it.packed[3] < 255)
+            usable = (host for host in hosts if not str(host).endswith((".0", ".255")))
+            return (Address(str(host), self.port) for host in usable)
         ports = chain(range(internal, 65536), range(40000, internal))
         return (Address(str(first), port) for port in ports)
 
@@ -60,12 +63,14 @@ def assign_addresses(description: Description) -> Description:
         free = (address for address in demand.candidates(internal) if address not in taken)
         for instance in description.instances_of(component):
             if (instance.id, internal) not in addresses:
-                addresses[instance.id, internal] = address = next(free)
+                address = next(free)
+                addresses[instance.id, internal] = address
                 taken.add(address)
 
     def addressed(instance: Instance) -> Instance:
         ports = (
-            p._replace(target=addresses.get((instance.id, p.internal))) for p in instance.ports
+            port._replace(target=addresses.get((instance.id, port.internal)))
+            for port in instance.ports
         )
         return replace(instance, ports=tuple(ports))
 
@@ -91,8 +96,15 @@ def _ports(description: Description, rule: LinkRule) -> Mapping[int, int]:
 
 def _demands(description: Description) -> dict[tuple[str, int], _Demand]:
     """Return the demands by component and port, in the order in which geard serves them."""
-    rules = [(name, rule) for name, it in description.components.items() for rule in it.links]
-    rules.sort(key=lambda it: (not it[1].match_port, not it[1].non_local, it[0] != it[1].to))
+
+    def rank(entry: tuple[str, LinkRule]) -> tuple[bool, bool, bool]:
+        """Put rules with MatchPort first, then those with NonLocal, then links to oneself."""
+        name, rule = entry
+        return not rule.match_port, not rule.non_local, name != rule.to
+
+    components = description.components.items()
+    rules = [(name, rule) for name, component in components for rule in component.links]
+    rules.sort(key=rank)
     demands: dict[tuple[str, int], _Demand] = {}
     for _, rule in rules:
         for internal, alias in _ports(description, rule).items():

@@ -26,6 +26,8 @@ _DUMP = 0x300
 _HEADER = struct.Struct("=IHHII")
 _ATTRIBUTE = struct.Struct("=HH")
 _FAMILY_BYTES = 4
+# The types of nested attributes. An entry has the original direction of its flow, which has the
+# addresses and the protocol. The protocol has its number and the ports.
 _ORIGINAL = 1
 _ADDRESSES = 1
 _PROTOCOL = 2
@@ -38,10 +40,13 @@ def forget_udp_flows(ports: Collection[int]) -> None:
     """Delete the flows that were sent to these UDP ports of this host. Raises OSError."""
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_NETFILTER) as kernel:
         entries = _ask(kernel, _GET, _DUMP, bytes(_FAMILY_BYTES))
-        flows = [(it, address) for it in entries if (address := udp_destination(it, ports))]
-        own = set(filter(network.has_address, {address for _, address in flows}))
-        for entry in (it for it, address in flows if address in own):
-            list(_ask(kernel, _DELETE, _ACK, entry))
+        flows = [
+            (entry, address) for entry in entries if (address := udp_destination(entry, ports))
+        ]
+        own_addresses = set(filter(network.has_address, {address for _, address in flows}))
+        for entry, destination in flows:
+            if destination in own_addresses:
+                list(_ask(kernel, _DELETE, _ACK, entry))  # `_ask` sends only when it is iterated.
 
 
 def udp_destination(entry: bytes, ports: Collection[int]) -> str:
@@ -64,8 +69,8 @@ def _ask(kernel: socket.socket, kind: int, flags: int, body: bytes) -> Iterator[
         data = kernel.recv(1 << 16)
         offset = 0
         while offset < len(data):
-            length, kind, *_ = _HEADER.unpack_from(data, offset)
-            if kind in (_ERROR, _DONE):
+            length, reply_kind, *_ = _HEADER.unpack_from(data, offset)
+            if reply_kind in (_ERROR, _DONE):
                 code = -struct.unpack_from("=i", data, offset + _HEADER.size)[0]
                 if code not in (0, errno.ENOENT):
                     raise OSError(code, os.strerror(code))

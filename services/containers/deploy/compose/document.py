@@ -258,7 +258,8 @@ class Value:
         return found
 
     def integer(self) -> int:
-        if not re.fullmatch(r"[0-9]{1,10}", text := self.text()):
+        text = self.text()
+        if not re.fullmatch(r"[0-9]{1,10}", text):
             raise self.error(f"{text!r} is not a whole number")
         return int(text)
 
@@ -307,8 +308,10 @@ class Value:
                     merged = source.entries_and_resets() | merged
                 continue
             value = self._child(entry.value, f"{self.path}.{entry.key}".lstrip("."), entry.line)
-            if own.setdefault(entry.key, value) is not value:
+            if entry.key in own:
                 value.refuse("the key is given twice")
+            else:
+                own[entry.key] = value
         return merged | own
 
     def fields(self, known: Collection[str], harmless: Collection[str] = ()) -> dict[str, Value]:
@@ -319,7 +322,8 @@ class Value:
         found: dict[str, Value] = {}
         for key, value in self.entries().items():
             if key in known:
-                found |= {} if value.is_null else {key: value}
+                if not value.is_null:
+                    found[key] = value
             elif key in harmless:
                 value.warn("gear ignores this key")
             elif not key.startswith("x-"):
@@ -350,8 +354,8 @@ class Value:
                 key: None if value.is_null else value.text()
                 for key, value in self.assigned().items()
             }
-        split = (text.split("=", 1) for text in self.texts())
-        return {name: value[0] if value else None for name, *value in split}
+        split = (text.partition("=") for text in self.texts())
+        return {name: value if equals else None for name, equals, value in split}
 
     def _placed(self, problem: str) -> str:
         place = f"{self.file.name}:{self.line}"

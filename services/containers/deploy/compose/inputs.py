@@ -31,10 +31,10 @@ def load(
     """
     document = Document({})
     loader = ProjectLoader(document)
-    found = loader.read_variables(
+    file_variables = loader.read_variables(
         _variable_files(Path(where).name, files, environment, env_files), environment
     )
-    document.variables = found | dict(environment)
+    document.variables = file_variables | dict(environment)
     # A file may have several YAML documents. `roots` has the top level of each.
     roots = document.parse(text, ComposeFile(where, document.variables, files, files))
     if roots[0].is_null:
@@ -54,7 +54,10 @@ def _variable_files(
     The working directory's `.env` may point to a project elsewhere, with a line such as
     `COMPOSE_FILE=app/compose.yaml`. That `.env` is then read too, after app/.env.
     """
-    if names := named or list(filter(None, environment.get("COMPOSE_ENV_FILES", "").split(","))):
+    from_environment = [
+        name for name in environment.get("COMPOSE_ENV_FILES", "").split(",") if name
+    ]
+    if names := named or from_environment:
         return list(map(Path, names))
     if environment.get("COMPOSE_DISABLE_ENV_FILE", "").lower() in ("1", "true"):
         return []
@@ -70,8 +73,9 @@ def _is_selected_here(main: Path, environment: Mapping[str, str]) -> bool:
     """Return whether the working directory's `.env` makes `main` the first of `COMPOSE_FILE`."""
     with suppress(Invalid, OSError):  # That `.env` may be another program's, in another format.
         if Path(".env").is_file():
-            found = ProjectLoader(Document({})).read_variables([Path(".env")], environment)
-            return any(map(main.samefile, _listed(found | dict(environment))[:1]))
+            file_variables = ProjectLoader(Document({})).read_variables([Path(".env")], environment)
+            listed = _listed(file_variables | dict(environment))
+            return bool(listed) and main.samefile(listed[0])
     return False
 
 
@@ -104,8 +108,9 @@ def _further_files(main: Path, files: LocalFiles, document: Document) -> list[Pa
         path for path in map(files.path, _OVERRIDES) if main.stem in _STEMS and path.exists()
     ]
     alike = main.parent.glob(f"{glob.escape(main.stem)}.override.y*ml")
-    for path in sorted({*present, *alike}.difference(present[:1])):
+    used = present[:1]
+    for path in sorted({*present, *alike}.difference(used)):
         document.warn(
             f"gear ignores {path.name}, as Compose does; to merge it, list it in COMPOSE_FILE"
         )
-    return present[:1]
+    return used

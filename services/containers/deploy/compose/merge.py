@@ -21,6 +21,7 @@ _MAX_DEPTH = 10
 
 def merged(base: Value, override: Value, keys: Sequence[str] = ()) -> Value:
     """Return a value with a later file's changes. `keys` leads to it from the top level."""
+    # For services.web.build.args, this is "build.args".
     field = ".".join(keys[2:]) if keys and keys[0] == "services" else ""
     if override.node.tag in (RESET, OVERRIDE) or field in _REPLACED or len(keys) > _MAX_DEPTH:
         return override
@@ -55,17 +56,20 @@ def _kept_assignments(base: Value, override: Value) -> list[Value]:
     earlier = _assignments(base, override)
     if not override.is_mapping:
         return earlier
-    names = override.entries_and_resets().keys() - override.entries().keys()
-    return [item for item in earlier if item.written.partition("=")[0] not in names]
+    reset_names = override.entries_and_resets().keys() - override.entries().keys()
+    return [item for item in earlier if item.written.partition("=")[0] not in reset_names]
 
 
 def _assignments(value: Value, override: Value) -> list[Value]:
-    """Return a mapping as a list of `NAME=VALUE`. A name alone gets the variable of `override`."""
+    """Return a mapping as a list of `NAME=VALUE`.
+
+    A name without a value becomes a bare `NAME`, which counts as written in the file of `override`.
+    """
     if not value.is_mapping:
         return value.items()
     found = []
     for key, entry in value.assigned().items():
-        name = key.replace("$", "$$")
+        name = key.replace("$", "$$")  # Variables are replaced in list items, but not in keys.
         if entry.is_list or entry.is_mapping:
             entry.refuse("it must be a single value")
         elif entry.is_null:
@@ -76,6 +80,7 @@ def _assignments(value: Value, override: Value) -> list[Value]:
 
 
 def _long_form(value: Value, field: str) -> Value:
+    """Turn a short form into a mapping, such as `build: app` into `build: {context: app}`."""
     if value.is_mapping or value.is_null:
         return value
     if field == "build":

@@ -28,16 +28,16 @@ def addressing(fields: Mapping[str, Value]) -> dict[str, Any]:
     options = {}
     if "driver_opts" in fields:
         options = fields["driver_opts"].fields((_MTU, _IPV6, *_ALWAYS_ON), (_BRIDGE_NAME,))
-    for switch in filter(None, (fields.get("enable_ipv4"), *map(options.get, _ALWAYS_ON))):
-        if not switch.flag():
+    for switch in (fields.get("enable_ipv4"), *map(options.get, _ALWAYS_ON)):
+        if switch and not switch.flag():
             switch.refuse("gear cannot turn this off")
     ipam = fields["ipam"].fields(("driver", "config")) if "ipam" in fields else {}
     if "driver" in ipam and ipam["driver"].text() != "default":
         ipam["driver"].refuse("gear supports only the driver default")
-    names = {"subnet": "Prefix", "gateway": "Gateway", "ip_range": "Range"}
+    field_names = {"subnet": "Prefix", "gateway": "Gateway", "ip_range": "Range"}
     subnets: dict[str, dict[str, str]] = {}
     for item in ipam["config"].items() if "config" in ipam else ():
-        subnet = {names[key]: value.text() for key, value in item.fields(names).items()}
+        subnet = {field_names[key]: value.text() for key, value in item.fields(field_names).items()}
         subnets.setdefault(subnet.get("Prefix", ""), {}).update(subnet)
     ipv6 = fields.get("enable_ipv6") or options.get(_IPV6)
     has_ipv6 = bool(ipv6 and ipv6.flag())
@@ -59,18 +59,22 @@ def joined(
         options = {name: entry.fields(known) for name, entry in value.entries().items()}
     elif value:
         options = {name: {} for name in value.texts()}
-    names = [fields[key].text() for key in ("container_name", "hostname") if key in fields]
-    found = []
+    own_names = [fields[key].text() for key in ("container_name", "hostname") if key in fields]
+    networks = []
     for name, own in (options or {"default": {}}).items():
         if name not in declared:
             (value or service).refuse(f"{name!r} is not among the networks at the top of the file")
             continue
         aliases = own.pop("aliases").texts() if "aliases" in own else []
-        addresses = list(filter(None, (value.text() for value in own.values())))
-        found.append(
-            {**declared[name], "Aliases": [*aliases, *filter(None, names)], "Addresses": addresses}
+        addresses = list(filter(None, (address.text() for address in own.values())))
+        networks.append(
+            {
+                **declared[name],
+                "Aliases": [*aliases, *filter(None, own_names)],
+                "Addresses": addresses,
+            }
         )
-    return found
+    return networks
 
 
 @dataclass
@@ -92,7 +96,7 @@ class PublishedPorts:
             raise value.error(f"{value.text()!r} is not a port", _PORT_FORM)
         targets = _range(value, parts.get("target", ""))
         published = list(_range(value, parts["published"])) if parts.get("published") else []
-        if len(targets) == 1 < len(published):
+        if len(targets) == 1 and len(published) > 1:  # As in 8000-8010:80.
             self.ranges[targets[0]] = range(max(published[0], 1), published[-1] + 1)
             published = []
         if published and len(published) != len(targets):
@@ -104,7 +108,12 @@ class PublishedPorts:
         address = parts["address"].strip("[]")
         protocol = (parts.get("protocol") or "tcp").lower()
         pairs = zip(targets, published or [0] * len(targets), strict=True)
-        self.ports += _checked([Port(*pair, 0, address, protocol) for pair in pairs])
+        self.ports += _checked(
+            [
+                Port(internal, external, address=address, protocol=protocol)
+                for internal, external in pairs
+            ]
+        )
 
     @property
     def has_ipv6(self) -> bool:
@@ -125,7 +134,11 @@ def _checked(ports: list[Port]) -> tuple[Port, ...]:
 
 def _range(value: Value, text: str) -> range:
     match = re.fullmatch(r"([0-9]{1,5})(?:-([0-9]{1,5}))?", text)
-    if not (match and (numbers := range(int(match[1]), int(match[2] or match[1]) + 1))):
+    numbers = range(0)
+    if match:
+        first, last = match.groups()
+        numbers = range(int(first), int(last or first) + 1)
+    if not numbers:
         raise value.error(f"{text!r} is not a port or a range of ports", _PORT_FORM)
     if numbers[-1] > 65535:
         raise value.error(f"{text} is invalid: ports go from 1 to 65535")

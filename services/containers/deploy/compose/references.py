@@ -96,9 +96,8 @@ class ProjectLoader:
             raise item.error("the files include each other, or are nested too deeply")
         directory, *_ = paths.get("project_directory") or [paths["path"][0].parent]
         env_files = paths.get("env_file") or filter(Path.is_file, [directory / ".env"])
-        included_variables = self.read_variables(env_files, item.file.variables) | dict(
-            item.file.variables
-        )
+        from_env_files = self.read_variables(env_files, item.file.variables)
+        included_variables = from_env_files | dict(item.file.variables)
         files = LocalFiles(directory)
         # The project's variables win over those of the included file's `.env`. A ChainMap is used,
         # and no copy, because the project gets COMPOSE_PROJECT_NAME only after all files are read.
@@ -133,7 +132,8 @@ class ProjectLoader:
                 raise extends.error("the services extend each other, or are nested too deeply")
             if "file" in fields:
                 services = self._services_in(fields["file"])
-            if (name := fields["service"].text() if "service" in fields else "") not in services:
+            name = fields["service"].text() if "service" in fields else ""
+            if name not in services:
                 raise extends.error(f"there is no service {name!r} to extend")
             base = self._with_base(services[name], services, depth + 1)
             both = merge.merged(base, merge.with_entries(service, own), ("services", name))
@@ -147,7 +147,8 @@ class ProjectLoader:
         directory (`neighbours`).
         """
         path = _local_path(reference)
-        if (key := (reference.file, path)) not in self._extended:
+        key = (reference.file, path)
+        if key not in self._extended:
             like = replace(reference.file, neighbours=LocalFiles(path.parent))
             self._extended[key] = reduce(merge.merged, self.read([path], like))
         section = self._extended[key].entries().get("services")

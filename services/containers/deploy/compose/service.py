@@ -81,7 +81,8 @@ def _words(value: Value) -> list[str]:
 
 
 def _number(value: Value) -> float:
-    if not re.fullmatch(r"[0-9]{0,6}\.?[0-9]{1,9}", text := value.text()):
+    text = value.text()
+    if not re.fullmatch(r"[0-9]{0,6}\.?[0-9]{1,9}", text):
         raise value.error(f"{text!r} is not a number")
     return float(text)
 
@@ -91,9 +92,8 @@ def _restart(value: Value) -> str:
     policy, _, limit = value.text().partition(":")
     if limit:
         value.warn("gear does not limit the number of restarts")
-    return {"unless-stopped": "always", "any": "always", "none": "no", "false": "no"}.get(
-        policy, policy
-    )
+    synonyms = {"unless-stopped": "always", "any": "always", "none": "no", "false": "no"}
+    return synonyms.get(policy, policy)
 
 
 def _assignments(value: Value) -> list[str]:
@@ -108,13 +108,12 @@ def _hosts(value: Value) -> list[str]:
 
 def _ulimits(value: Value) -> list[str]:
     """Return `ulimits` as `NAME=SOFT[:HARD]`, such as `nofile=1024:4096`."""
-    found = []
+    ulimits = []
     for name, limit in value.entries().items():
         parts = limit.fields(("soft", "hard")) if limit.is_mapping else {"soft": limit}
-        found.append(
-            f"{name}={':'.join(parts[kind].text() for kind in ('soft', 'hard') if kind in parts)}"
-        )
-    return found
+        numbers = [parts[kind].text() for kind in ("soft", "hard") if kind in parts]
+        ulimits.append(f"{name}={':'.join(numbers)}")
+    return ulimits
 
 
 def _security(value: Value) -> dict[str, Any]:
@@ -137,7 +136,11 @@ def _devices(value: Value) -> list[str]:
 
     An entry is `HOST_PATH[:PATH[:PERMISSIONS]]`, and PATH defaults to HOST_PATH.
     """
-    return list({text.split(":")[:2][-1]: text for text in value.texts()}.values())
+    by_path = {}
+    for text in value.texts():
+        host_path, *rest = text.split(":")
+        by_path[rest[0] if rest else host_path] = text
+    return list(by_path.values())
 
 
 _SETTINGS: Mapping[str, tuple[str, Callable[[Value], Any]]] = {
@@ -217,10 +220,12 @@ def network_owner(fields: _Fields, services: Mapping[str, _Fields], project: Pro
     """
     mode = fields["network_mode"].text() if "network_mode" in fields else ""
     kind, _, target = mode.partition(":")
-    for name, other in services.items() if kind == "container" else ():
-        given = other.get("container_name")
-        if target == (given.text() if given else f"{project.name}-{name}-1"):
-            return name
+    if kind == "container":
+        for name, other in services.items():
+            given = other.get("container_name")
+            container_name = given.text() if given else f"{project.name}-{name}-1"
+            if target == container_name:
+                return name
     return target if kind == "service" else ""
 
 
@@ -406,7 +411,10 @@ def _deploy(value: Value) -> Iterator[tuple[str, object, Value]]:
         resources["limits"].fields(("cpus", "memory"), ("pids",)) if "limits" in resources else {}
     )
     for key, limit in limits.items():
-        yield key.title(), _number(limit) if key == "cpus" else limit.text(), limit
+        if key == "cpus":
+            yield "Cpus", _number(limit), limit
+        else:
+            yield "Memory", limit.text(), limit
 
 
 def _health(value: Value) -> dict[str, Any]:
@@ -425,9 +433,10 @@ def _health(value: Value) -> dict[str, Any]:
     check: dict[str, Any] = {
         "Timeout": min(max(math.ceil(seconds), DEFAULT_HEALTH_TIMEOUT_S), 3600)
     }
+    words: list[str] = []
     if test := fields.get("test"):
         _warn_of_secrets(test)
-    words = (test.texts() if test.is_list else ["CMD-SHELL", test.text()]) if test else []
+        words = test.texts() if test.is_list else ["CMD-SHELL", test.text()]
     if words == ["NONE"] or ("disable" in fields and fields["disable"].flag()):
         return {"NoHealthCheck": True}
     match words:
@@ -528,7 +537,7 @@ def _environment(fields: _Fields) -> dict[str, str]:
         with item.collected():
             name = options["path"].text() if "path" in options else ""
             files[item.file.neighbours.path(name)] = item, options
-    found: dict[str, str] = {}
+    from_files: dict[str, str] = {}
     for path, (item, options) in files.items():
         with item.collected():
             if "required" in options and not options["required"].flag() and not path.exists():
@@ -536,15 +545,17 @@ def _environment(fields: _Fields) -> dict[str, str]:
             text = item.file.neighbours.text(str(path))
             known = given | item.document.variables
             if "format" not in options:
-                found = variables.parse_file(text, str(path), known, item.document.warn, found)
+                from_files = variables.parse_file(
+                    text, str(path), known, item.document.warn, from_files
+                )
             elif options["format"].text() == "raw":
-                found |= variables.parse_raw_file(text, known)
+                from_files |= variables.parse_raw_file(text, known)
             else:
                 options["format"].refuse("the only format is raw")
     # If `environment` lists a bare `TZ` that neither the shell nor `.env` sets, the container gets
     # no TZ at all, even if an `env_file` has one.
     named = own.pairs() if own else {}
-    return {name: text for name, text in found.items() if name not in named} | given
+    return {name: text for name, text in from_files.items() if name not in named} | given
 
 
 def _build(value: Value) -> Build:

@@ -20,9 +20,9 @@ _HINT = "write a list of words, or run the command with sh -c"
 def split(command: str) -> tuple[list[str], str]:
     """Return the words, and the shell operator at which Compose drops the rest. Raises Invalid."""
     words: list[list[str]] = [[]]
-    at = 0
-    while part := _PART.match(command, at):
-        at = part.end()
+    position = 0
+    while part := _PART.match(command, position):
+        position = part.end()
         if part["space"]:
             words.append([])
         elif part["literal"] is not None:
@@ -32,7 +32,7 @@ def split(command: str) -> tuple[list[str], str]:
             words[-1].append(
                 re.sub(r"(?s)\\(.)", lambda match: _ESCAPES.get(match[1], match[1]), text)
             )
-    stop = command[at : at + 1]
+    stop = command[position : position + 1]
     if stop in ("'", '"'):
         raise Invalid("no closing quotation")
     if stop in ("`", "\\", "(", ")"):

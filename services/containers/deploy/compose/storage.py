@@ -47,21 +47,22 @@ class DeclaredVolume(NamedTuple):
 
 def last_per_target(volumes: Value) -> list[Value]:
     """Return a service's volumes. As in Compose, the last one for a path in the container wins."""
-    found: dict[str, Value] = {}
+    by_path: dict[str, Value] = {}
     for item in volumes.items():
         with item.collected():
             if not item.is_mapping:
-                # The short syntax is `[SOURCE:]TARGET[:OPTIONS]`, and this takes TARGET.
-                path = normal_path(item.text().split(":")[:2][-1])
+                # The short syntax is `TARGET` or `SOURCE:TARGET[:OPTIONS]`.
+                parts = item.text().split(":")
+                path = normal_path(parts[1] if len(parts) > 1 else parts[0])
             elif target := item.entries().get("target"):
                 path = normal_path(target.text())
             else:
                 raise item.error("the volume has no target")
             # An override file replaces a volume on purpose, and gets no warning.
-            if path in found and found[path].file is item.file:
+            if path in by_path and by_path[path].file is item.file:
                 item.warn(f"the file has two volumes at {path}, and gear mounts this one")
-            found[path] = item
-    return list(found.values())
+            by_path[path] = item
+    return list(by_path.values())
 
 
 @dataclass
@@ -94,7 +95,7 @@ class Storage:
             options = ["rw"]
             if ":" in target:
                 source, target, *rest = target.split(":", 2)
-                options = "".join(rest).split(",") if rest else options
+                options = rest[0].split(",") if rest else options
                 if not source:
                     raise value.error("the volume has no source before its ':'")
             is_bind = source.startswith((".", "/", "~"))
@@ -117,7 +118,8 @@ class Storage:
         """
         keys = ("source", "target", "uid", "gid", "mode")
         fields = value.fields(keys) if value.is_mapping else {"source": value}
-        if (name := fields["source"].text() if "source" in fields else "") not in declared:
+        name = fields["source"].text() if "source" in fields else ""
+        if name not in declared:
             raise value.error(f"{name!r} is not among the {kind} at the top of the file")
         target = fields["target"].text() if "target" in fields else name
         path = settings.secret_path(target if kind == "secrets" else f"/{target.lstrip('/')}")
@@ -182,7 +184,8 @@ class Storage:
         ((kind, source),) = fields.items()
         if kind == "file":
             with source.located():
-                return source.file.neighbours.secret(source.text())[1]
+                _, data = source.file.neighbours.secret(source.text())
+                return data
         text = source.text() if kind == "content" else source.file.variables.get(source.text())
         if text is None:
             raise source.error(f"the variable {source.text()} is not set")
@@ -206,10 +209,10 @@ class Storage:
                 f"gear does not support the type {kind!r}", "use volume, bind or tmpfs"
             )
         options = {
-            key: value
+            key: option
             for name in allowed
             if name in fields
-            for key, value in fields[name].fields(allowed[name]).items()
+            for key, option in fields[name].fields(allowed[name]).items()
         }
         words = [options[key].text() for key in ("propagation", "selinux") if key in options]
         if "nocopy" in options and options["nocopy"].flag():

@@ -10,6 +10,7 @@ from services.containers.api.errors import Invalid
 
 _NAME = r"[A-Za-z_][A-Za-z0-9_]*"
 _REFERENCE = re.compile(rf"\$(?:(\$)|({_NAME})|\{{({_NAME})(?:(\}})|(:?[-?+]))|(\{{))")
+"""Its groups match, in order: `$$`, `$NAME`, `${NAME`, then `}` or an operator, and a lone `${`."""
 _BRACES = re.compile(r"[{}]")
 _ENTRY = re.compile(
     r"""(?:export[ \t]+)?(?P<name>[\w.\[\]-]+)[ \t]*
@@ -18,6 +19,7 @@ _ENTRY = re.compile(
              |(?![ \t]*['"])(?P<bare>[^\n]*)))?$""",
     re.VERBOSE | re.DOTALL | re.MULTILINE,
 )
+"""`[export] NAME[=VALUE]`, with the value in single quotes, in double quotes or bare."""
 _SKIPPED = re.compile(r"(?:\s|#[^\n]*)*+")
 _ESCAPES = {
     "a": "\a",
@@ -40,13 +42,13 @@ def interpolate(
 ) -> str:
     """Replace `$NAME`, `${NAME}` and `${NAME:-DEFAULT}` with its relatives. Raises Invalid."""
     parts = []
-    at = 0
+    position = 0
     size = 0
-    while match := _REFERENCE.search(text, at):
+    while match := _REFERENCE.search(text, position):
         dollar, bare, braced, _, operator, malformed = match.groups()
-        parts.append(text[at : match.start()])
+        parts.append(text[position : match.start()])
         name = bare or braced
-        at = match.end()
+        position = match.end()
         if malformed or depth > _MAX_DEPTH:
             raise _malformed()
         if dollar:
@@ -56,20 +58,24 @@ def interpolate(
                 on_unset(name)
             parts.append(variables.get(name, ""))
         else:
-            end = _closing_brace(text, at)
+            end = _closing_brace(text, position)
+            # In `${NAME:-WORD}`, the colon makes an empty variable count as unset.
             is_set = bool(variables.get(name)) if operator[0] == ":" else name in variables
-            if is_set == (operator[-1] == "+"):
-                value = interpolate(text[at:end], variables, on_unset, depth + 1)
-                if operator[-1] == "?":
+            kind = operator[-1]
+            uses_word = is_set if kind == "+" else not is_set
+            if uses_word:
+                value = interpolate(text[position:end], variables, on_unset, depth + 1)
+                if kind == "?":
                     message = f"the variable {name} is required{f': {value}' if value else ''}"
                     raise Invalid(message, "set it in .env, or in the environment")
                 parts.append(value)
-            elif operator[-1] != "+":
+            elif kind != "+":
                 parts.append(variables[name])
-            at = end + 1
-        if (size := size + len(parts[-1])) > _MAX_CHARACTERS:
+            position = end + 1
+        size += len(parts[-1])
+        if size > _MAX_CHARACTERS:
             raise Invalid(f"a value is longer than {_MAX_CHARACTERS} characters")
-    return "".join(parts) + text[at:]
+    return "".join(parts) + text[position:]
 
 
 def names_in(text: str) -> list[str]:
@@ -79,12 +85,12 @@ def names_in(text: str) -> list[str]:
 
 def parse_raw_file(text: str, known: Mapping[str, str]) -> dict[str, str]:
     """Return the variables of a file with `format: raw`, in which quotes and `$` are text."""
-    found = {}
+    variables = {}
     for line in text.split("\n"):
         name, equals, value = line.lstrip().partition("=")
         if not name.startswith("#") and (equals or name in known):
-            found[name] = value if equals else known[name]
-    return found
+            variables[name] = value if equals else known[name]
+    return variables
 
 
 def parse_file(
@@ -98,13 +104,13 @@ def parse_file(
 
     A reference takes its value from `known`, or else from the last line that has set it.
     """
-    found = dict(earlier or {})
-    visible = ChainMap(dict(known), found)
-    size = sum(map(len, found.values()))
-    at = 0
+    variables = dict(earlier or {})
+    visible = ChainMap(dict(known), variables)
+    size = sum(map(len, variables.values()))
+    position = 0
     line = 1
-    while (skipped := _SKIPPED.match(text, at)) and skipped.end() < len(text):
-        line += text.count("\n", at, skipped.end())
+    while (skipped := _SKIPPED.match(text, position)) and skipped.end() < len(text):
+        line += text.count("\n", position, skipped.end())
         if not (entry := _ENTRY.match(text, skipped.end())):
             hint = "write NAME=VALUE, and close each quote"
             raise Invalid(f"{where}:{line}: the line is malformed", hint)
@@ -119,7 +125,7 @@ def parse_file(
         name = entry["name"]
         template = None
         if entry["single"] is not None:
-            found[name] = entry["single"].replace("\\'", "'")
+            variables[name] = entry["single"].replace("\\'", "'")
         elif entry["double"] is not None:
             template = re.sub(r"\\(0[0-3][0-7]{2}|.)", _unescaped, entry["double"])
         elif entry["bare"] is not None:
@@ -127,17 +133,18 @@ def parse_file(
             if re.match(r"[ \t]+#", entry["bare"]) or "\t#" in template:
                 warn(f"{where}:{line}: as in Compose, this # starts no comment; quote the value")
         elif name in known:
-            found[name] = known[name]
+            variables[name] = known[name]
         try:
             if template is not None:
-                found[name] = interpolate(template, visible, on_unset)
+                variables[name] = interpolate(template, visible, on_unset)
         except Invalid as error:
             raise Invalid(f"{where}:{line}: {error.message}", error.advice) from None
-        if (size := size + len(found.get(name, ""))) > _MAX_CHARACTERS:
+        size += len(variables.get(name, ""))
+        if size > _MAX_CHARACTERS:
             raise Invalid(f"{where}:{line}: the values have more than {_MAX_CHARACTERS} characters")
-        at = entry.end()
-        line = line + entry[0].count("\n")
-    return found
+        position = entry.end()
+        line += entry[0].count("\n")
+    return variables
 
 
 def _unescaped(match: re.Match[str]) -> str:
