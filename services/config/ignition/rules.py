@@ -75,7 +75,8 @@ def check(tree: Object, version: Version, report: Report) -> None:
         for key in schema.SPEC_3[kind]:
             rule = _VALUES.get((kind, key))
             applies = key in value or (kind, key) in _REQUIRED
-            if rule and applies and (problem := rule(value.get(key, ""))):
+            problem = rule(value.get(key, "")) if rule and applies else ""
+            if problem:
                 report.error((*path, key), problem)
         if version >= (3, 0):
             _check_duplicates(kind, value, path, report)
@@ -138,13 +139,15 @@ def _parents(path: str) -> Iterator[str]:
 
 
 def _check_storage(value: Object, path: Path, version: Version, report: Report) -> None:
-    links = {link.get("path", "") for link in value.get("links", ()) if version >= (3, 0)}
+    link_paths = {link.get("path", "") for link in value.get("links", ())}
     directories = {entry.get("path") for entry in value.get("directories", ())}
-    for place, node in _nodes(value, path):
-        name = node.get("path", "") if links else ""
-        if through := next((parent for parent in _parents(name) if parent in links), ""):
-            kind = {"directories": "directory", "files": "file", "links": "link"}[str(place[-2])]
-            report.error(place, f"{kind} path includes link in config: {through}")
+    if link_paths and version >= (3, 0):
+        for place, node in _nodes(value, path):
+            parents = _parents(node.get("path", ""))
+            if through := next((parent for parent in parents if parent in link_paths), ""):
+                list_name = str(place[-2])
+                kind = {"directories": "directory", "files": "file", "links": "link"}[list_name]
+                report.error(place, f"{kind} path includes link in config: {through}")
     for index, link in enumerate(value.get("links", ())):
         if link.get("hard"):
             if link.get("target") in directories:
@@ -198,7 +201,8 @@ def _check_file(value: Object, path: Path, _version: Version, report: Report) ->
         name = hostnames.in_file(data) if isinstance(data, bytes) else ""
         if problem := hostnames.length_problem(name):
             is_usable = len(hostnames.shortened(name)) <= hostnames.MAX_LENGTH
-            (report.warn if is_usable else report.error)((*path, "contents"), problem)
+            add_finding = report.warn if is_usable else report.error
+            add_finding((*path, "contents"), problem)
 
 
 def _check_owner(value: Object, path: Path, _version: Version, report: Report) -> None:
@@ -244,7 +248,7 @@ def _check_tls(value: Object, path: Path, _version: Version, report: Report) -> 
 
 def _check_proxy(value: Object, path: Path, _version: Version, report: Report) -> None:
     for key in ("httpProxy", "httpsProxy"):
-        if not value.get(key, "http:").startswith(("http:", "https:")):
+        if key in value and not value[key].startswith(("http:", "https:")):
             report.error((*path, key), "proxies must be http(s)")
     if value.get("httpsProxy", "").startswith("http:"):
         report.warn(
@@ -274,8 +278,11 @@ def _check_disk(value: Object, path: Path, version: Version, report: Report) -> 
 
 def _duplicate_indexes(items: Sequence[Any]) -> Iterator[int]:
     """Yield the indexes of items that repeat an earlier item, ignoring empty values and 0."""
-    first: dict[Any, int] = {}
-    return (n for n, item in enumerate(items) if item and first.setdefault(item, n) != n)
+    seen = set()
+    for index, item in enumerate(items):
+        if item and item in seen:
+            yield index
+        seen.add(item)
 
 
 def _check_partition(value: Object, path: Path, version: Version, report: Report) -> None:
@@ -287,6 +294,7 @@ def _check_partition(value: Object, path: Path, version: Version, report: Report
 
 def _check_filesystem(value: Object, path: Path, version: Version, report: Report) -> None:
     kind = value.get("format", "")
+    limit = values.MAX_LABELS.get(kind, 256)
     if not kind:
         if any(value.get(key) for key in _WITH_FORMAT):
             report.error(
@@ -295,7 +303,7 @@ def _check_filesystem(value: Object, path: Path, version: Version, report: Repor
             )
     elif kind not in _FORMATS or (kind == "none" and version < (3, 3)):
         report.error((*path, "format"), f'invalid filesystem format: "{kind}"')
-    elif len(value.get("label", "").encode()) > (limit := values.MAX_LABELS.get(kind, 256)):
+    elif len(value.get("label", "").encode()) > limit:
         report.error(
             (*path, "label"),
             f"filesystem labels cannot be longer than {limit} characters when using {kind}",
@@ -328,6 +336,7 @@ def _check_systemd(value: Object, path: Path, _version: Version, report: Report)
 
 
 def _has_install_section(text: str) -> bool:
+    """Return True also for a unit with a syntax error, which is reported separately."""
     return "Install" in unit_file.settings(text) or bool(values.unit_problem(text))
 
 

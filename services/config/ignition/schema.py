@@ -339,7 +339,8 @@ def _empty_value(kind: str) -> Any:
 @cache
 def since(entry: str) -> Version:
     """Return the first spec version that has a schema entry."""
-    major, _, minor = [*entry.split(" "), "0.0"][1].partition(".")
+    _, _, version = entry.partition(" ")
+    major, _, minor = (version or "0.0").partition(".")
     return int(major), int(minor)
 
 
@@ -394,7 +395,8 @@ class SchemaFilter:
     def _report_type_error(self, value: Any, expected: str, path: Path) -> None:
         name = next((part for part in reversed(path) if isinstance(part, str)), "the config")
         text = self._scalar(value, "str")
-        advice = _quoted_mode_advice(text, self._scalar is typed) if name == "mode" and text else ""
+        is_json = self._scalar is typed
+        advice = _quoted_mode_advice(text, is_json) if name == "mode" and text else ""
         if tag := getattr(value, "tag", ""):
             advice = f": the YAML tag {tag} was not resolved"
         expected = _TYPE_NAMES.get(expected, expected)
@@ -404,12 +406,13 @@ class SchemaFilter:
         known = {
             key: entry for key, entry in self._schema[kind].items() if since(entry) <= self._version
         }
-        spelled = {key.lower(): key for key in known}
+        by_lowercase = {key.lower(): key for key in known}
         values: dict[str, Any] = {}
         ignored: dict[str, str] = {}
         for key, item in value.items():
-            name = key if key in known else spelled.get(key.lower(), "")
-            if not name or (name != key and name in value):
+            name = key if key in known else by_lowercase.get(key.lower(), "")
+            also_has_exact_spelling = name != key and name in value
+            if not name or also_has_exact_spelling:
                 self._budget.unknown_keys.spend(line=self._report.lines((*path, key)))
                 self._report.warn((*path, key), f"unused key {key}{self._hint(key, kind, known)}")
                 if not name:
@@ -437,13 +440,15 @@ def _quoted_mode_advice(text: str, is_json: bool) -> str:
     """Say how to write a mode that is in quotes. JSON has no octal numbers, but YAML has."""
     if not (text.isascii() and text.isdigit() and len(text) <= 5):
         return ""
-    octal = not set(text) & {"8", "9"} and (text[0] == "0" or decimal_mode(int(text)) is not None)
-    if not octal or (text[0] == "0" and not is_json):
+    has_leading_zero = text[0] == "0"
+    has_octal_digits = "8" not in text and "9" not in text
+    is_octal = has_octal_digits and (has_leading_zero or decimal_mode(int(text)) is not None)
+    if not is_octal or (has_leading_zero and not is_json):
         return ": remove the quotes"
     if not is_json:
         return f": remove the quotes, and add a leading zero: 0{text}"
     conversion = f"{text} is {int(text, 8)} in decimal"
-    return f": {conversion}" if text[0] == "0" else f": remove the quotes; octal {conversion}"
+    return f": {conversion}" if has_leading_zero else f": remove the quotes; octal {conversion}"
 
 
 def objects(

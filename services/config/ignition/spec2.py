@@ -174,15 +174,15 @@ class Translation:
     def _networks(self, units: list[Object]) -> list[dict[str, Any]]:
         """Translate networkd units to files."""
         result: list[dict[str, Any]] = []
-        first = len(self._storage.get("files", []))
+        first_index = len(self._storage.get("files", []))
         for index, unit in enumerate(units):
             path: Path = ("networkd", "units", index)
             name = unit.get("name", "")
             if problem := values.network_name_problem(name):
                 self._report.error((*path, "name"), problem)
             parts = [(path, name, unit)]
-            for place, dropin in enumerate(unit.get("dropins", [])):
-                child_path = (*path, "dropins", place)
+            for dropin_index, dropin in enumerate(unit.get("dropins", [])):
+                child_path = (*path, "dropins", dropin_index)
                 if problem := values.network_dropin_problem(dropin.get("name", "")):
                     self._report.error((*child_path, "name"), problem)
                 parts.append((child_path, f"{name}.d/{dropin.get('name')}", dropin))
@@ -191,7 +191,7 @@ class Translation:
                     continue
                 if problem := values.unit_problem(part["contents"]):
                     self._report.error((*origin, "contents"), problem)
-                self.origins["storage", "files", first + len(result)] = origin
+                self.origins["storage", "files", first_index + len(result)] = origin
                 source = content.data_source(part["contents"])
                 result.append(
                     {
@@ -205,12 +205,11 @@ class Translation:
 
     def _disk(self, old: Object, path: Path) -> dict[str, Any]:
         partitions = old.get("partitions", [])
-        sectors = any(entry.keys() & {"size", "start"} for entry in partitions)
-        if sectors and any(entry.keys() & {"sizeMiB", "startMiB"} for entry in partitions):
+        uses_sectors = any(entry.keys() & {"size", "start"} for entry in partitions)
+        if uses_sectors and any(entry.keys() & {"sizeMiB", "startMiB"} for entry in partitions):
             self._report.error(path, "cannot mix MBs and sectors within a disk")
-        if any(entry.get("shouldExist") is False for entry in partitions) and not all(
-            entry.get("number") for entry in partitions
-        ):
+        deletes_partition = any(entry.get("shouldExist") is False for entry in partitions)
+        if deletes_partition and not all(entry.get("number") for entry in partitions):
             self._report.error(
                 path,
                 "shouldExist is false for a partition and other partition(s) has start or size 0",
@@ -291,8 +290,10 @@ def fold(tree: Object) -> dict[str, Any]:
     files: dict[str, dict[str, Any]] = {}
     for file in tree["storage"]["files"]:
         before = files.get(file["path"])
-        replaces = before is None or "contents" in file
-        files[file["path"]] = file if replaces else merge.merge(before or {}, file, "File")
+        if before is None or "contents" in file:
+            files[file["path"]] = file
+        else:  # it appends
+            files[file["path"]] = merge.merge(before, file, "File")
     storage = tree["storage"]
     return {
         **tree,

@@ -19,8 +19,8 @@ _VAR_FORMATS = ("ext4", "xfs", "btrfs")
 def created_labels(tree: Object) -> set[str | None]:
     """Return the labels of the partitions that a config creates. STATE is not among them."""
     disks = tree.get("storage", {}).get("disks", ())
-    found = (part for disk in disks for part in disk.get("partitions", ()))
-    return {part.get("label") for part in found if part not in state_partitions(tree)}
+    partitions = (part for disk in disks for part in disk.get("partitions", ()))
+    return {part.get("label") for part in partitions if part not in state_partitions(tree)}
 
 
 def state_partitions(tree: Object) -> list[Object]:
@@ -55,12 +55,12 @@ def check_var(tree: Object, has_encrypted_state: bool, report: Report) -> None:
     entries = var_filesystems(tree)
     for entry in entries:
         path: Path = ("storage", "filesystems", tree["storage"]["filesystems"].index(entry))
-        found = [*_var_problems(entry, tree)]
+        reasons = [*_var_problems(entry, tree)]
         if len(entries) > 1:
-            found.append("the config has two file systems for it")
+            reasons.append("the config has two file systems for it")
         if has_encrypted_state:
-            found.append("it would stay unencrypted, unlike STATE")
-        for problem in found:
+            reasons.append("it would stay unencrypted, unlike STATE")
+        for problem in reasons:
             report.error((*path, "path"), f"/var cannot be separate: {problem}")
     for unit in var_units(tree):
         options = unit_file.settings(unit.get("contents", "")).get("Mount", {}).get("Options", "")
@@ -71,8 +71,11 @@ def check_var(tree: Object, has_encrypted_state: bool, report: Report) -> None:
 
 def _var_problems(entry: Object, tree: Object) -> Iterator[str]:
     storage = tree["storage"]
-    mapped = [path for e in storage.get("luks", ()) for path in Luks.paths(e.get("name", ""))]
-    mapped += [p for e in storage.get("raid", ()) for p in Raid(e.get("name", ""), "", ()).paths]
+    mapped: list[str] = []
+    for volume in storage.get("luks", ()):
+        mapped += Luks.paths(volume.get("name", ""))
+    for array in storage.get("raid", ()):
+        mapped += Raid(array.get("name", ""), "", ()).paths
     device = entry.get("device", "")
     if device in mapped or device.startswith(("/dev/md", "/dev/mapper/")):
         yield "it is mounted before RAID, LVM and LUKS are set up; mount those below /var"

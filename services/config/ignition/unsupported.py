@@ -101,6 +101,7 @@ _LIMITS: Mapping[tuple[str, str], Callable[[Any], str]] = {
 def check(tree: Object, cmdline: str, report: Report) -> None:
     """Report errors for unsupported features, and warnings for settings that have no effect."""
     created_labels = system_disk.created_labels(tree)
+    # A mount unit does not repeat the problem of its entry in `storage.filesystems`.
     reported = {
         _mount_point(entry.get("path", ""))
         for entry in tree.get("storage", {}).get("filesystems", ())
@@ -112,6 +113,7 @@ def check(tree: Object, cmdline: str, report: Report) -> None:
     is_metal = flavors.of_command_line(cmdline) == flavors.METAL
     mirrored_disk.check(tree, is_metal, report)
     limits = _LIMITS if is_metal else {**_LIMITS, **_METAL_ONLY}
+    # The modules above have checked these entries, to which the general limits do not apply.
     checked = [*luks.state_entries(tree), *luks.state_filesystems(tree), *kernel.addon_files(tree)]
     checked += [*system_disk.state_partitions(tree), *system_disk.var_units(tree)]
     checked += mirrored_disk.entries(tree)
@@ -121,23 +123,28 @@ def check(tree: Object, cmdline: str, report: Report) -> None:
         for key, item in value.items():
             is_mirror = key == "raid" and all(array in checked for array in item)
             limit = None if is_mirror else limits.get((kind, key))
-            if (
-                limit
-                and (problem := limit(item))
-                and not _is_created_by_config(item, created_labels)
-            ):
+            problem = limit(item) if limit else ""
+            if problem and not _is_created_by_config(item, created_labels):
                 report.error((*path, key), problem)
-        written = value.get("path", "") if kind == "File" else ""
-        if reason := writable_paths.why_ignored(written, has_modules=is_metal):
-            report.warn((*path, "path"), f"{value['path']} has no effect: {reason}")
-        elif writable_paths.within(written, "/etc/modprobe.d"):
-            report.warn((*path, "path"), f"{written} {_TOO_LATE_FOR_DRIVERS}")
-        if kind == "User":
+        if kind == "File":
+            _check_file(value, path, report, has_modules=is_metal)
+        elif kind == "User":
             _check_user(value, path, report)
-        if kind == "Unit" and (problem := mount_problem(value)) and problem not in reported:
-            report.error((*path, "name"), problem)
-        if kind == "Disk" and value.get("device") == BOOT_DISK:
+        elif kind == "Unit":
+            problem = mount_problem(value)
+            if problem and problem not in reported:
+                report.error((*path, "name"), problem)
+        elif kind == "Disk" and value.get("device") == BOOT_DISK:
             system_disk.check_disk(convert_disk(value), path, report)
+
+
+def _check_file(value: Object, path: Path, report: Report, *, has_modules: bool) -> None:
+    """Warn about a file that has no effect, or none until a reboot."""
+    written = value.get("path", "")
+    if reason := writable_paths.why_ignored(written, has_modules=has_modules):
+        report.warn((*path, "path"), f"{written} has no effect: {reason}")
+    elif writable_paths.within(written, "/etc/modprobe.d"):
+        report.warn((*path, "path"), f"{written} {_TOO_LATE_FOR_DRIVERS}")
 
 
 def _check_user(value: Object, path: Path, report: Report) -> None:

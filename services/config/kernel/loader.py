@@ -93,20 +93,24 @@ def _contents(config: KernelArguments, cmdline: str, esp: Path, root: Path) -> d
 
 def _stored(esp: Path) -> list[str]:
     try:
-        return addon.arguments_of((esp / _OWN).read_bytes()).split()[1:]
+        return addon.arguments_of((esp / _OWN).read_bytes()).split()[1:]  # without the marker
     except (FileNotFoundError, ValueError):
         return []
 
 
 def _require_consent(contents: dict[str, bytes], cmdline: str, esp: Path, root: Path) -> None:
-    """PCR 7 has each certificate that verifies an add-on, unless it has verified the UKI."""
-    before = {f"{_ADDONS}/{each.name}": each.read_bytes() for each in esp.glob(f"{_ADDONS}/*.efi")}
+    """Raise ConfigError if the new add-ons would change PCR 7 without the owner's consent.
+
+    The firmware measures into PCR 7 each certificate that verifies an add-on, unless that
+    certificate has already verified the UKI.
+    """
+    before = {f"{_ADDONS}/{file.name}": file.read_bytes() for file in esp.glob(f"{_ADDONS}/*.efi")}
     uki = running_uki(esp, cmdline.encode())
-    known = signed.certificates(io.BytesIO(uki.read_bytes() if uki else b""))
+    uki_signer = signed.certificates(io.BytesIO(uki.read_bytes() if uki else b""))
 
     def measured(addons: dict[str, bytes]) -> list[tuple[bytes, ...]]:
         signers = (signed.certificates(io.BytesIO(addons[name])) for name in sorted(addons))
-        return [each for each in dict.fromkeys(signers) if each and each != known]
+        return [signer for signer in dict.fromkeys(signers) if signer and signer != uki_signer]
 
     if measured(before) != measured(before | contents):
         pcr7.extend_consent(root)

@@ -56,15 +56,16 @@ def predict(
     if used:
         desired = wipes.without_used(given, machine, used)
     erasures = list(_erasures(given, desired, machine))
-    base_uid = machine.uid(DEFAULT_USER)
+    core_uid_before = machine.uid(DEFAULT_USER)
     for kind, name in _created_accounts(_scripts(desired, early_only=True)):
         shadow.add_system_account(name, machine, user=kind == "user")
-    lost = list(_existing_users(desired, machine))
+    existing_users = list(_existing_users(desired, machine))
     failures = [*_local_sources(desired, machine), *_apply(_without_downloads(desired), machine)]
     arguments = desired.kernel.wanted if desired.kernel else ()
     setup = ProvisionedMachine(machine, Intent.of(desired), _scripts(desired), arguments)
     notices = [failure.notice for failure in failures[:MAX_PER_CHECK]]
-    notices += (*lost, *review(setup), *_disks(desired, setup, isinstance(base, Inventory)))
+    notices += (*existing_users, *review(setup))
+    notices += _disks(desired, setup, is_image=isinstance(base, Inventory))
     notices += (*erasures, *open_cluster.check(setup))
     if reason := commands.interpreter_problem(desired.script or "", setup):
         notices.append(Notice(f"the script cannot run: {reason}"))
@@ -75,7 +76,8 @@ def predict(
             f"the image has no {', '.join(names)}"
         )
         notices.append(Notice(text, (names[0],), Level.INFO))
-    if base_uid != machine.uid(DEFAULT_USER) == core_ids.FLATCAR_ID:
+    core_uid = machine.uid(DEFAULT_USER)
+    if core_uid == core_ids.FLATCAR_ID and core_uid != core_uid_before:
         text = f"{DEFAULT_USER} gets the ID {core_ids.FLATCAR_ID}, as on Flatcar"
         notices.append(Notice(text, (str(core_ids.IMAGE_ID),), Level.INFO))
     if machine.denied.intersection(map(machine.resolve, setup.intent.paths)):
@@ -92,7 +94,7 @@ def _apply(desired: DesiredState, machine: Simulation) -> Iterator[Failure]:
         yield Failure(Notice(error.message, level=Level.ERROR))
         return
     for refusal in changes.refusals:
-        subject = re.search(r"/[^\s:;]+|\S+", refusal)
+        subject = re.search(r"/[^\s:;]+|\S+", refusal)  # the path or word that it begins with
         yield Failure(Notice(refusal, (subject[0] if subject else "",), Level.ERROR))
     yield from execute(changes.steps, machine)
     yield from execute((step for step in changes.commands if isinstance(step, Run)), machine)
@@ -119,8 +121,10 @@ def _erasures(
 
 def _local_sources(desired: DesiredState, machine: Simulation) -> Iterator[Failure]:
     """Yield the `file://` sources that do not exist, unless `bootcmd` may create them."""
+    if _scripts(desired, early_only=True):
+        return
     written = {file.path for file in desired.files}
-    for file in () if _scripts(desired, early_only=True) else desired.files:
+    for file in desired.files:
         for part in (file.content, *file.append):
             if isinstance(part, Remote) and part.url.startswith("file:") and part.fallback is None:
                 path = unquote(urlsplit(part.url).path)
@@ -159,12 +163,12 @@ def _existing_users(desired: DesiredState, machine: Simulation) -> Iterator[Noti
             if user.groups and lost and user.name == DEFAULT_USER:
                 yield _lost_groups(user.name, lost)
             continue
-        shell = machine.resolve(user.shell or account.shell) != machine.resolve(account.shell)
+        wanted_shell = machine.resolve(user.shell or account.shell)
         differences = {
             "groups": not groups.keys() >= set(user.groups),
             "homedir": user.home not in (None, account.home),
             "primary_group": user.primary_group not in (None, *groups),
-            "shell": shell,
+            "shell": wanted_shell != machine.resolve(account.shell),
             "uid": user.uid not in (None, account.uid),
         }
         for key in (key for key, differs in differences.items() if differs):
@@ -210,7 +214,7 @@ def _encryption(desired: DesiredState) -> Iterator[Notice]:
         yield Notice(text, (volume.name,), Level.INFO)
 
 
-def _disks(desired: DesiredState, setup: ProvisionedMachine, is_image: bool) -> Iterator[Notice]:
+def _disks(desired: DesiredState, setup: ProvisionedMachine, *, is_image: bool) -> Iterator[Notice]:
     yield from _encryption(desired)
     if desired.mirror:
         text = (
@@ -223,24 +227,35 @@ def _disks(desired: DesiredState, setup: ProvisionedMachine, is_image: bool) -> 
             "this config unless they are in a signed add-on"
         )
         yield Notice(text, desired.kernel.wanted[:1], Level.INFO)
+    if is_image:
+        yield from _likely_system_disks(desired)
+    yield from _temporary_mounts(desired, setup)
+
+
+def _likely_system_disks(desired: DesiredState) -> Iterator[Notice]:
+    """Warn of devices such as /dev/sda. Without a machine, only the name can be judged."""
     partitioned = (d.device for d in desired.disks if not system_disk.may_be_meant(d))
     devices = [*partitioned, *(f.device for f in desired.filesystems)]
     devices += [volume.device for volume in desired.volumes]
     devices += [device for array in desired.arrays for device in array.devices]
-    for device in dict.fromkeys(devices) if is_image else ():
+    for device in dict.fromkeys(devices):
         if _FIRST_DISK.fullmatch(device):
             text = (
                 f"{device} is on the system disk of most machines, which then reject this config: "
                 "name an additional disk in /dev/disk/by-id"
             )
             yield Notice(text, (device,))
-    for path in (
-        entry.path for entry in desired.filesystems if entry.path and entry.kind != "swap"
-    ):
+
+
+def _temporary_mounts(desired: DesiredState, setup: ProvisionedMachine) -> Iterator[Notice]:
+    """Warn of file systems whose path is in no unit or script, and not in /etc/fstab."""
+    paths = (entry.path for entry in desired.filesystems if entry.path and entry.kind != "swap")
+    for path in paths:
         names = {path, setup.machine.resolve(path)}
-        if path != "/var" and not names & (
-            setup.words | set(setup.machine.text("/etc/fstab").split())
-        ):
+        if path == "/var":
+            continue
+        mentioned = setup.words | set(setup.machine.text("/etc/fstab").split())
+        if names.isdisjoint(mentioned):
             text = (
                 f"{path} is mounted only while the config is applied: add a mount unit, "
                 "in Butane with `with_mount_unit: true`"

@@ -15,7 +15,8 @@ from services.lib.systemd.unit_file import UnitFileLine
 _PATH = ("/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin")
 """Where systemd looks for a program that is given without a directory."""
 _EXEC = re.compile(r"Exec(?:Condition|Start|StartPre|StartPost|Reload|Stop|StopPost)")
-_PROGRAM = re.compile(r"""([-@:+!|]*)["']?([^\s"']+)""")
+_PROGRAM = re.compile(r"""(?P<prefixes>[-@:+!|]*)["']?(?P<program>[^\s"']+)""")
+"""The start of a command line. The prefix `-` makes systemd ignore a failure."""
 _SCRIPT = re.compile(r"(?:/\S*/)?(?:bash|sh|python3?)\s+(/[\w./-]+)(?:\s|$)")
 _ADVICE = {
     "containerd": "it comes with the docker extension",
@@ -36,12 +37,15 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
             if not entry.value or entry.section in ("Unit", "Install") or in_other_root:
                 continue
             reason = _problem(entry, file, setup)
-            if reason and not any(path.startswith("/") and path in reason for path in conditions):
+            # With a condition on the missing path, systemd skips the unit instead.
+            is_guarded = any(path.startswith("/") and path in reason for path in conditions)
+            if reason and not is_guarded:
                 yield file.notice(reason, entry.key)
         yield from _second_start(file, setup)
     for path, text in setup.texts.items():
         node = setup.machine.node(path)
-        if node and node.mode & 0o111 and (reason := interpreter_problem(text, setup)):
+        is_executable = node and node.mode & 0o111
+        if is_executable and (reason := interpreter_problem(text, setup)):
             yield about_file(path, f"{path} cannot run: {reason}")
 
 
@@ -49,19 +53,22 @@ def _problem(entry: UnitFileLine, file: OwnFile, setup: ProvisionedMachine) -> s
     fails = f"{file.unit} fails"
     if _EXEC.fullmatch(entry.key):
         match = _PROGRAM.match(entry.value)
-        reason = _program_problem(match[2], setup) if match and "-" not in match[1] else ""
-        if (script := _SCRIPT.match(entry.value)) and setup.lacks(script[1]):
+        reason = ""
+        if match and "-" not in match["prefixes"]:
+            reason = _program_problem(match["program"], setup)
+        script = _SCRIPT.match(entry.value)
+        if script and setup.lacks(script[1]):
             reason = reason or f"{script[1]} does not exist"
-        return reason and f"{fails} in {entry.key}=: {reason}"
+        return f"{fails} in {entry.key}=: {reason}" if reason else ""
     if entry.key in ("User", "Group", "SupplementaryGroups", "SocketUser", "SocketGroup"):
         is_dynamic = setup.units.values(file.unit, "Service", "DynamicUser")
         reason = "" if is_dynamic else _account_problem(entry, setup)
-        return reason and f"{fails}: {reason}"
+        return f"{fails}: {reason}" if reason else ""
     path = entry.value
-    if entry.key not in ("EnvironmentFile", "WorkingDirectory") or not re.fullmatch(
-        "/[^%*]*", path
-    ):
+    is_literal_path = re.fullmatch("/[^%*]*", path)
+    if entry.key not in ("EnvironmentFile", "WorkingDirectory") or not is_literal_path:
         return ""
+    # A setting such as StateDirectory= may create the working directory.
     is_created = any(other.key.endswith("Directory") and other != entry for other in file.entries)
     if not setup.lacks(path) or (entry.key == "WorkingDirectory" and is_created):
         return ""
@@ -88,16 +95,17 @@ def _program_problem(program: str, setup: ProvisionedMachine) -> str:
     if "/" in program and not program.startswith("/"):
         return f"the program {program} needs an absolute path"
     name = program.rpartition("/")[2]
-    places = [f"{directory}/{name}" for directory in (*_PATH, "/opt/bin")]
-    candidates = [program] if "/" in program else places[:-1]
+    candidates = [program] if "/" in program else [f"{directory}/{name}" for directory in _PATH]
     path = next((path for path in candidates if machine.stat(path)), "")
     if not path:
         if not all(map(setup.lacks, candidates)):
             return ""
-        elsewhere = next((place for place in places if machine.stat(place)), "")
-        advice = (
-            f": use {elsewhere}" if elsewhere else f": {_ADVICE[name]}" if name in _ADVICE else ""
-        )
+        places = [f"{directory}/{name}" for directory in (*_PATH, "/opt/bin")]
+        advice = ""
+        if elsewhere := next((place for place in places if machine.stat(place)), ""):
+            advice = f": use {elsewhere}"
+        elif name in _ADVICE:
+            advice = f": {_ADVICE[name]}"
         siblings = machine.listdir(candidates[-1].rpartition("/")[0] or "/")
         return f"{program} does not exist{advice or did_you_mean(misspelling_of(name, siblings))}"
     node = machine.stat(path)
@@ -114,28 +122,33 @@ def _program_problem(program: str, setup: ProvisionedMachine) -> str:
 def interpreter_problem(script: str, setup: ProvisionedMachine) -> str:
     """Return why the kernel cannot run a `#!` script, or ""."""
     line = script[:256].partition("\n")[0]
-    words = line[2:].split()
+    words = line.removeprefix("#!").split()
     if not line.startswith("#!") or not words:
         return ""
     if line.endswith("\r"):
         return "its first line ends in a carriage return: use Unix line endings"
-    paths = words[:1]
-    if words[0].endswith("/env") and words[1:] and words[1][0] not in "-/":
-        paths = [f"{directory}/{words[1]}" for directory in (*_PATH, "/opt/bin")]
+    interpreter, *arguments = words
+    paths = [interpreter]
+    if interpreter.endswith("/env") and arguments and not arguments[0].startswith(("-", "/")):
+        interpreter = arguments[0]
+        paths = [f"{directory}/{interpreter}" for directory in (*_PATH, "/opt/bin")]
     if all(map(setup.lacks, paths)):
-        return f"its interpreter {paths[0] if len(paths) == 1 else words[1]} does not exist"
+        return f"its interpreter {interpreter} does not exist"
     return ""
 
 
 def _second_start(file: OwnFile, setup: ProvisionedMachine) -> Iterator[Notice]:
-    """A drop-in adds to the ExecStart= of the image's unit, unless it first empties the list."""
+    """Report a drop-in that adds an ExecStart= to the image's unit without emptying the list."""
     starts = [entry.value for entry in file.entries if entry.key == "ExecStart"]
     main = setup.units.path(setup.units.real_name(file.unit))
-    if not (file.is_drop_in and starts and all(starts) and main.startswith("/usr/lib/")):
+    only_adds = starts and "" not in starts
+    if not (file.is_drop_in and only_adds and main.startswith("/usr/lib/")):
         return
     types = setup.units.values(file.unit, "Service", "Type")
     others = (setup.texts.get(path, "") for path in setup.units.sources(file.unit))
-    if types[-1:] != ["oneshot"] and not any(re.search(r"(?m)^ExecStart=\s*$", t) for t in others):
+    if types and types[-1] == "oneshot":  # it may have several
+        return
+    if not any(re.search(r"(?m)^ExecStart=\s*$", other) for other in others):
         text = (
             f"{file.unit} cannot start with a second ExecStart=: put an empty ExecStart= before it"
         )

@@ -16,7 +16,10 @@ from services.lib.text.redaction import redact_url
 
 
 def summary(desired: DesiredState, source: str = "") -> str:
-    """Count what a config lists. `source`, its text, tells its own files from generated ones."""
+    """Count what a config lists, as in "applied on every boot: 1 user, 2 files".
+
+    `source` is the config's text. Generated files and units count only if it names them.
+    """
     generated = {FROM_IGNITION}
     if not desired.first_boot_only:
         generated |= {path for path in ("/etc/hosts", *services.FILES) if path not in source}
@@ -78,25 +81,27 @@ def as_json(desired: DesiredState, *, contents: bool = False) -> dict[str, Any]:
         }
 
     def unit(item: Unit) -> dict[str, Any]:
-        drop_ins = [{"name": each.name, "content": text(each.content)} for each in item.drop_ins]
+        drop_ins = [{"name": part.name, "content": text(part.content)} for part in item.drop_ins]
         fields = _pick(item, "name enabled masked runtime command")
         return {**fields, "content": text(item.content), "drop_ins": drop_ins}
 
+    kernel_arguments = None
+    if desired.kernel:
+        kernel_arguments = {
+            "should_exist": list(desired.kernel.wanted),
+            "should_not_exist": list(desired.kernel.unwanted),
+            "addons": [name for name, _ in desired.kernel.addons],
+        }
     return {
         **_pick(desired, "first_boot_only hostname"),
         "users": [_user(user) for user in desired.users],
         "groups": [_pick(group, "name gid system exists members") for group in desired.groups],
         "passwords": [_pick(entry, "user locked expired") for entry in desired.passwords],
         "disks": [asdict(disk) for disk in desired.disks],
-        "kernel_arguments": desired.kernel
-        and {
-            "should_exist": list(desired.kernel.wanted),
-            "should_not_exist": list(desired.kernel.unwanted),
-            "addons": [name for name, _ in desired.kernel.addons],
-        },
+        "kernel_arguments": kernel_arguments,
         "arrays": [asdict(array) for array in desired.arrays],
         "volumes": [_volume(volume) for volume in desired.volumes],
-        "state_volume": desired.state_volume and _volume(desired.state_volume),
+        "state_volume": _volume(desired.state_volume) if desired.state_volume else None,
         "mirror": list(desired.mirror),
         "filesystems": [asdict(filesystem) for filesystem in desired.filesystems],
         "directories": [{**asdict(d), "mode": _octal(d.mode)} for d in desired.directories],

@@ -19,7 +19,8 @@ def run(argv: Sequence[str], machine: Simulation) -> Iterator[tuple[str, str]]:
     """Apply a systemctl command, and yield each unit for which it would fail, with the reason."""
     verb, *names = [word for word in argv[1:] if not word.startswith("--")] or [""]
     units = UnitFiles(machine, "user" if "--global" in argv else "system")
-    directory = units.directories["--runtime" in argv]
+    in_etc, in_run = units.directories[:2]
+    directory = in_run if "--runtime" in argv else in_etc
     for name in names:
         try:
             if verb == "enable":
@@ -34,7 +35,10 @@ def run(argv: Sequence[str], machine: Simulation) -> Iterator[tuple[str, str]]:
 
 
 def install_values(name: str, key: str, units: UnitFiles) -> list[str]:
-    """Return the words of a setting in [Install], with specifiers expanded."""
+    """Return the words of a setting in [Install], with specifiers expanded.
+
+    A specifier whose value is unknown here, such as %H, becomes "x".
+    """
     stem = name.rpartition(".")[0]
     prefix, _, instance = stem.partition("@")
     known = {"n": name, "N": stem, "p": prefix, "j": prefix.rpartition("-")[2], "i": instance}
@@ -71,7 +75,8 @@ def _enable(name: str, units: UnitFiles, directory: str, seen: set[str]) -> None
         real = real.replace("@.", f"@{default[-1]}.")
     for link in _links(real, units):
         existing = machine.node(f"{directory}/{link}")
-        if existing and "/" not in link and units.real_name(link) != real:
+        is_alias = "/" not in link
+        if existing and is_alias and units.real_name(link) != real:
             raise ValueError(f"its alias {link} is the name of another unit")
         if not existing:
             machine.make_directories(f"{directory}/{link}".rpartition("/")[0])

@@ -83,9 +83,8 @@ def _run(step: Run, machine: Simulation) -> Iterator[Failure]:
             yield Failure(Notice(reason, (name,), Level.ERROR), step.critical)
     elif program == "systemd-sysusers":
         for path in machine.glob("/etc/sysusers.d/*.conf"):
-            for kind, name, *_ in (
-                f"{line} - -".split() for line in machine.text(path).split("\n")
-            ):
+            for line in machine.text(path).split("\n"):
+                kind, name, *_ = [*line.split(), "-", "-"]  # as in `u NAME ID`, padded if shorter
                 if kind in ("u", "u!", "g"):
                     shadow.add_system_account(name, machine, user=kind != "g")
     elif program == "mount":
@@ -97,10 +96,10 @@ def _write(step: Write, machine: Simulation) -> None:
     parent_owner = (uid or 0, gid or 0) if step.own_parents else (0, 0)
     machine.make_directories(step.path.rpartition("/")[0] or "/", *parent_owner)
     _check_not_directory(step.path, machine)
-    if step.validate and not all(
-        map(sudoers.is_valid, sudoers.logical_lines(step.content.decode()))
-    ):
-        raise ValueError("visudo rejects the sudo rule")
+    if step.validate:
+        lines = sudoers.logical_lines(step.content.decode())
+        if not all(map(sudoers.is_valid, lines)):
+            raise ValueError("visudo rejects the sudo rule")
     previous = machine.node(step.path)
     node = previous if previous and previous.kind == "file" else Node("file")
     node = node if step.mode is None else replace(node, mode=step.mode)

@@ -93,9 +93,11 @@ def _includes(text: str) -> list[str]:
 def _is_named(path: str, setup: ProvisionedMachine) -> bool:
     """Return whether another file of the config refers to a path."""
     mention = rf"(?m)^[^#\n]*{re.escape(path)}(?![\w.-])"
-    return any(
-        (path in text and re.search(mention, text))
-        or ("nft" in other and any(fnmatchcase(path, pattern) for pattern in _includes(text)))
-        for other, text in setup.texts.items()
-        if other != path
-    )
+    for other, text in setup.texts.items():
+        if other == path:
+            continue
+        if path in text and re.search(mention, text):
+            return True
+        if "nft" in other and any(fnmatchcase(path, pattern) for pattern in _includes(text)):
+            return True
+    return False

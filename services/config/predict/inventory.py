@@ -86,6 +86,7 @@ class Inventory:
         return json.dumps(document, indent=0) + "\n"
 
     def _describe(self, path: str) -> str:
+        """Return "l TARGET" for a link, or else the kind, mode and any owner: "f 640 0 42"."""
         node = self.nodes.get(path)
         if node is None:
             return ""
