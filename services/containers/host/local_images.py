@@ -105,7 +105,8 @@ def _exists_below(root: str, path: PurePosixPath) -> bool:
     """
     for _ in range(_MAX_LINKS):
         parts = (*reversed(path.parents), path)
-        if not (link := next((part for part in parts if os.path.islink(f"{root}{part}")), None)):
+        link = next((part for part in parts if os.path.islink(f"{root}{part}")), None)
+        if not link:
             return Path(f"{root}{path}").exists()
         target = link.parent / os.readlink(f"{root}{link}") / path.relative_to(link)
         path = PurePosixPath(normal_path(str(target)))
@@ -153,7 +154,8 @@ def _obtain(name: str, progress: Progress, flags: tuple[str, ...], *, pull: bool
         )
     queries.forget("image")
     # The last word that podman prints is the ID of the image that it has pulled.
-    if done.returncode or not (image := find_image(done.text.split()[-1])):
+    image = find_image(done.text.split()[-1]) if done.returncode == 0 else None
+    if not image:
         raise _pull_error(name, done, is_missing=not pull)
     progress(f"Pulled {name}")
     if before and before.id != image.id and not before.is_pinned:

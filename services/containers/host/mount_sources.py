@@ -22,16 +22,18 @@ def missing(sources: Iterable[str]) -> set[str]:
 
 def create(container: Container, sources: Collection[str]) -> None:
     """Make those of `sources` that are missing. A numeric user gets those that it writes to."""
+    # The user is USER[:GROUP], such as 1000:1000. A group that is not numeric is left unchanged.
     owner = re.fullmatch(r"([0-9]{1,9})(?::([0-9]{1,9})|:.*)?", container.settings.user)
     for mount in container.volumes:
         path = PurePosixPath(mount.source)
         if mount.source in sources and not paths.real(path).exists():
             paths.make_directory(path)
             if owner and not mount.read_only:
-                os.chown(paths.real(path), int(owner[1]), int(owner[2] or -1))
+                uid, gid = owner.groups()
+                os.chown(paths.real(path), int(uid), int(gid or -1))
 
 
 def remove_empty(directories: Iterable[str]) -> None:
-    for directory in sorted(directories, reverse=True):
+    for directory in sorted(directories, reverse=True):  # Children come before their parents.
         with suppress(OSError):
             paths.real(PurePosixPath(directory)).rmdir()

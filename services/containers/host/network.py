@@ -42,10 +42,11 @@ class PodmanNetwork(NamedTuple):
 
 def is_port_free(port: int, address: str = "", protocol: str = "tcp") -> bool:
     """Return whether nothing listens on a port, at an address of the host or at any."""
-    families = [socket.AF_INET6] if ":" in address else [socket.AF_INET, socket.AF_INET6]
+    families = [socket.AF_INET, socket.AF_INET6]
+    if address:
+        families = [socket.AF_INET6 if ":" in address else socket.AF_INET]
     kind = socket.SOCK_STREAM if protocol == "tcp" else socket.SOCK_DGRAM
-    # A given address is tried in its own family. Without one, both IPv4 and IPv6 are tried.
-    for family in families[:1] if address else families:
+    for family in families:
         try:
             with socket.socket(family, kind) as probe:
                 probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, protocol == "tcp")
@@ -148,8 +149,8 @@ def _is_loopback(host: str) -> bool:
 def address_of(container: str) -> str:
     """Return the IPv4 address of a running podman container, or an empty string."""
     template = "--format={{range .NetworkSettings.Networks}}{{.IPAddress}} {{end}}"
-    found = podman.run("container", "inspect", template, container, check=False).text.split()
-    return found[0] if found else ""
+    addresses = podman.run("container", "inspect", template, container, check=False).text.split()
+    return addresses[0] if addresses else ""
 
 
 def is_internal(name: str) -> bool | None:
@@ -159,6 +160,7 @@ def is_internal(name: str) -> bool | None:
 
 
 def podman_networks() -> dict[str, PodmanNetwork]:
+    listed = queries.ask("network", "ls", "--format=json", check=True)
     return {
         network["name"]: PodmanNetwork(
             network["network_interface"] if network["driver"] == "bridge" else "",
@@ -169,9 +171,7 @@ def podman_networks() -> dict[str, PodmanNetwork]:
             int((network.get("options") or {}).get("mtu", 0)),
             bool(network.get("internal")),
         )
-        for network in json.loads(
-            queries.ask("network", "ls", "--format=json", check=True).stdout or "[]"
-        )
+        for network in json.loads(listed.stdout or "[]")
     }
 
 
@@ -180,15 +180,14 @@ def used_addresses(name: str) -> dict[str, str]:
     ids = queries.ask("ps", "--quiet", f"--filter=network={name}", check=True).text.split()
     if not ids:
         return {}
-    found = {}
-    for container in json.loads(
-        podman.run("container", "inspect", *ids, check=False).stdout or "[]"
-    ):
+    users = {}
+    inspected = podman.run("container", "inspect", *ids, check=False)
+    for container in json.loads(inspected.stdout or "[]"):
         own = (container["NetworkSettings"].get("Networks") or {}).get(name, {})
         for key in ("IPAddress", "GlobalIPv6Address"):
             if address := own.get(key):
-                found[address] = container["Name"]
-    return found
+                users[address] = container["Name"]
+    return users
 
 
 def interface_subnets() -> dict[str, str]:

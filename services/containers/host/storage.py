@@ -139,7 +139,7 @@ def replaced(container: Container) -> list[str]:
     `git pull` and many editors write a new file and rename it. A mount keeps the old one.
     """
     process = paths.real(PurePosixPath(f"/proc/{network.process_of(container.name)}"))
-    found = []
+    sources = []
     points = set()
     with suppress(OSError):  # It does not run.
         points = {str(mount.point) for mount in mounts.of_process(process)}
@@ -150,8 +150,8 @@ def replaced(container: Container) -> list[str]:
             # mount at /var/run/app if /var/run is a symbolic link in the container: followed from
             # the host, the link leads out of the container. Such a path is not among `points`.
             if mount.path in points and not ours.samefile(f"{process}/root{mount.path}"):
-                found.append(mount.source)
-    return found
+                sources.append(mount.source)
+    return sources
 
 
 def relinked(container: Container) -> dict[str, str]:
@@ -176,14 +176,14 @@ def contents(source: str) -> Contents:
         return Contents(is_unmounted=True)
     if not (path := locate(source)):
         return Contents()
-    below = (Path(parent, name) for parent, _, names in os.walk(path) for name in names)
-    found = [path] if path.is_file() else list(islice(below, _MAX_FILES))
+    descendants = (Path(parent, name) for parent, _, names in os.walk(path) for name in names)
+    files = [path] if path.is_file() else list(islice(descendants, _MAX_FILES))
     top = path.stat()
     identity = f"{top.st_ino} {top.st_ctime_ns}"
-    if len(found) == _MAX_FILES:
+    if len(files) == _MAX_FILES:
         return Contents(_MAX_FILES, 0, identity)
     times = []
-    for file in found:
+    for file in files:
         with suppress(FileNotFoundError):
             status = file.lstat()
             is_placeholder = (
@@ -204,10 +204,9 @@ def check_volume_options(container: Container) -> None:
     """Raise Conflict if a volume exists, but is not the storage that the container asks for."""
     for volume in sorted(container.named_volumes):
         if wanted := container.settings.options_of_volume(volume):
-            for found in json.loads(
-                podman.run("volume", "inspect", volume, check=False).stdout or "[]"
-            ):
-                if found["Name"] == volume and not wanted.items() <= found["Options"].items():
+            inspected = podman.run("volume", "inspect", volume, check=False)
+            for existing in json.loads(inspected.stdout or "[]"):
+                if existing["Name"] == volume and not wanted.items() <= existing["Options"].items():
                     raise Conflict(
                         f"the volume {volume} exists with other driver options",
                         "give the volume another name",

@@ -240,12 +240,14 @@ def expire(name: str) -> None:
     """Have a container replaced at its next start, even if its settings stay the same."""
     with suppress(FileNotFoundError):
         file = paths.real(paths.CREATED / name)
-        file.write_text("expired " + file.read_text().partition(" ")[2])
+        _checksum, _, id_and_secrets = file.read_text().partition(" ")
+        file.write_text(f"expired {id_and_secrets}")
 
 
 def id_of(name: str) -> str:
     """Return podman's ID of a container, or "" if it has not been created."""
     with suppress(OSError, IndexError):
+        # The file reads "CHECKSUM ID [SECRET...]".
         return paths.real(paths.CREATED / name).read_text().split()[1]
     return ""
 

@@ -155,5 +155,9 @@ def last_error(unit: str, container: str, since: float, container_id: str = "") 
     from_podman = lines(f"_SYSTEMD_UNIT={unit}", "_TRANSPORT=stdout")
     errors = [line.removeprefix("Error: ") for line in from_podman if line.startswith("Error: ")]
     own = f"CONTAINER_ID_FULL={container_id}" if container_id else f"CONTAINER_NAME={container}"
-    found = errors[:1] or lines(own)[-1:]
-    return drop_unprintable("".join(found))[:300]
+    if errors:
+        reason = errors[0]
+    else:
+        output = lines(own)
+        reason = output[-1] if output else ""
+    return drop_unprintable(reason)[:300]

@@ -32,8 +32,8 @@ def attached(wanted: Container, old: Container | None, others: Sequence[Containe
     """
     attachments = []
     for network in wanted.settings.networks:
-        found = host_network.podman_networks().get(network.name) or _create(network)
-        if not (found and found.bridge and found.subnets):
+        on_host = host_network.podman_networks().get(network.name) or _create(network)
+        if not (on_host and on_host.bridge and on_host.subnets):
             continue  # Another driver or a DHCP server owns the addresses.
         old_attachment = old.attachment(network.name) if old else None
         # If the old version runs in this network with the same settings, no other container can
@@ -49,13 +49,14 @@ def attached(wanted: Container, old: Container | None, others: Sequence[Containe
         preferred = (*network.addresses, *(old_attachment.addresses if old_attachment else ()))
         ranges = {subnet.prefix: subnet.dynamic_range for subnet in network.subnets}
         subnets = tuple(
-            subnet._replace(dynamic_range=ranges.get(subnet.prefix, "")) for subnet in found.subnets
+            subnet._replace(dynamic_range=ranges.get(subnet.prefix, ""))
+            for subnet in on_host.subnets
         )
         taken = {*owners, *network.reserved}
         addresses = tuple(
             choose(_lasting_name(wanted), subnet, preferred, taken) for subnet in subnets
         )
-        attachments.append(Attachment(network.name, found.bridge, subnets, addresses))
+        attachments.append(Attachment(network.name, on_host.bridge, subnets, addresses))
     return replace(wanted, attachments=tuple(attachments), has_stable_address=True)
 
 
@@ -69,7 +70,7 @@ def choose(name: str, subnet: Subnet, preferred: Sequence[str], taken: Collectio
     """
     prefix = ip_network(subnet.prefix)
     pool = ip_network(subnet.dynamic_range or subnet.prefix)
-    last = pool.num_addresses - 2
+    last = pool.num_addresses - 2  # The one after it is the broadcast address.
     middle = pool.num_addresses // 2
     first = middle + zlib.crc32(name.encode()) % max(last - middle + 1, 1)
     numbers = chain(range(first, last + 1), range(first - 1, 0, -1))
@@ -91,11 +92,11 @@ def check_capacity(containers: Sequence[Container], installed: Sequence[Containe
     existing = host_network.podman_networks() if joining else {}
     taken: dict[str, set[str]] = {}
     for container, network in joining:
-        found = existing.get(network.name)
+        on_host = existing.get(network.name)
         if network.name not in taken:
-            owners = _owners(network.name, container, installed) if found else {}
+            owners = _owners(network.name, container, installed) if on_host else {}
             taken[network.name] = {*owners, *network.reserved}
-        for subnet in network.subnets or (found.subnets if found else ()):
+        for subnet in network.subnets or (on_host.subnets if on_host else ()):
             taken[network.name].add(networks.gateway_of(subnet))
             address = choose(_lasting_name(container), subnet, (), taken[network.name])
             taken[network.name].add(address)
@@ -125,13 +126,13 @@ def check(
         return  # Nothing can conflict, so podman need not be asked.
     existing = host_network.podman_networks()
     for network in wanted:
-        if found := existing.get(network.name):
-            _check_existing(network, found)
+        if on_host := existing.get(network.name):
+            _check_existing(network, on_host)
             owners = _owners(network.name, container, others).items()
             _require_free(network, {address: name for address, name in owners if name not in peers})
         else:
             _check_new(network, existing)
-        _check_addresses(network, found.subnets if found else network.subnets)
+        _check_addresses(network, on_host.subnets if on_host else network.subnets)
     has_ipv6 = any(
         network.ipv6 or (network.name in existing and existing[network.name].has_ipv6)
         # A container that names no network is in podman's default one.
@@ -169,12 +170,12 @@ def _create(network: Network) -> PodmanNetwork | None:
 
     proc.run(networks.creation(network, network.subnets), base=podman.system_environment())
     queries.forget("network")
-    found = host_network.podman_networks().get(network.name)
-    if found and not network.subnets:
+    on_host = host_network.podman_networks().get(network.name)
+    if on_host and not network.subnets:
         podman.run("network", "rm", network.name, check=False)
         # The network is then the same again, so podman need not be asked about it.
-        proc.run(networks.creation(network, found.subnets), base=podman.system_environment())
-    return found
+        proc.run(networks.creation(network, on_host.subnets), base=podman.system_environment())
+    return on_host
 
 
 def _owners(network: str, container: Container, others: Sequence[Container]) -> dict[str, str]:
@@ -194,9 +195,9 @@ def _require_free(network: Network, owners: Mapping[str, str]) -> None:
             raise Conflict(message, "choose another, or delete that container first")
 
 
-def _check_existing(network: Network, found: PodmanNetwork) -> None:
-    """Raise Conflict if the existing network `found` lacks something that `network` asks for."""
-    gateways = {subnet.prefix: subnet.gateway for subnet in found.subnets}
+def _check_existing(network: Network, on_host: PodmanNetwork) -> None:
+    """Raise Conflict if the existing network `on_host` lacks something that `network` asks for."""
+    gateways = {subnet.prefix: subnet.gateway for subnet in on_host.subnets}
     lacking = [
         f"the subnet {subnet.prefix}" for subnet in network.subnets if subnet.prefix not in gateways
     ]
@@ -205,9 +206,9 @@ def _check_existing(network: Network, found: PodmanNetwork) -> None:
         for subnet in network.subnets
         if subnet.gateway not in ("", gateways.get(subnet.prefix))
     )
-    if network.ipv6 and not found.has_ipv6:
+    if network.ipv6 and not on_host.has_ipv6:
         lacking.append("IPv6")
-    if network.mtu not in (0, found.mtu):
+    if network.mtu not in (0, on_host.mtu):
         lacking.append(f"the MTU {network.mtu}")
     if lacking:
         raise Conflict(
@@ -220,9 +221,7 @@ def _check_existing(network: Network, found: PodmanNetwork) -> None:
 def _check_new(network: Network, existing: Mapping[str, PodmanNetwork]) -> None:
     """Raise Conflict if a new network's subnet overlaps that of a network or an interface."""
     used = host_network.interface_subnets()
-    used |= {
-        subnet.prefix: name for name, network in existing.items() for subnet in network.subnets
-    }
+    used |= {subnet.prefix: name for name, other in existing.items() for subnet in other.subnets}
     for subnet in network.subnets:
         for prefix, user in used.items():
             if ip_network(subnet.prefix).overlaps(ip_network(prefix)):

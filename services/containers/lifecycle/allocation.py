@@ -34,21 +34,21 @@ def assign_ports(
 ) -> Container:
     """Return the container with all its ports. Raises Conflict if one is taken."""
     owners = {port: other.name for other in others for port in _sockets(other.ports)}
-    kept = old.ports if old else ()
+    old_ports = old.ports if old else ()
     for port in wanted.ports:
-        if owner := next(
-            (owners[other_port] for other_port in owners if other_port.collides(port)), ""
-        ):
+        colliding = (name for other_port, name in owners.items() if other_port.collides(port))
+        if owner := next(colliding, ""):
             message = f"port {port.external} is taken by the container {owner}"
             raise Conflict(message, f"choose another, or write {port.internal}:0 for a free one")
-        if port.external and not any(map(port.collides, kept)):
+        if port.external and not any(map(port.collides, old_ports)):
             require_free(port, is_free)
     taken = {port.external for port in wanted.ports}
 
     def choose(preferred: Iterable[int], pool: range, protocol: str = "tcp") -> int:
-        number = next((number for number in preferred if number and number not in taken), 0)
+        """Take the first preferred port that is still available, or else a free one of the pool."""
+        number = next((wish for wish in preferred if wish and wish not in taken), 0)
         if not number:
-            excluded = {*taken, *_numbers([*owners, *kept]), *_RESERVED_PORTS}
+            excluded = {*taken, *_numbers([*owners, *old_ports]), *_RESERVED_PORTS}
             number = next((n for n in pool if n not in excluded and is_free(n, "", protocol)), 0)
         if not number:
             raise Conflict(f"no port from {pool.start} to {pool.stop - 1} is free")
@@ -57,20 +57,21 @@ def assign_ports(
 
     ports = []
     for port in wanted.ports:
-        same = (
-            other_port
-            for other_port in kept
-            if (other_port.internal, other_port.protocol) == (port.internal, port.protocol)
+        predecessors = (
+            old_port
+            for old_port in old_ports
+            if (old_port.internal, old_port.protocol) == (port.internal, port.protocol)
         )
-        usable = (
-            other_port.external
-            for other_port in same
-            if other_port.address == port.address or other_port.external not in _numbers(owners)
+        # At another address, the old number could collide with another container's port.
+        reusable = (
+            old_port.external
+            for old_port in predecessors
+            if old_port.address == port.address or old_port.external not in _numbers(owners)
         )
-        public = port.external or choose(usable, EXTERNAL_PORTS, port.protocol)
-        same_socket = (own.backend for own in kept if own.external == public)
-        backend = choose(same_socket, BACKEND_PORTS) if wanted.socket_activated else 0
-        ports.append(port._replace(external=public, backend=backend))
+        external = port.external or choose(reusable, EXTERNAL_PORTS, port.protocol)
+        old_backends = (own.backend for own in old_ports if own.external == external)
+        backend = choose(old_backends, BACKEND_PORTS) if wanted.socket_activated else 0
+        ports.append(port._replace(external=external, backend=backend))
     return replace(wanted, ports=tuple(ports))
 
 
@@ -96,7 +97,8 @@ def assign_uids(
     if old and old.first_uid:
         return replace(wanted, first_uid=old.first_uid)
     taken = [(other.first_uid, UID_COUNT) for other in others if other.first_uid]
-    taken += [(int(a), int(b)) for a, b in re.findall(r":([0-9]+):([0-9]+)", subordinate)]
+    users_ranges = re.findall(r":([0-9]+):([0-9]+)", subordinate)  # Each line is USER:START:COUNT.
+    taken += [(int(start), int(count)) for start, count in users_ranges]
     for first in _FIRST_UIDS:
         if not any(start < first + UID_COUNT and first < start + count for start, count in taken):
             return replace(wanted, first_uid=first)
@@ -107,7 +109,7 @@ def _sockets(ports: Sequence[Port]) -> list[Port]:
     """Return the ports, and the loopback ports behind those that are socket-activated."""
     return [
         *ports,
-        *(Port(port.internal, port.backend, 0, "127.0.0.1") for port in ports if port.backend),
+        *(Port(port.internal, port.backend, address="127.0.0.1") for port in ports if port.backend),
     ]
 
 

@@ -1,8 +1,8 @@
 """Take a container from one definition to another, or leave it as it was.
 
 A change writes the container's unit files, restarts it if something differs, and waits until it is
-healthy. Only then does it save the record. After a power cut,
-units that differ from the record therefore show an unfinished change.
+healthy. Only then does it save the record. After a power cut, units that differ from the record
+therefore show an unfinished change.
 
 For example, web goes from nginx:1.26 to nginx:1.27. If the new version exits, the old files come
 back, and 1.26 runs again. The same happens if it is not healthy in time, unless it can write data.
@@ -145,8 +145,13 @@ class Change:
                         self._restore()
                     raise
         except (health.Unhealthy, one_off.Failed) as error:
-            outcome = "keeps its previous version" if self.check_health else "is not running"
-            error.message = f"{new.name} {outcome if old else 'was not installed'}: {error.message}"
+            if not old:
+                outcome = "was not installed"
+            elif self.check_health:
+                outcome = "keeps its previous version"
+            else:
+                outcome = "is not running"
+            error.message = f"{new.name} {outcome}: {error.message}"
             raise
         if cause := self._wait_ended_by:
             # The error says how to give up on the new version. It suggests `gear rollback`
@@ -316,7 +321,7 @@ class Change:
         present = inventory.files_of(new.name)
         files = units.derive(new, self.variables)
         outdated = [path for path in present if read(path) != files.get(path)]
-        provided = provide("slices") | supervisor.provide()
+        provided = provide("slices") | supervisor.provide()  # Unlike `or`, `|` runs both.
         changed = self._files.replace(present, files)
         if provided or needs_reload(changed):
             self._reloaded = True
@@ -429,8 +434,8 @@ def is_unfinished(container: Container, variables: Variables) -> bool:
     if is_quadlet(name):
         text = str(read(paths.QUADLETS / f"{podman_name(name)}.container"))
         return f"Image=sha256:{container.image_id}\n" not in text
-    found = read(definition_file.path(name)), read(service.path(name))
-    return found != (definition_file.text(container, variables), service.text(container))
+    on_disk = read(definition_file.path(name)), read(service.path(name))
+    return on_disk != (definition_file.text(container, variables), service.text(container))
 
 
 def has_newer_variables(name: str) -> bool:

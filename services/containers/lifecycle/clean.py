@@ -84,7 +84,8 @@ def _findings(progress: Progress) -> Iterator[Finding]:
         problem = f"an unfinished change has kept the former container of {name}"
         yield Finding(problem, partial(supervisor.settle, [name]), needs_repair=True)
     records = store.records()
-    if len(records) == len(names):
+    are_all_readable = len(records) == len(names)
+    if are_all_readable:
         for image_id in sorted(pinned - holds.needed_images()):
             problem = f"the image {image_id[:12]} is pinned, but no container needs it"
             yield Finding(problem, partial(local_images.unpin, [image_id]))
@@ -120,8 +121,9 @@ def _check(
             return
         yield Finding(f"the image of {name} is not pinned", partial(local_images.pin, image_id))
     used = record.used_volumes & container.named_volumes
-    for volume in sorted(used.difference(inventory.all_volumes()) if used else ()):
-        yield Finding(f"the volume {volume} of {name} is gone; bring it back with gear restore")
+    if used:
+        for volume in sorted(used.difference(inventory.all_volumes())):
+            yield Finding(f"the volume {volume} of {name} is gone; bring it back with gear restore")
     if inventory.is_stopped_by_owner(container):
         return
     variables = store.find_variables(container.environment_id) or {}

@@ -157,16 +157,16 @@ def describe(container: Container) -> dict[str, Any]:
     """Return where each of a container's mounts leads, and who else writes there, by source."""
     relinked = storage.relinked(container)
     shared = _other_writers(container)
-    found: dict[str, Any] = {source: {"SharedWith": names} for source, names in shared.items()}
+    by_source: dict[str, Any] = {source: {"SharedWith": names} for source, names in shared.items()}
     for mount, placed in zip(container.mounts, container.resolved_mounts, strict=True):
         if placed in storage.directories(container):
-            found.setdefault(mount.source, {}).update(
+            by_source.setdefault(mount.source, {}).update(
                 Place=storage.real_path(placed.source),
                 IsRelinked=mount.source in relinked,
                 IsUnmounted=disks.is_unmounted(placed.source),
                 Loss=storage.loss(placed.source),
             )
-    return found
+    return by_source
 
 
 def _other_writers(container: Container) -> dict[str, list[str]]:
@@ -174,7 +174,7 @@ def _other_writers(container: Container) -> dict[str, list[str]]:
     related = {container.name, *deployments.peers_of(container.name)}
     installed = {other.podman_name: other for other, *_ in store.records()}
     places = _places(container, container.mounts)
-    found = [
+    all_writers = [
         writer
         for writer in writers.find(places, with_stopped=True)
         if writer.is_container and not _is_gears(writer, installed)
@@ -183,9 +183,9 @@ def _other_writers(container: Container) -> dict[str, list[str]]:
         if other.name not in related:
             for source, mount in _places(other, other.mounts).items():
                 if not mount.read_only:
-                    found += writers.overlapping(places, source, Writer("", other.name))
+                    all_writers += writers.overlapping(places, source, Writer("", other.name))
     shared: dict[str, set[str]] = {}
-    for writer in found:
+    for writer in all_writers:
         mount = places[writer.directory]
         # A container such as a backup tool may mount all of /var. It is not listed as a writer of
         # each volume and server directory below that.

@@ -43,13 +43,15 @@ def outdated_copies(volumes: Collection[str]) -> dict[str, str]:
 
     Each maps to the name of the host to which a deployment has moved the data.
     """
-    found = {}
-    for document in _documents() if volumes else ():
+    if not volumes:
+        return {}
+    moved_to = {}
+    for document in _documents():
         with suppress(*_UNREADABLE):
             for machine, volume in document["Homes"]:
                 if volume in volumes and [machine_id.find(), volume] in document["Copies"]:
-                    found[volume] = document["Contacts"][machine][0]
-    return found
+                    moved_to[volume] = document["Contacts"][machine][0]
+    return moved_to
 
 
 def is_left_behind(place: str) -> bool:
@@ -85,7 +87,7 @@ def peers_of(name: str) -> set[str]:
 
     The result includes `name`. It is empty for a container that belongs to no deployment.
     """
-    return set[str]().union(*(names for names in map(members, _documents()) if name in names))
+    return {peer for names in map(members, _documents()) if name in names for peer in names}
 
 
 def members(document: Any) -> set[str]:
@@ -104,7 +106,7 @@ def claims(document: Any) -> set[str]:
 
 
 def all_claims() -> set[str]:
-    return set[str]().union(*map(claims, _documents()))
+    return {name for document in _documents() for name in claims(document)}
 
 
 def restarting_with_others() -> set[str]:
