@@ -94,7 +94,8 @@ def main() -> int:
         if metadata.user_data is not None:
             progress.announce(progress.Stage.WAITING, "waiting for the network")
     waiting = replace(provisioner.report, outcome=record.Outcome.IN_PROGRESS)
-    (provisioner.report if applied else waiting).save()
+    interim_report = provisioner.report if applied else waiting
+    interim_report.save()
     sd_notify("READY=1")
 
     # The boot goes on from here, so the network can come up.
@@ -187,9 +188,9 @@ def _uses_unknown_address(data: bytes, metadata: Metadata) -> bool:
     An example is `$private_ipv4`. These variables are not replaced in Ignition or Butane.
     """
     decoded = decode(data)
-    text = (
-        "" if is_first_boot_only(data) else "".join(part.text for part in (decoded, *decoded.parts))
-    )
+    if is_first_boot_only(data):
+        return False
+    text = "".join(part.text for part in (decoded, *decoded.parts))
     return any(f"${name}" in text and name not in metadata.addresses for name in NAMES)
 
 
@@ -198,10 +199,13 @@ def _wait_for_addresses(system: sources.System) -> dict[str, str]:
 
     A machine without any network interface does not wait.
     """
-    for _ in range(_ADDRESS_TIMEOUT_S * 5 if system.interfaces else 0):
+    if not system.interfaces:
+        return {}
+    polls_per_s = 5
+    for _ in range(_ADDRESS_TIMEOUT_S * polls_per_s):
         if addresses := system.addresses():
             return addresses
-        time.sleep(0.2)
+        time.sleep(1 / polls_per_s)
     return {}
 
 

@@ -27,6 +27,7 @@ def substitute(text: str, addresses: Mapping[str, str], findings: list[Finding])
     if "$p" not in text:
         return text
     for name in NAMES:
+        # The pattern includes the character before the variable, which must not be a backslash.
         pattern = re.compile(rf"([^\\]|^)\${name}")
         address = addresses.get(name, "")
         if not address and (match := pattern.search(text)):
@@ -46,7 +47,7 @@ def _line(text: str, match: re.Match[str]) -> int:
 
 def load_saved(root: Path = Path("/")) -> dict[str, str]:
     """Return the addresses that were saved in /etc/environment."""
-    path = root / ENVIRONMENT[1:]
+    path = root / ENVIRONMENT.removeprefix("/")
     text = path.read_text(errors="replace") if path.exists() else ""
     return {name.lower(): address for name, address in _SAVED_ADDRESS.findall(text)}
 

@@ -19,22 +19,26 @@ _VARIABLES = {
     "openstack": ("IPV4_LOCAL", "IPV4_PUBLIC"),
     "custom": ("PRIVATE_IPV4", "PUBLIC_IPV4"),
 }
+"""By platform, how the variables for the private and the public address end."""
 _ALSO = {"hetzner": ("PRIVATE_IPV4_0", "PUBLIC_IPV4")}
 """Platforms that have these names besides those of `custom`."""
 _RENAMED = {"ec2": "aws", "gce": "gcp"}
+"""The platforms that have another name in the `AFTERBURN_` variables."""
 
 
 def load_addresses(root: Path = Path("/")) -> dict[str, str]:
     """Return the IPv4 addresses from the metadata files of this boot."""
     path = root / "run/metadata/coreos"
     lines = path.read_text(errors="replace").splitlines() if path.exists() else []
-    values = dict(line.partition("=")[::2] for line in lines)
-    return {
-        name: values[variable]
-        for platform, keys in _VARIABLES.items()
-        for name, key in zip(("private_ipv4", "public_ipv4"), keys, strict=True)
-        if (variable := f"COREOS_{platform.upper()}_{key}") in values
-    }
+    assignments = (line.partition("=") for line in lines)
+    values = {variable: value for variable, _, value in assignments}
+    addresses = {}
+    for platform, keys in _VARIABLES.items():
+        for name, key in zip(("private_ipv4", "public_ipv4"), keys, strict=True):
+            variable = f"COREOS_{platform.upper()}_{key}"
+            if variable in values:
+                addresses[name] = values[variable]
+    return addresses
 
 
 def files(metadata: Metadata) -> tuple[File, ...]:

@@ -86,11 +86,12 @@ def parse_flags(argv: Sequence[str]) -> dict[str, str]:
         for flag, text, _ in scan(argv, [HELP, *defined], _DIALECT):
             if flag is None or flag is HELP:
                 raise UsageError(USAGE)
-            if flag.alone and text.lower() not in ("0", "f", "false"):
+            is_boolean = bool(flag.alone)
+            if is_boolean and text.lower() not in ("0", "f", "false"):
                 flags[flag.name] = "true"
-            elif text and not flag.alone:
+            elif text and not is_boolean:
                 flags[flag.name] = text
-            else:
+            else:  # A false or empty value unsets the flag.
                 flags.pop(flag.name, None)
     except FlagError as error:
         raise UsageError(redact(error.message)) from None
@@ -179,9 +180,8 @@ def main(argv: Sequence[str] | None = None) -> int:
         return 0
     datasources = {name: value for name, value in options.items() if name.startswith("from-")}
     if not datasources:
-        flags = ", ".join(
-            f"--{name}" for name in (*LOCATION_FLAGS, *SERVICE_FLAGS, *BOOLEAN_FLAGS[3:])
-        )
+        switches = [name for name in BOOLEAN_FLAGS if name.startswith("from-")]
+        flags = ", ".join(f"--{name}" for name in (*LOCATION_FLAGS, *SERVICE_FLAGS, *switches))
         print(f"Provide at least one of {flags}", file=sys.stderr)
         return 2
     try:

@@ -40,9 +40,10 @@ def _pieces(data: bytes) -> Iterator[bytes]:
         raise GzipError("not compressed with gzip")
     offset = 0
     for _ in range(_MAX_MEMBERS):
-        decompressor = zlib.decompressobj(zlib.MAX_WBITS | 16)
+        decompressor = zlib.decompressobj(zlib.MAX_WBITS | 16)  # 16 selects the gzip format.
         while not decompressor.eof:
-            if not (chunk := decompressor.unconsumed_tail):
+            chunk = decompressor.unconsumed_tail
+            if not chunk:
                 chunk = data[offset : offset + _INPUT_BYTES]
                 offset += len(chunk)
             try:
@@ -54,7 +55,7 @@ def _pieces(data: bytes) -> Iterator[bytes]:
                     "compressed with gzip, but truncated: it may exceed the cloud's size limit"
                 )
             yield piece
-        offset -= len(decompressor.unused_data)
+        offset -= len(decompressor.unused_data)  # Go back to the end of this member.
         if not data.startswith(MAGIC, offset):
             return
     raise GzipError(f"compressed with gzip, but in more than {_MAX_MEMBERS} members")

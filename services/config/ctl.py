@@ -46,7 +46,8 @@ class CheckResult:
 
     @property
     def exit_status(self) -> int:
-        return int(not self.summary or any(f.level is Level.ERROR for f in self.findings))
+        has_error = any(finding.level is Level.ERROR for finding in self.findings)
+        return 1 if has_error or not self.summary else 0
 
     def lines(self) -> list[str]:
         """Return the output for people."""
@@ -123,8 +124,8 @@ def check(
     source = "\n".join(text[:_MAX_SEARCHED] for text in texts if text)[:_MAX_SEARCHED]
     if parsed.desired is None:
         return CheckResult(None, _of_rejected(parsed, machine, source))
-    used = wipes.load_for(parsed.desired, root) if root else None
-    prediction = predict(parsed.desired, machine, used)
+    used_wipes = wipes.load_for(parsed.desired, root) if root else None
+    prediction = predict(parsed.desired, machine, used_wipes)
     predicted = [notice.locate(source, parsed.lines) for notice in prediction.notices]
     repeated = {finding.text for finding in predicted}
     findings = [*(f for f in parsed.findings if f.text not in repeated), *predicted]
@@ -145,6 +146,7 @@ def _of_rejected(parsed: ParseResult, machine: LowerLayer, source: str) -> tuple
     except limits.LimitError as error:
         return (*parsed.findings, Finding(Level.ERROR, error.line, error.message))
     desired, network_notices = foreign_networks.adapt(rest.desired, ())
+    # Leave out a notice if one of its words is the path or the name of an invalid entry.
     predicted = [
         notice.locate(source, parsed.lines)
         for notice in (*network_notices, *predict(desired, machine).notices)
@@ -171,7 +173,7 @@ def changes(desired: DesiredState, root: Path | None = None) -> tuple[str, ...]:
     steps = (*change_plan.early, *change_plan.steps, *change_plan.commands, *change_plan.scripts)
     lines = [
         *refusals,
-        *(str(s) for s in steps if not isinstance(s, WriteMarker)),
+        *(str(step) for step in steps if not isinstance(step, WriteMarker)),
         *change_plan.notes,
     ]
     return tuple(lines) or ("no changes: the machine already matches the config",)
@@ -196,15 +198,19 @@ def _check(args: argparse.Namespace) -> int:
         planned = (*refusals, "nothing would be changed")
     if args.json:
         output = result.as_json(contents=args.show_contents)
-        print(json.dumps({**output, **({"changes": planned} if args.dry_run else {})}, indent=1))
+        if args.dry_run:
+            output["changes"] = planned
+        print(json.dumps(output, indent=1))
     else:
         print(*result.lines(), *(f"  {line}" for line in planned), sep="\n")
-    return result.exit_status or int(any(line.startswith("refused: ") for line in planned))
+    is_refused = any(line.startswith("refused: ") for line in planned)
+    return 1 if is_refused else result.exit_status
 
 
 def status_json(report: Report, warnings: Sequence[str], failing: dict[str, str]) -> dict[str, Any]:
     """Combine the report of provisioning with the present state of what the config set up."""
     known = "\n".join((*report.findings, *report.problems))
+    # A warning is `LEVEL: TEXT`, and is new if the report lacks its text.
     new = [line for line in warnings if line.partition(": ")[2] not in known]
     return {
         **asdict(report),
@@ -235,8 +241,9 @@ def cluster_json(store: Store) -> dict[str, Any]:
     result = store.result()
     if not (state.layers or result or store.undo()):
         return {}
+    last_state = result.state if result else "applied"
     return {
-        "state": "applying" if store.undo() else result.state if result else "applied",
+        "state": "applying" if store.undo() else last_state,
         "layers": [{key: layer[key] for key in ("group", "revision")} for layer in state.layers],
         "detail": result.detail if result else "",
         "notes": state.notes,
@@ -247,7 +254,7 @@ def cluster_json(store: Store) -> dict[str, Any]:
 
 def _cluster_lines(cluster: dict[str, Any]) -> list[str]:
     layers = ", ".join(
-        f"{each['group']} (revision {each['revision']})" for each in cluster["layers"]
+        f"{layer['group']} (revision {layer['revision']})" for layer in cluster["layers"]
     )
     last = {
         "applying": "another config is being tried",
@@ -276,7 +283,8 @@ def _status(args: argparse.Namespace) -> int:
         return 0
     warnings = [str(notice) for notice in status.warnings(setup)]
     state = status_json(report, warnings, status.failing_units(setup))
-    state |= {"cluster": cluster} if cluster else {}
+    if cluster:
+        state["cluster"] = cluster
     print(json.dumps(state, indent=1) if args.json else "\n".join(status_lines(state)))
     return 0
 

@@ -35,28 +35,35 @@ def serial_number(sysfs: Path) -> str:
     for name in _SERIALS:
         with suppress(OSError):
             words = re.findall(rb"[a-z0-9]+", (sysfs / name).read_bytes().lower())
-            if not _PLACEHOLDER.fullmatch(serial := b"-".join(words).decode()):
+            serial = b"-".join(words).decode()
+            if not _PLACEHOLDER.fullmatch(serial):
                 return serial
     return ""
 
 
 def mac_address(sysfs: Path) -> str:
-    """Return the lowest permanent address, or "". An adapter on USB counts last: it may go."""
-    found = []
+    """Return the lowest permanent address, or "".
+
+    An adapter on USB counts last, because it may be unplugged.
+    """
+    candidates = []
     for device in sysfs.glob("class/net/*/device"):
         with suppress(OSError):
             address = device.with_name("address").read_text().strip().replace(":", "")
             kind = device.with_name("addr_assign_type").read_text().strip()
             if kind == _PERMANENT and address.strip("0"):
-                found.append(("/usb" in str(device.resolve()), address))
-    return min(found)[1] if found else ""
+                is_usb = "/usb" in str(device.resolve())
+                candidates.append((is_usb, address))
+    _, lowest = min(candidates, default=(False, ""))
+    return lowest
 
 
 def host_name(default: str, suffix: str) -> str:
-    """Join both. Of a suffix that is too long, the end stays, where serial numbers differ."""
+    """Return `DEFAULT-SUFFIX`. A long suffix keeps its end, where serial numbers differ."""
     if not suffix:
         return default
-    return f"{default}-{suffix[len(default) + 1 - _LABEL_LENGTH :].lstrip('-')}"
+    room = _LABEL_LENGTH - len(f"{default}-")
+    return f"{default}-{suffix[-room:].lstrip('-')}"
 
 
 def main() -> int:

@@ -44,15 +44,16 @@ def memory_limit() -> int:
     with suppress(OSError), open("/proc/meminfo") as meminfo:
         for line in meminfo:
             if line.startswith("MemAvailable:"):
-                return min(MAX_DOWNLOAD_BYTES, int(line.split()[1]) * 1024 * 4 // 5)
+                available_bytes = int(line.split()[1]) * 1024  # as in `MemAvailable: 1234 kB`
+                return min(MAX_DOWNLOAD_BYTES, available_bytes * 4 // 5)
     return MAX_DOWNLOAD_BYTES
 
 
 def too_large(remote: Remote) -> LimitError:
     """Return the error for content that exceeds `remote.max_bytes`."""
     url = redact_url(remote.url)
-    size = max(remote.max_bytes, 0) >> 20
-    return LimitError(f"{url} is larger than the {size} MiB that remain of the config's size limit")
+    mib = max(remote.max_bytes, 0) >> 20
+    return LimitError(f"{url} is larger than the {mib} MiB that remain of the config's size limit")
 
 
 def unpack(remote: Remote, data: bytes) -> bytes:
@@ -120,7 +121,9 @@ def _with_keys(volume: Luks, fetch: Fetch) -> Luks:
             return content
         return fetch(replace(content, max_bytes=_MAX_KEY_BYTES))
 
-    tang = tuple(replace(each, advertisement=local(each.advertisement)) for each in volume.tang)
+    tang = tuple(
+        replace(server, advertisement=local(server.advertisement)) for server in volume.tang
+    )
     return replace(volume, key=None if volume.key is None else local(volume.key), tang=tang)
 
 
@@ -166,10 +169,14 @@ def _download(
                     if all_or_nothing or isinstance(error, LimitError):
                         raise
                     results[remote] = error
-                total.spend(stored.get(remote, (0, 0))[1])
+                # Content that is listed twice is downloaded once, but counts twice.
+                _, unpacked_bytes = stored.get(remote, (0, 0))
+                total.spend(unpacked_bytes)
             spool.seek(0)
-            for remote, (served, size) in stored.items():
-                results[remote] = unpack(replace(remote, max_bytes=size), spool.read(served))
+            for remote, (served_bytes, unpacked_bytes) in stored.items():
+                results[remote] = unpack(
+                    replace(remote, max_bytes=unpacked_bytes), spool.read(served_bytes)
+                )
     except OSError as error:
         raise ConfigError(f"cannot store a download: {(error.strerror or '').lower()}") from error
     return results

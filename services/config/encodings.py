@@ -42,6 +42,7 @@ _BINARY_FORMATS = (
     (b"PK\x03\x04", "a ZIP archive"),
     (b"\x7fELF", "an executable"),
 )
+_UTF8_MARK = b"\xef\xbb\xbf"
 _BYTE_ORDER_MARKS = (
     (b"\xff\xfe\0\0", "utf-32"),
     (b"\0\0\xfe\xff", "utf-32"),
@@ -52,7 +53,7 @@ _BYTE_ORDER_MARKS = (
 
 def unwrap(data: bytes, notes: list[Finding], budget: Budget) -> bytes:
     """Remove nested layers of gzip and base64. Raises DecodeError or LimitError."""
-    encoded = 0
+    base64_layers = 0
     size = min(MAX_BYTES, budget.text.remaining)
     unpacked = RemainingLimit(
         size, f"longer than {mebibytes(MAX_BYTES)} in total after decompression"
@@ -62,11 +63,11 @@ def unwrap(data: bytes, notes: list[Finding], budget: Budget) -> bytes:
             data = gunzip(data, unpacked)
         elif len(data) <= MAX_BYTES and (inner := _decode_base64(data)):
             data = inner
-            encoded += 1
+            base64_layers += 1
         else:
             break
-    if encoded:
-        times = {1: "", 2: " twice"}.get(encoded, f" {encoded} times")
+    if base64_layers:
+        times = {1: "", 2: " twice"}.get(base64_layers, f" {base64_layers} times")
         notes.append(warning(f"encoded in base64{times}: pass it unencoded"))
     return data
 
@@ -90,21 +91,26 @@ def from_base64(data: bytes) -> bytes:
 
 def _decode_base64(data: bytes) -> bytes:
     """Decode base64. Return b"" unless the result looks like user data."""
-    if data.startswith((b"\xff\xfe", b"\xfe\xff")) or data[1:2] == b"\0":
+    is_utf16 = data.startswith((b"\xff\xfe", b"\xfe\xff")) or data[1:2] == b"\0"
+    if is_utf16:  # Base64 is ASCII, so it is enough to drop the zero bytes and the byte-order mark.
         data = data.replace(b"\0", b"").strip(b"\xff\xfe")
-    data = data.removeprefix(b"\xef\xbb\xbf")
-    is_long = len(data) > _SAMPLE_BYTES
-    if (is_long and not _decode_base64(_sample(data))) or not _BASE64.fullmatch(data):
+    data = data.removeprefix(_UTF8_MARK)
+    # Rule out long data by its start, before all of it is scanned.
+    if len(data) > _SAMPLE_BYTES and not _decode_base64(_sample(data)):
+        return b""
+    if not _BASE64.fullmatch(data):
         return b""
     try:
         # The decoder ignores padding that is not needed.
         result = binascii.a2b_base64(data.translate(_URL_SAFE, _WHITESPACE + b"=") + b"==")
     except binascii.Error:
         return b""
+    # The result looks like user data if it is gzip, has a byte-order mark, is base64 again, or
+    # begins like a script, JSON or YAML.
     marks = (compression.MAGIC, *(mark for mark, _ in _BYTE_ORDER_MARKS))
     if result.startswith(marks) or _decode_base64(_sample(result)):
         return result
-    start = result[:512].replace(b"\0", b"").removeprefix(b"\xef\xbb\xbf").lstrip()
+    start = result[:512].replace(b"\0", b"").removeprefix(_UTF8_MARK).lstrip()
     return result if re.match(rb"[#{]|---|[\w\"'-]+ *:", start) else b""
 
 
@@ -123,15 +129,16 @@ def to_text(data: bytes, notes: list[Finding]) -> str:
     encoding = next((name for mark, name in _BYTE_ORDER_MARKS if data.startswith(mark)), "")
     if not encoding and b"\0" in data[:2]:
         encoding = "utf-16-le" if data[1:2] == b"\0" else "utf-16-be"
+    shown_encoding = encoding[:6].upper()  # UTF-16 or UTF-32, without the byte order
     if encoding:
-        notes.append(warning(f"saved as {encoding[:6].upper()}: save it as UTF-8"))
+        notes.append(warning(f"saved as {shown_encoding}: save it as UTF-8"))
     else:
         data = data.rstrip(b"\0")  # padding of a block or a fixed-size field
     try:
         result = data.decode(encoding or "utf-8")
     except UnicodeDecodeError as error:
         if encoding:
-            raise DecodeError(f"not valid {encoding[:6].upper()}: save it as UTF-8") from error
+            raise DecodeError(f"not valid {shown_encoding}: save it as UTF-8") from error
         result = _decode_cp1252(data, error, notes)
     if result.startswith("\ufeff"):
         notes.append(warning("begins with a byte-order mark: save it as UTF-8 without one"))

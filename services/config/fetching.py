@@ -77,7 +77,8 @@ def fetch(
     while True:
         start = time.monotonic()
         try:
-            return downloads.unpack(remote, _get(remote, start + total_s - elapsed))
+            deadline = start + total_s - elapsed
+            return downloads.unpack(remote, _get(remote, deadline))
         except _AttemptError as error:
             failure = error
         elapsed += time.monotonic() - start
@@ -97,12 +98,12 @@ def fetch(
 def _get(remote: Remote, deadline: float) -> bytes:
     """Make one attempt. Raises _AttemptError or ConfigError."""
     transport = remote.transport
-    wait = TIMEOUT_S if transport.timeout_s is None else transport.timeout_s or math.inf
+    wait_s = TIMEOUT_S if transport.timeout_s is None else (transport.timeout_s or math.inf)
     if transport.ca_bundle:
         _context(transport.ca_bundle)  # A corrupt bundle is reported without waiting for a server.
     try:
         client = Client(
-            _timeout(wait, deadline),
+            _timeout(wait_s, deadline),
             proxies=dict(transport.proxies) or None,
             tls=lambda: _context(transport.ca_bundle),
             allow_downgrade=True,
@@ -144,8 +145,8 @@ def _body(remote: Remote, response: Response, deadline: float) -> bytes:
 def _status_error(status: int, source: str = "") -> _AttemptError:
     reason = f"{source}{status} {http.client.responses.get(status, '')}".rstrip()
     if status >= 500:
-        return _AttemptError(reason, math.inf)
-    return _AttemptError(reason, DEFAULT_RETRY_S if status in _BUSY else 0)
+        return _AttemptError(reason, retry_s=math.inf)
+    return _AttemptError(reason, retry_s=DEFAULT_RETRY_S if status in _BUSY else 0)
 
 
 def _connection_error(error: BaseException) -> _AttemptError:

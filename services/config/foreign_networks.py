@@ -63,7 +63,7 @@ def with_generated_macs(root: Path = Path("/")) -> tuple[str, ...]:
     """
     directory, _, prefix = TRANSLATED.rpartition("/")
     names = []
-    for path in sorted((root / directory[1:]).glob(f"{prefix}*.netdev")):
+    for path in sorted((root / directory.removeprefix("/")).glob(f"{prefix}*.netdev")):
         with suppress(OSError):
             device = unit_file.settings(path.read_text(errors="replace")).get("NetDev", {})
             if "MACAddress" not in device:
@@ -159,18 +159,18 @@ def _matching_macs(path: str, text: str, macs: Sequence[str], notices: list[Noti
     """Return the new text of a .network file, or "" if it stays as it is."""
     if not (rule := positional_match(text)):
         return ""
-    found = " ".join(
+    matched = " ".join(
         mac
         for index, mac in enumerate(macs)
         if any(fnmatchcase(f"eth{index}", pattern) for pattern in rule.value.split())
     )
-    if not found:
+    if not matched:
         return ""
     if len(macs) > 1:
         message = (
             f"{path}: this machine has {len(macs)} network interfaces, and {rule.value} is taken "
-            f"to mean {found}: to be sure, match by MAC address"
+            f"to mean {matched}: to be sure, match by MAC address"
         )
         notices.append(about_file(path, message, rule.value))
-    replacement = f"# The config has {rule.line}\nPermanentMACAddress={found}"
+    replacement = f"# The config has {rule.line}\nPermanentMACAddress={matched}"
     return re.sub(rf"(?m)^[ \t]*{re.escape(rule.line)}", replacement, text, count=1)

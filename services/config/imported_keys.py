@@ -31,14 +31,16 @@ def with_imported_keys(
         except ConfigError as error:
             problems.append(error.message)
             continue
-        if as_text(data).startswith("["):
+        if as_text(data).startswith("["):  # GitHub's API: `[{"key": "ssh-ed25519 AAAA..."}]`
             lines += [get_str(entry, "key") for entry in get_list(parse_json(data, problems))]
-        elif (found := valid_keys(as_text(data).splitlines())[0]) or not data.strip():
-            lines += found
-        else:
+            continue
+        listed, _ = valid_keys(as_text(data).splitlines())
+        lines += listed
+        if not listed and data.strip():
             problems.append(f"{redact_url(url)} lists no SSH keys")
     stored = f"{store.directory}/{user.name}"
     if problems and machine.node(stored):
         lines += machine.content(stored).decode().splitlines()
-    user = replace(user, keys=(*user.keys, *valid_keys(lines)[0]))
+    imported, _ = valid_keys(lines)
+    user = replace(user, keys=(*user.keys, *imported))
     return user, [f"keys of {user.name}: {problem}" for problem in problems]

@@ -27,7 +27,9 @@ MAX_DOWNLOAD_BYTES = 1 << 30
 """The size of all remote files together, after decompression."""
 
 _FOUR_BYTE_LEADS = range(0xF0, 0xF5)
+"""The first bytes of the characters beyond U+FFFF in UTF-8."""
 _ESCAPE = re.compile(rb"\\(?:u(?!00)|U0000)")
+"""An escaped character that may be beyond U+00FF."""
 _WIDE_ESCAPE = re.compile(rb"\\(?:u[dD][89abAB]|U00(?!00))")
 """A character beyond U+FFFF, as JSON and YAML escape it."""
 
@@ -84,7 +86,8 @@ class Budget:
     def spend_text(self, data: bytes, line: int = 1) -> None:
         """Count a document's bytes and lines, including escaped line breaks. Raises LimitError."""
         self.text.spend(len(data), line)
-        if (width := _character_width(data)) > 1:
+        width = _character_width(data)
+        if width > 1:
             self.text.remaining -= (width - 1) * len(data)
             if self.text.remaining < 0:
                 kind = "an emoji or a similar character" if width == 4 else "non-ASCII characters"

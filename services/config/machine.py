@@ -24,6 +24,7 @@ DEVICE_TIMEOUT_S = 90
 STATE_NUMBER = 5
 """STATE is the last partition of the system. Those behind it are the owner's."""
 _AMBIVALENT = 8
+"""The exit status of blkid for a device with conflicting signatures."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -196,7 +197,12 @@ def _is_on_system_disk(device: str) -> bool:
 
 
 def is_system(own: list[str], system: list[str]) -> bool:
-    """Compare the lines of `lsblk --inverse` for a device with those for STATE and the root."""
+    """Compare the lines of `lsblk --inverse` for a device with those for STATE and the root.
+
+    For /dev/sda6, `own` is `["sda6 part", "sda disk"]`: each line is followed by the device that it
+    is on. On a disk of the system, the result is True for the whole disk, for a partition up to
+    `STATE_NUMBER`, and for any other partition that the system uses.
+    """
     for child, line in pairwise(["", *own]):
         if line.endswith(" disk") and line in system:
             number = re.search(r"(\d+) part$", child)

@@ -20,6 +20,7 @@ MAX_PARTS = 500
 _MAX_HEADER_BYTES = 4096
 
 _HEADERS = re.compile(rb"(?:(?:[\x21-\x39\x3b-\x7e]++:|[ \t])[^\n]*+(?:\n|\Z))*+(?:\r?\n)?")
+"""Header lines and their continuation lines, and the empty line after them."""
 _UNENCODED = ("", "7bit", "8bit", "binary")
 
 
@@ -38,12 +39,12 @@ class Part:
 
 def parts(data: bytes) -> list[Part]:
     """Return the parts of a message in order. Raises LimitError."""
-    count = RemainingLimit(MAX_PARTS, f"the message has more than {MAX_PARTS} MIME parts")
-    return list(_parts(memoryview(data.lstrip()), 0, count))
+    allowance = RemainingLimit(MAX_PARTS, f"the message has more than {MAX_PARTS} MIME parts")
+    return list(_parts(memoryview(data.lstrip()), 0, allowance))
 
 
-def _parts(data: memoryview, depth: int, count: RemainingLimit) -> Iterator[Part]:
-    count.spend()
+def _parts(data: memoryview, depth: int, allowance: RemainingLimit) -> Iterator[Part]:
+    allowance.spend()
     if depth > MAX_DEPTH:
         raise LimitError(f"the MIME parts are nested deeper than {MAX_DEPTH} levels")
     match = _HEADERS.match(data)
@@ -54,34 +55,37 @@ def _parts(data: memoryview, depth: int, count: RemainingLimit) -> Iterator[Part
     body = data[end:]
     part = Part(headers.get_content_type(), headers.get_filename() or "")
     if part.content_type == "message/rfc822":
-        yield from _parts(body, depth + 1, count)
+        yield from _parts(body, depth + 1, allowance)
     elif headers.get_content_maintype() != "multipart":
         yield _decoded(part, headers, bytes(body))
     elif boundary := headers.get_boundary("").encode(errors="replace"):
-        yield from _children(part, body, boundary, depth, count)
+        yield from _children(part, body, boundary, depth, allowance)
     else:
         yield replace(part, problem="the multipart message has no boundary in its Content-Type")
 
 
 def _children(
-    parent: Part, body: memoryview, boundary: bytes, depth: int, count: RemainingLimit
+    parent: Part, body: memoryview, boundary: bytes, depth: int, allowance: RemainingLimit
 ) -> Iterator[Part]:
     delimiter = re.compile(rb"--%s(--)?[ \t]*+(?:\r?\n|\Z)" % re.escape(boundary))
     start: int | None = None
     for match in delimiter.finditer(body):
         before = bytes(body[max(match.start() - 2, 0) : match.start()])
-        if before and not before.endswith(b"\n"):
+        if before and not before.endswith(b"\n"):  # A delimiter counts only at the start of a line.
             continue
         if start is not None:
+            # The line break before a delimiter does not belong to the part.
             end = match.start() - (2 if before == b"\r\n" else 1)
-            yield from _parts(body[start:end], depth + 1, count)
-        if match[1]:
+            yield from _parts(body[start:end], depth + 1, allowance)
+        is_closing_delimiter = bool(match[1])
+        if is_closing_delimiter:
             return
         start = match.end()
     if start is None:
         yield replace(parent, problem="no line of the multipart message matches its boundary")
         return
-    *whole, last = list(_parts(body[start:], depth + 1, count)) or [parent]
+    # There was no closing delimiter, so the last part may be truncated.
+    *whole, last = list(_parts(body[start:], depth + 1, allowance)) or [parent]
     yield from (*whole, replace(last, unterminated=bool(last.payload.strip())))
 
 

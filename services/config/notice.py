@@ -14,13 +14,15 @@ _LONG_WORD = 12
 _MAX_CLUE = 200
 _MAX_OCCURRENCES = 200
 _ENTRY = re.compile(r"""(?:name|path|device)["']?: *["']?\Z""")
+"""What comes directly before the name of an entry, such as `path: ` or `"name": "`."""
 
 
 @dataclass(frozen=True, slots=True)
 class Notice:
     """A problem of a config.
 
-    `clues` are texts that the config probably contains, from the entry to the detail.
+    `clues` are texts that the config probably contains, in this order: first the entry, such as a
+    unit's name, and then the detail within it.
     """
 
     text: str
@@ -45,19 +47,23 @@ class Notice:
 
 def _find(clue: str, source: str, start: int) -> int:
     """Return where `clue` names an entry, or else where it is a whole word, or else `start`."""
-    words = []
+    word_positions = []
     position = start
     for _ in range(_MAX_OCCURRENCES):
-        if (position := source.find(clue, position)) < 0:
+        position = source.find(clue, position)
+        if position < 0:
             break
         before = source[max(position - 16, 0) : position]
         end = position + len(clue)
-        if not re.match(r"[\w/.-]", source[end : end + 1]):
+        ends_word = not re.match(r"[\w/.-]", source[end : end + 1])
+        if ends_word:
             if _ENTRY.search(before):
                 return position
-            words += [] if re.match(r"[\w.-]", before[-1:]) else [position]
+            starts_word = not re.match(r"[\w.-]", before[-1:])
+            if starts_word:
+                word_positions.append(position)
         position = end
-    return words[0] if words else start
+    return word_positions[0] if word_positions else start
 
 
 def about_file(path: str, text: str, detail: str = "", level: Level = Level.WARNING) -> Notice:
@@ -82,6 +88,7 @@ def _differs_by(slips: int, one: str, other: str) -> bool:
         other = other[1:]
     if one == other or not slips:
         return one == other
+    # Spend one slip on the first letter: it is added, omitted, wrong, or swapped with the next.
     rests = [(one[1:], other), (one, other[1:]), (one[1:], other[1:])]
     if one[:2] == other[:2][::-1]:
         rests.append((one[2:], other[2:]))

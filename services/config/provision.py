@@ -278,7 +278,9 @@ class Provisioner:
     def _pending(self, metadata: Metadata) -> list[bytes]:
         """Return the configs that this boot applies."""
         was_applied = self._was_applied()
-        return [d for d in _provided(metadata) if not (was_applied and is_first_boot_only(d))]
+        return [
+            data for data in _provided(metadata) if not (was_applied and is_first_boot_only(data))
+        ]
 
     def _read_inputs(
         self, configs: Sequence[bytes], context: Context, fetch: Fetch, keys: KeyStore
@@ -295,12 +297,13 @@ class Provisioner:
         may_partition_system_disk = any(map(system_disk.may_be_meant, disks))
         if not may_partition_system_disk and not any(state.mirror for state in states):
             self._allow_growth()
-        return [
-            item
-            if self._prepare_boot(item, keys)
-            else _Input(item.data, replace(item.parsed, desired=None))
-            for item in inputs
-        ]
+        prepared = []
+        for item in inputs:
+            if self._prepare_boot(item, keys):
+                prepared.append(item)
+            else:
+                prepared.append(_Input(item.data, replace(item.parsed, desired=None)))
+        return prepared
 
     def _prepare_first_boot(
         self, inputs: Sequence[_Input], fetch: Fetch, keys: KeyStore
@@ -322,7 +325,7 @@ class Provisioner:
             if state.first_boot_only
         }
         return {
-            item: state and self._prepare_var(state, item.data, keys)
+            item: self._prepare_var(state, item.data, keys) if state else None
             for item, state in fetched.items()
         }
 
@@ -388,7 +391,8 @@ class Provisioner:
         self._announce(Stage.WAITING, text)
         notes = (*self.report.notes, text)
         self._publish(replace(self.report, outcome=Outcome.IN_PROGRESS, notes=notes))
-        rescue, self._rescue_keys = self._rescue_keys, lambda: None
+        rescue = self._rescue_keys
+        self._rescue_keys = lambda: None
         rescue()
 
     def _install_keys(self, results: Sequence[ParseResult], store: KeyStore) -> None:
@@ -498,8 +502,13 @@ class Provisioner:
         /etc/environment and prunes stale SSH keys.
         """
         results = [item.parsed for item in inputs]
-        results += [] if metadata.user_data else [read(b"", context, fetch)]
-        states = [r.desired for r in results if r.desired and not r.desired.first_boot_only]
+        if not metadata.user_data:
+            results.append(read(b"", context, fetch))
+        states = [
+            result.desired
+            for result in results
+            if result.desired and not result.desired.first_boot_only
+        ]
         desired = replace(merge_states(states), instance=self._instance)
         replaced = {file.path for file in desired.files if not file.keep_existing}
         self._keeps_environment = not states or addresses.ENVIRONMENT in replaced

@@ -25,6 +25,7 @@ _SYNTAX = re.compile(
     rf"(?:[&!][^\s{_ODD}]*+{_BLANK}*+)*+"
 )
 """The indentation with its dashes, the key, and the anchor or tag of a YAML line."""
+# These two match either a quoted string, which stays as it is, or syntax to repair, in group 1.
 _FLOW = re.compile(rf"{_QUOTED}|((?:^|[\[{{,]){_BLANK}*+(?:[\w-]++:{_BLANK}++)?)")
 _JSON = re.compile(rf"{_DOUBLE_QUOTED}|([{_ODD}]++)")
 
@@ -58,6 +59,7 @@ class _YamlLines:
         self._parent: int | None = None
         """The column of the key or dash whose value the next lines may continue."""
         self._in_flow = False
+        """That value is in flow style: it begins with `{` or `[`."""
         self._pasted = False
         """That line was indented with Unicode spaces, so the lines of its value are as well."""
 
@@ -65,17 +67,22 @@ class _YamlLines:
         line = match[0]
         indent = _prefix(_INDENT, line)
         plain = indent.translate(_PLAIN)
-        if self._parent is not None and (len(plain) > self._parent or indent == line):
+        is_blank = indent == line
+        if self._parent is not None and (len(plain) > self._parent or is_blank):
+            # The line continues a value.
             if self._in_flow:
                 return _FLOW.sub(_repair_group, line, count=MAX_VALUES)
-            is_content = len(line) - len(line.lstrip(" ")) > self._parent and not self._pasted
+            # If plain spaces alone indent it enough, any Unicode spaces after them are content.
+            plain_spaces = len(line) - len(line.lstrip(" "))
+            is_content = plain_spaces > self._parent and not self._pasted
             return line if is_content else plain + line[len(indent) :]
         syntax = _SYNTAX.match(line)
         assert syntax is not None
         value = line[syntax.end() :]
         self._in_flow = value.startswith(("{", "["))
         self._pasted = plain != indent
-        column = len(syntax[1].translate(_PLAIN)) if syntax[2] else len(plain)
+        indent_and_dashes, key = syntax.groups()
+        column = len(indent_and_dashes.translate(_PLAIN)) if key else len(plain)
         self._parent = column if value and not value.startswith("#") else None
         if self._in_flow:
             value = _FLOW.sub(_repair_group, value, count=MAX_VALUES)

@@ -17,5 +17,5 @@ def closest(word: str, known: Iterable[str]) -> str:
     normalized = word.translate(_SEPARATORS).lower()
     if normalized in plain:
         return plain[normalized]
-    matches = get_close_matches(normalized, plain, 1, 0.75)
+    matches = get_close_matches(normalized, plain, n=1, cutoff=0.75)
     return plain[matches[0]] if matches else ""

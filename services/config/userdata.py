@@ -61,6 +61,7 @@ def decode(data: bytes) -> UserData:
     try:
         data = encodings.unwrap(data, notes, budget)
         if _MIME.match(data):
+            # The whole message gets a budget of its own, because each part is counted in `budget`.
             Budget().spend_text(data)
             return UserData(Kind.MULTIPART, findings=tuple(notes), parts=(*_parts(data, budget),))
         budget.spend_text(data)
@@ -137,8 +138,12 @@ def _detect_format(text: str, notes: list[Finding], expected: Kind | None = None
     elif not content:
         kind = Kind.EMPTY
         text = ""
-    elif (kind := expected or _kind(text)) is Kind.CLOUD_CONFIG and not expected:
-        notes.append(encodings.warning(f"{UNRECOGNISED}: the first line is missing"))
+    elif expected:
+        kind = expected
+    else:
+        kind = _kind(text)
+        if kind is Kind.CLOUD_CONFIG:
+            notes.append(encodings.warning(f"{UNRECOGNISED}: the first line is missing"))
     if kind is Kind.CLOUD_CONFIG and "variant" in _keys(text):
         kind = Kind.BUTANE
     if kind is Kind.UNKNOWN:
@@ -160,7 +165,8 @@ def _with_plain_spaces(text: str, notes: list[Finding]) -> str:
     if first.startswith("#!"):
         line = spaces.odd_indentation(text)
     else:
-        text, line = (spaces.repair_json if first.startswith("{") else spaces.repair_yaml)(text)
+        repair = spaces.repair_json if first.startswith("{") else spaces.repair_yaml
+        text, line = repair(text)
     if line:
         reason = "contains non-ASCII whitespace: replace it with plain spaces"
         notes.append(encodings.warning(reason, line))
@@ -183,10 +189,14 @@ def _unsupported_format(first: str, text: str) -> str:
 def _unindented(text: str, notes: list[Finding]) -> str:
     """Remove indentation that all lines share, as left by embedding the config in a template."""
     match = re.match(r"\n*+([ \t]{1,200})", text)
-    if not match or re.search(rf"^(?!{match[1]})[^\S\n]*+\S", text, re.MULTILINE):
+    if not match:
+        return text
+    indent = match[1]
+    has_line_without_it = re.search(rf"^(?!{indent})[^\S\n]*+\S", text, re.MULTILINE)
+    if has_line_without_it:
         return text
     notes.append(encodings.warning("every line is indented: start in the first column"))
-    return text.removeprefix(match[1]).replace(f"\n{match[1]}", "\n")
+    return text.removeprefix(indent).replace(f"\n{indent}", "\n")
 
 
 def _kind(text: str) -> Kind:

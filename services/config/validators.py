@@ -26,8 +26,10 @@ def is_plausible_mode(mode: int) -> bool:
     owner = mode >> 6 & 7
     group = mode >> 3 & 7
     others = mode & 7
-    nested = group & ~owner == 0 and others & ~group == 0
-    return nested and owner & 4 != 0 and mode < 0o1000
+    is_no_wider = (group & ~owner) == 0 and (others & ~group) == 0
+    owner_can_read = (owner & 4) != 0
+    has_special_bits = mode >= 0o1000
+    return is_no_wider and owner_can_read and not has_special_bits
 
 
 def header_name_problem(name: str) -> str:

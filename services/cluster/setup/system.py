@@ -77,8 +77,8 @@ def start_etcd() -> None:
 
 def is_up_or_starting(unit: str) -> bool:
     """Raises ProgramError."""
-    found = systemctl.show([unit], ("ActiveState", "Job")).get(unit, {})
-    return found.get("ActiveState") in ("active", "activating") or bool(found.get("Job"))
+    state = systemctl.show([unit], ("ActiveState", "Job")).get(unit, {})
+    return state.get("ActiveState") in ("active", "activating") or bool(state.get("Job"))
 
 
 def enable(*units: str) -> None:
@@ -161,7 +161,7 @@ def etcd_directories() -> tuple[Path, Path | None]:
 
 def etcd_data() -> Path | None:
     """Return the data directory of etcd.service if it holds a member. Raises ProgramError."""
-    directory = etcd_directories()[0]
+    directory, _ = etcd_directories()
     return directory if (directory / "member" / "identity").exists() else None
 
 
@@ -185,15 +185,15 @@ def set_aside_etcd_data() -> Path | None:
     stop(ETCD)
     end_admission()
     directory, wal = etcd_directories()
-    found = [path for name in ("member", "proxy") if (path := directory / name).exists()]
-    if not found:
+    data = [path for path in (directory / "member", directory / "proxy") if path.exists()]
+    if not data:
         return None
     aside = directory / f"{_SET_ASIDE}{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}"
     aside.mkdir(0o700)
     for path in wal.glob("*.wal") if wal else ():
         (directory / "member/wal").mkdir(parents=True, exist_ok=True)
         shutil.move(path, directory / "member/wal")
-    for path in found:
+    for path in data:
         path.rename(aside / path.name)
     files.sync_directory(directory)
     return aside
