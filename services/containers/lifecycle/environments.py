@@ -44,15 +44,11 @@ def update(name: str, variables: Variables, progress: Progress, *, reset: bool) 
         save_variables(transaction, identifier, environment.checked({**kept, **variables}))
         # A rollback undoes an install, and not a password that was changed afterwards.
         for record in store.records():
-            if (
-                record.container.environment_id == identifier
-                and record.previous_variables is not None
-            ):
-                previous = (
-                    None
-                    if reset
-                    else environment.checked({**record.previous_variables, **variables})
-                )
+            uses_environment = record.container.environment_id == identifier
+            if uses_environment and record.previous_variables is not None:
+                previous = None
+                if not reset:
+                    previous = environment.checked({**record.previous_variables, **variables})
                 text = store.record_text(record._replace(previous_variables=previous))
                 transaction.write(store.record_path(record.container.name), text)
     return identifier

@@ -83,7 +83,8 @@ def wait(
         if closed:
             failure = f"it does not listen on port {closed[0]}"
         else:
-            # podman counts each failure of its own check, so that is not run again until it works.
+            # podman counts each failure of its own check. So after a failure, that check runs again
+            # only once an uncounted probe has passed.
             failure = problem(container, address, is_counted=False) if has_failed else ""
             failure = failure or problem(container, address)
             has_failed = bool(failure)
@@ -169,44 +170,50 @@ def verdicts(containers: Iterable[Container]) -> dict[str, str]:
         if container.has_health_check and network.process_of(container.name)
     ]
     listed = podman.run("ps", "--format={{.Names}} {{.Status}}", "--all").text if running else ""
+    # A line reads "ctr-web Up 5 minutes (healthy)".
     of_podman = dict(re.findall(r"^(\S+) .*\((\w+)\)$", listed, re.MULTILINE))
     # As for Docker, a paused container is unhealthy, whatever its last check said.
     of_podman |= dict.fromkeys(re.findall(r"^(\S+) Paused", listed, re.MULTILINE), "unhealthy")
-    return {
-        container.name: "unhealthy"
-        if _port_problem(container)
-        else of_podman.get(container.podman_name, "healthy")
-        for container in running
-    }
+    by_name: dict[str, str] = {}
+    for container in running:
+        if _port_problem(container):
+            by_name[container.name] = "unhealthy"
+        else:
+            by_name[container.name] = of_podman.get(container.podman_name, "healthy")
+    return by_name
 
 
 def verdict(container: Container) -> tuple[str, str]:
     """Return a running container's entry of `verdicts`, and the reason if it is unhealthy."""
     if reason := _port_problem(container):
         return "unhealthy", reason
-    found = verdicts([container]).get(container.name, "")
-    return found, "its health command fails" if found == "unhealthy" else ""
+    state = verdicts([container]).get(container.name, "")
+    return state, "its health command fails" if state == "unhealthy" else ""
 
 
 def _port_problem(container: Container, address: str = "") -> str:
     if not container.health.port:
         return ""
-    if not (address := address or network.address_of(container.podman_name)):
+    address = address or network.address_of(container.podman_name)
+    if not address:
         return "it has no address"
     return probe(address, container.health.port, container.health.path)
 
 
 def problem(container: Container, address: str = "", *, is_counted: bool = True) -> str:
-    """Run a running container's checks once. Return why it fails them, or an empty string."""
+    """Run a running container's checks once. Return why it fails them, or an empty string.
+
+    With `is_counted`, the health command runs as podman's own check, whose failures podman counts.
+    """
     if failure := _port_problem(container, address):
         return failure
     if container.has_health_command:
-        words = (
-            ["healthcheck", "run", container.podman_name]
-            if is_counted
-            else options.probe(container)
-        )
-        limit = container.health_timing.get("timeout", "") if not is_counted else ""
+        if is_counted:
+            words = ["healthcheck", "run", container.podman_name]
+            limit = ""
+        else:
+            words = options.probe(container)
+            limit = container.health_timing.get("timeout", "")  # Such as "30s".
         try:
             timeout = float(limit.rstrip("s") or container.health.timeout) + _PROBE_TIMEOUT_S
             done = podman.run(*words, check=False, timeout=timeout)
@@ -236,8 +243,10 @@ def probe(address: str, port: int, path: str) -> str:
 
 def exited(container: Container, since: float) -> Unhealthy:
     """Return the error for a container that has exited, with its last output since a Unix time."""
-    words = _last_error(container, since)
-    return _unhealthy(container, f"it exited after printing {words!r}" if words else "it exited")
+    last_output = _last_error(container, since)
+    return _unhealthy(
+        container, f"it exited after printing {last_output!r}" if last_output else "it exited"
+    )
 
 
 def _last_error(container: Container, since: float) -> str:

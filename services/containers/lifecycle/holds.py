@@ -74,7 +74,9 @@ def _update(without: Collection[str]) -> None:
     listed = podman.run("ps", "--all", f"--filter=name=^{POD}-", "--format={{.Names}}").text.split()
     # A hold cannot be created for an image that has been removed already.
     missing = [
-        name for name in wanted if name not in listed and local_images.find_image(wanted[name][0])
+        name
+        for name, (image, _) in wanted.items()
+        if name not in listed and local_images.find_image(image)
     ]
     if missing and not listed:
         podman.run("pod", "create", "--replace", "--infra=false", "--share=", f"--name={POD}")
@@ -105,12 +107,15 @@ def _wanted() -> dict[str, set[str]]:
         for container, *_ in records
         if container.started and not container.socket_activated
     ]
-    images = {container.image_id for container in running}
-    new = (container for container in running if container.name in claimed)
-    volumes = {volume for container in new for volume in container.named_volumes}
-    wanted = {image: set[str]() for image in deployments.images() - images}
+    running_images = {container.image_id for container in running}
+    being_deployed = (container for container in running if container.name in claimed)
+    deferred_volumes = {
+        volume for container in being_deployed for volume in container.named_volumes
+    }
+    wanted = {image: set[str]() for image in deployments.images() - running_images}
     for record in records:
         for version in filter(None, (record.container, record.previous)):
-            if version.image_id not in images or version.named_volumes - volumes:
-                wanted.setdefault(version.image_id, set()).update(version.named_volumes - volumes)
+            to_hold = version.named_volumes - deferred_volumes
+            if version.image_id not in running_images or to_hold:
+                wanted.setdefault(version.image_id, set()).update(to_hold)
     return wanted

@@ -101,9 +101,10 @@ def remove_leftovers(names: Sequence[str]) -> None:
 def unit_names(derived: Sequence[PurePosixPath]) -> list[str]:
     """Return the sockets, proxies and timers among derived files.
 
-    A scheduled update is left out, because it may be the one that asks.
+    The service of a scheduled update is left out, because this process may be running in it.
     """
     names = (path.name for path in derived if path.parent == paths.UNITS)
+    # The only service without a colon in its name is the container's own.
     others = (name for name in names if ":" in name or not name.endswith(".service"))
     return [name for name in others if not name.endswith(":update.service")]
 

@@ -15,7 +15,8 @@ def set_links(request: Request) -> Response:
     wanted: dict[str, tuple[Link, ...]] = {}
     for item in known_fields(request.json(), "the request", Links=list).get("Links", ()):
         fields = known_fields(item, "an element of Links", Id=str, NetworkLinks=list)
-        if (name := fields.get("Id", "")) in wanted:
+        name = fields.get("Id", "")
+        if name in wanted:
             raise Invalid(f"the request names the container {name} twice")
         wanted[name] = links_from_json(fields.get("NetworkLinks"))
     if not wanted:
@@ -39,9 +40,9 @@ def set_links(request: Request) -> Response:
                 operations.set_links(name, before[name], request.progress)
             raise
     for name, links in wanted.items():
-        addresses = {link[:2] for link in links}
+        addresses = {(link.from_host, link.from_port) for link in links}
         for link in before[name]:
-            if link[:2] not in addresses:
+            if (link.from_host, link.from_port) not in addresses:
                 request.progress(f"Removed the link {link} from {name}")
     return Response()
 
@@ -49,12 +50,12 @@ def set_links(request: Request) -> Response:
 def get_links(request: Request) -> Response:
     """Probe the links of a container of gear, or of one that fleet runs for a deployment."""
     name = request.params["id"]
-    if store.find(name) or not (links := runtime.annotated(name)):
+    links = () if store.find(name) else runtime.annotated(name)
+    podman_name = name
+    if not links:
         container = store.get(name).container
         podman_name = container.podman_name
         links = container.links
-    else:
-        podman_name = name
     states = runtime.probe(podman_name, links)
     text = "".join(f"{state}\n" for state in states)
     return Response({"Id": name, "Links": [state.to_json() for state in states]}, text)

@@ -102,7 +102,8 @@ def prepared(
             proc.run(argv, base=podman.system_environment())
     paths.make_directory(paths.LOCK.parent)
     with ExitStack() as stack:
-        stack.enter_context(locks.held(file := _variable_file(name), create=0o600))
+        file = _variable_file(name)
+        stack.enter_context(locks.held(file, create=0o600))
         stack.callback(_remove, name, [secret.name for secret in podman_secrets])
         file.write_bytes(syntax.podman_variables(variables).encode())
         if podman_secrets:
@@ -132,9 +133,7 @@ def abandoned() -> list[str]:
 
 def remove_abandoned(name: str) -> None:
     listed = podman.run("secret", "ls", "--format={{.Name}}").text.split()
-    _remove(
-        name, [other_name for other_name in listed if other_name.startswith(secrets.prefix(name))]
-    )
+    _remove(name, [secret for secret in listed if secret.startswith(secrets.prefix(name))])
 
 
 def _variable_file(name: str) -> Path:

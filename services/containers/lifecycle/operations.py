@@ -240,12 +240,12 @@ def update(name: str, progress: Progress, *, scheduled: bool = False, login: str
 
 def replace_image(name: str, image: str, progress: Progress, *, watch: bool = False) -> Result:
     """Give a container another image and start it. Its other settings stay."""
-    found = local_images.obtain_image(image, progress)
+    new_image = local_images.obtain_image(image, progress)
     with _changing(progress):
         before = store.get(name)
         wanted = replace(before.container, image=image, started=True)
         wanted = data.follow_links(before.container, wanted, progress)
-        return _install(before, InstallRequest(wanted), found, None, progress, watch=watch)
+        return _install(before, InstallRequest(wanted), new_image, None, progress, watch=watch)
 
 
 def roll_back(name: str, progress: Progress) -> Result:
@@ -410,7 +410,8 @@ def delete(name: str, progress: Progress, *, volumes: bool = False) -> bool:
         files = inventory.files_of(name)
         inventory.remove_leftovers([canary_name(name)])
         with holds.maintained(progress, keeps=[record.container.image_id] if record else ()):
-            if existed := path.exists() or bool(files):
+            existed = path.exists() or bool(files)
+            if existed:
                 with guards.stopping(record.container, progress) if record else nullcontext():
                     inventory.remove(name, files)
                 for module, function in DELETE_HOOKS:
@@ -475,9 +476,8 @@ def _install(
     for warning in warnings:
         progress(f"warning: {warning}")
     # New addresses alone are no new version.
-    is_same_definition = old and definition(
-        replace(old, attachments=new.attachments)
-    ) == definition(new)
+    old_definition = definition(replace(old, attachments=new.attachments)) if old else None
+    is_same_definition = old_definition == definition(new)
     is_new_version = not is_same_definition or variables != stored
     # A new version makes the old one the record's previous version, with its variables.
     record = before._replace(container=new) if before else Record(new)
@@ -659,7 +659,7 @@ def _completed(
     ]
     new = replace(new, unmapped_sources=tuple(filterfalse(can_map_ids, sources)))
     # /etc/subuid and /etc/subgid list the IDs of the host's users, which `assign_uids` must avoid.
-    subordinate = "".join(str(read(PurePosixPath(f"/etc/sub{kind}id"))) for kind in "ug")
+    subordinate = "".join(str(read(PurePosixPath(path))) for path in ("/etc/subuid", "/etc/subgid"))
     new = allocation.assign_uids(new, old, others, subordinate)
     new = allocation.assign_ports(new, old, others, network.port_probe(new))
     return addressing.attached(new, old, others)

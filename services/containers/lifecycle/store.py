@@ -127,7 +127,11 @@ def record_text(record: Record) -> str:
 
 
 def history(record: Record) -> dict[str, Any]:
-    """Return a record's previous version. An older gear sees none, if it would misread it."""
+    """Return the fields that store a record's previous version.
+
+    A version that needs a newer format goes under another key than `Previous`. An older gear then
+    sees no previous version, and so cannot misread it.
+    """
     previous = record.previous
     key = _PREVIOUS_KEYS[documents.format_of(previous) if previous else 1]
     return {
@@ -177,7 +181,7 @@ def _variables(document: dict[str, Any]) -> Variables:
 
 @lru_cache(maxsize=1024)
 def _decoded(data: bytes, decode: Callable[[dict[str, Any]], object]) -> object:
-    """Return None for a later format. The cache, whose key is the content, keeps lists fast."""
+    """Decode a file's content, or return None for a later format. The cache speeds up listings."""
     document = json.loads(data)
     return decode(document) if document["Format"] <= FORMAT else None
 
