@@ -52,14 +52,14 @@ def problem(line: str) -> str:
     if kind not in _FIELD_COUNTS:
         return f"has the unknown type {kind}"
     names = re.sub(r'="(?:[^"\\]|\\.)*"', "", options).lower().split(",") if options else []
-    if any(name.removeprefix("no-") not in _KNOWN_OPTIONS for name in names) or (
-        not _OPTIONS.fullmatch(options)
-    ):
+    has_unknown_option = any(name.removeprefix("no-") not in _KNOWN_OPTIONS for name in names)
+    if has_unknown_option or not _OPTIONS.fullmatch(options):
         return "has text before its type that is not a valid list of options"
     return _blob_problem(kind, match[2])
 
 
 def _blob_problem(kind: str, encoded: str) -> str:
+    # The first field is the type. Ed25519 continues with the key, and RSA with e and the modulus.
     fields = _fields(encoded)
     if fields and fields[0] != kind.encode():
         return f"is not of the type {kind} that the line states"

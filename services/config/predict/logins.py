@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import re
+import stat
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -21,6 +23,7 @@ _KEYS_COMMAND = "/usr/lib/strake/authorized-keys"
 _NO_LOGIN = ("nologin", "false", "true")
 _TOKEN = re.compile("%.")
 _MAX_USERS = 500
+_FIRST_REGULAR_UID = 1000
 _DAY_S = 86400
 _ADMINISTRATORS = ("admin", "admins", "sudoers", "sudoer")
 
@@ -34,10 +37,10 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
     logins = [
         _Login(setup, config, users[n]) for n in dict.fromkeys(names[:_MAX_USERS]) if n in users
     ]
-    others = any(login.user.name != DEFAULT_USER and login.keys() for login in logins)
-    if DEFAULT_USER in users and DEFAULT_USER not in names and not others:
+    others_have_keys = any(login.user.name != DEFAULT_USER and login.keys() for login in logins)
+    if DEFAULT_USER in users and DEFAULT_USER not in names and not others_have_keys:
         logins.append(_Login(setup, config, users[DEFAULT_USER]))
-    if DEFAULT_USER not in users and not others:
+    if DEFAULT_USER not in users and not others_have_keys:
         text = f"nobody can log in: {DEFAULT_USER} does not exist, and no other user has an SSH key"
         yield Notice(text, (DEFAULT_USER,))
     for login in logins:
@@ -75,6 +78,7 @@ class _Login:
         return [line for text in texts for line in keys.entries(text) if not keys.problem(line)]
 
     def _clues(self, reason: str) -> tuple[str, ...]:
+        """Return the file and the keyword of the sshd setting that `reason` quotes, if any."""
         setting = re.search(r'"(\S+)[^"]*" in (\S+)', reason)
         return (setting[2], setting[1]) if setting else (self.user.name,)
 
@@ -101,9 +105,9 @@ class _Login:
 
     def _stored_paths(self) -> list[str]:
         machine = self.setup.machine
-        name = self.user.name
         stores = [f"{KEYS}/{store}" for store in machine.listdir(KEYS)]
-        return [p for d in (*stores, "/run/strake/ssh") if machine.stat(p := f"{d}/{name}")]
+        paths = [f"{directory}/{self.user.name}" for directory in (*stores, "/run/strake/ssh")]
+        return [path for path in paths if machine.stat(path)]
 
     def _paths(self) -> list[str]:
         paths = [*self._configured_paths(), *self._stored_paths()]
@@ -115,7 +119,9 @@ class _Login:
         stored = self._stored_paths()
         for path in self._paths():
             lines = keys.entries(machine.text(path))
-            for line in [line for line in lines if "PRIVATE KEY" in line][:1] or lines:
+            if private := [line for line in lines if "PRIVATE KEY" in line]:
+                lines = private[:1]  # the other lines may be parts of the secret
+            for line in lines:
                 reason = keys.problem(line)
                 # The parser reports a line of the config that does not even look like a key.
                 if reason and not (path in stored and reason == "is not a public key"):
@@ -138,7 +144,7 @@ class _Login:
         """Return why sshd does not use a key file. It opens the file with the user's rights."""
         machine = self.setup.machine
         user = self.user
-        if obstacle := machine.obstacle(user, path, 4):
+        if obstacle := machine.obstacle(user, path, os.R_OK):
             return f"{user.name} may not read {obstacle}: make {user.name} its owner"
         file = machine.stat(path)
         if file is None or self.config.value("strictmodes", "yes") == "no":
@@ -147,7 +153,9 @@ class _Login:
             if node.uid not in (0, user.uid):
                 owner = machine.accounts.user_name(node.uid)
                 return f"{name} belongs to {owner}, which sshd's StrictModes rejects"
-            if node.mode & 0o002 or (node.mode & 0o020 and not self._is_private_group(node.gid)):
+            world_may_write = node.mode & stat.S_IWOTH
+            group_may_write = node.mode & stat.S_IWGRP
+            if world_may_write or (group_may_write and not self._is_private_group(node.gid)):
                 return (
                     f"others can write to {name} (mode {node.mode:04o}), which sshd's StrictModes "
                     f"rejects: use mode {node.mode & 0o700:04o}"
@@ -165,7 +173,7 @@ class _Login:
     def _without_credentials(self) -> Iterator[Notice]:
         """Name an account that nobody can use, unless it is meant for a service."""
         user = self.user
-        if user.uid < 1000 or user.shell.rpartition("/")[2] in _NO_LOGIN:
+        if user.uid < _FIRST_REGULAR_UID or user.shell.rpartition("/")[2] in _NO_LOGIN:
             return
         linger = self.setup.machine.node(f"/var/lib/systemd/linger/{user.name}")
         is_for_service = (
@@ -229,8 +237,10 @@ class _Login:
             if allowed and not matches(names, patterns):
                 return f"{allowed[0]} does not include it"
         refusals = {"refuseconnection": "yes", "maxauthtries": "0", "maxsessions": "0"}
-        refusals |= {"permitrootlogin": "no"} if user.uid == 0 else {}
-        refusals |= {} if self._may_use_password() else {"pubkeyauthentication": "no"}
+        if user.uid == 0:
+            refusals["permitrootlogin"] = "no"
+        if not self._may_use_password():
+            refusals["pubkeyauthentication"] = "no"
         for key, value in refusals.items():
             if config.value(key, "", user) == value and not config.is_conditional(key):
                 return f"{config.first(key, user)} rejects it"
@@ -243,24 +253,29 @@ class _Login:
         user = self.user
         methods = config.first("authenticationmethods", user)
         usable = {"publickey", "any"}
-        usable |= {"password", "keyboard-interactive"} if self._may_use_password() else set()
-        lists = (
-            [{m.partition(":")[0] for m in w.split(",")} for w in methods.words] if methods else []
-        )
-        if lists and not any(required <= usable for required in lists):
-            return f"{methods} requires a method that it cannot use"
+        if self._may_use_password():
+            usable |= {"password", "keyboard-interactive"}
+        if methods and methods.words:
+            # Each word is one way to log in, such as "publickey,keyboard-interactive:pam".
+            ways = (
+                {method.partition(":")[0] for method in word.split(",")} for word in methods.words
+            )
+            if not any(required <= usable for required in ways):
+                return f"{methods} requires a method that it cannot use"
         if self._may_use_password():
             return ""
         accepted = config.first("pubkeyacceptedalgorithms", user) or config.first(
             "pubkeyacceptedkeytypes", user
         )
         types = {keys.key_type(line) for line in self.keys()}
-        types |= {"rsa-sha2-256", "rsa-sha2-512"} if "ssh-rsa" in types else set()
+        if "ssh-rsa" in types:
+            types |= {"rsa-sha2-256", "rsa-sha2-512"}
         if accepted and types and not allows(accepted, *types):
             return f"{accepted} excludes all of its keys"
         command = config.first("authorizedkeyscommand", user)
-        read = set(self._configured_paths())
-        if command and command.value == "none" and self._paths() and not read & set(self._paths()):
+        configured = set(self._configured_paths())
+        has_no_command = command is not None and command.value == "none"
+        if has_no_command and self._paths() and configured.isdisjoint(self._paths()):
             return f"with {command}, sshd does not read the keys from the config and the platform"
         return ""
 

@@ -89,7 +89,10 @@ def _positional_names(
 def _tunnels(setup: ProvisionedMachine) -> Iterator[Notice]:
     for unit in (*setup.intent.enabled, *setup.intent.started):
         found = re.fullmatch(r"wg-quick@(.+)\.service", unit)
-        if found and setup.lacks(path := f"/etc/wireguard/{found[1]}.conf"):
+        if not found:
+            continue
+        path = f"/etc/wireguard/{found[1]}.conf"
+        if setup.lacks(path):
             yield Notice(f"{unit} needs {path}, which this config does not write", (unit,))
 
 

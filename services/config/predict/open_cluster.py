@@ -23,8 +23,9 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
         return
     etcd = _settings("etcd.service", "ETCD_", setup)
     fleet = _settings("fleet.service", "FLEET_", setup)
+    has_password = "ETCD_USERNAME" in (fleet or {})
     for name, side in (("LISTEN_CLIENT_URLS", ""), ("ADDR", ""), ("LISTEN_PEER_URLS", "PEER_")):
-        if etcd and _is_open(etcd, name, side, has_password="ETCD_USERNAME" in (fleet or {})):
+        if etcd and _is_open(etcd, name, side, has_password=has_password):
             harm = "change its keys" if fleet is None else "run programs as root on every machine"
             text = f"the cluster is open: anybody who can reach etcd can {harm}: {_WAY_OUT}"
             yield Notice(text, settings.clues(f"ETCD_{name}"))
@@ -38,15 +39,19 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
 
 
 def _is_open(etcd: Mapping[str, str], name: str, side: str, has_password: bool) -> bool:
-    """Return whether a setting makes etcd listen for other hosts without asking who they are."""
-    if not side and (has_password or etcd.get("STRICT_CERT_AUTH") == "true"):
+    """Return whether a setting makes etcd listen for other hosts without asking who they are.
+
+    `side` is the prefix of the listener's TLS settings: "PEER_" for peers, and "" for clients.
+    """
+    is_for_clients = side == ""
+    if is_for_clients and (has_password or etcd.get("STRICT_CERT_AUTH") == "true"):
         return False
-    asks = f"{side}TRUSTED_CA_FILE" in etcd or f"{side}CA_FILE" in etcd
+    wants_certificate = f"{side}TRUSTED_CA_FILE" in etcd or f"{side}CA_FILE" in etcd
     value = etcd.get(name, "")
     if name == "ADDR" and value:  # etcd 0.4 listens on all interfaces
-        return not asks
-    found = _URL.findall(value)
-    return any(not _LOOPBACK.fullmatch(host) and (s == "http" or not asks) for s, host in found)
+        return not wants_certificate
+    schemes = [scheme for scheme, host in _URL.findall(value) if not _LOOPBACK.fullmatch(host)]
+    return any(scheme == "http" or not wants_certificate for scheme in schemes)
 
 
 def _settings(unit: str, prefix: str, setup: ProvisionedMachine) -> dict[str, str] | None:

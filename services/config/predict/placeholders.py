@@ -57,10 +57,11 @@ _FILLS_IN = re.compile(r"(?m)^.*\b(?:sed|envsubst)\b.*")
 
 def check(setup: ProvisionedMachine) -> Iterator[Notice]:
     """Yield the first placeholder of each file."""
-    filled = "\n".join(_FILLS_IN.findall(setup.everything))[:100_000]
+    # The config may fill in a file or a placeholder itself, if a line with sed or envsubst has it.
+    filling_lines = "\n".join(_FILLS_IN.findall(setup.everything))[:100_000]
     defined = set(re.findall(r"\b(\w+)=", setup.everything))
     for path, text in setup.texts.items():
-        if _TEMPLATE_FILE.search(path) or path in filled:
+        if _TEMPLATE_FILE.search(path) or path in filling_lines:
             continue
         if path.startswith(_UNIT_DIRECTORIES) and (found := _in_unit(text, defined)):
             message = f"{path} contains {found}, which was not filled in: systemd expands variables"
@@ -81,7 +82,7 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
                 yield about_file(path, message, address[0])
                 break
             found = _placeholder(line, expands, known)
-            if found and found not in filled:
+            if found and found not in filling_lines:
                 yield about_file(path, f"{path} contains {found}, which was not filled in", found)
                 break
 
@@ -91,7 +92,8 @@ def _variables_of(path: str, text: str) -> set[str]:
     if path.endswith(".xml"):
         return {"".join(names) for names in _DECLARED.findall(text)}
     if path.endswith(".js"):
-        return set(_VARIABLE.findall("".join(text.split("`")[1::2])))
+        between_backticks = text.split("`")[1::2]
+        return set(_VARIABLE.findall("".join(between_backticks)))
     if _ENVIRONMENT_FILE.search(path):
         return set(filter(str.isupper, _VARIABLE.findall(text)))
     return set()
@@ -104,7 +106,8 @@ def _in_unit(text: str, defined: set[str]) -> str:
             continue
         for match in _VARIABLE.finditer(entry.value):
             # A command can pass the value of a variable to a shell, which expands it again.
-            if entry.key != "Environment" or not (match[1].isupper() or match[1] in defined):
+            may_be_for_shell = match[1].isupper() or match[1] in defined
+            if not (entry.key == "Environment" and may_be_for_shell):
                 return match[0]
     return ""
 

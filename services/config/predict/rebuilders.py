@@ -24,12 +24,12 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
         value = _value(machine.text(_UPDATE_CONF))
         required = rebuilders.parse_required("0" if value is None else value)
         texts = {path.rpartition("/")[2]: _key_text(setup, path) for path in paths}
-        if required:
+        if required:  # Only validate the known keys here. Their number is checked next.
             rebuilders.policy(0, {name: text for name, text in texts.items() if text is not None})
         if len(texts) < required and not setup.may_create(f"{DIRECTORY}/NAME.pem"):
             raise rebuilders.too_few(required, len(texts))
     except RebuilderPolicyError as error:
-        path = next((each for each in paths if each in error.message), _UPDATE_CONF)
+        path = next((key_file for key_file in paths if key_file in error.message), _UPDATE_CONF)
         text = f"the machine will install no update: {error.message}; {error.hint}"
         yield about_file(path, text, "" if path in paths else KEY)
         return

@@ -76,10 +76,11 @@ def scan(root_tar: Path) -> Inventory:
                 tmpfiles += data.decode().splitlines()
             kind = "directory" if member.isdir() else "link" if member.issym() else "file"
             node = Node(kind, member.mode & 0o7777, member.uid, member.gid)
+            parent = path.rpartition("/")[0]
             if wanted:
                 content = _relevant(path, data) if kind == "file" else None
                 inventory.add(path, node, target=member.linkname, content=content)
-            elif _LISTED.fullmatch(parent := path.rpartition("/")[0]):
+            elif _LISTED.fullmatch(parent):
                 inventory.add(f"{parent}/{UNLISTED}", Node("file"))
     for directory in _VOLATILE:
         inventory.add(f"{directory}/{UNLISTED}", Node("file"))
@@ -141,7 +142,7 @@ def _relevant(path: str, data: bytes) -> bytes | None:
     if _UNIT.fullmatch(path) and data:
         install = unit_file.entries(data.decode(errors="replace"))
         return _lines(entry.line for entry in install if entry.section == "Install") or None
-    return None if data else b""
+    return None if data else b""  # that a file is empty is always recorded
 
 
 def _lines(lines: Iterable[str]) -> bytes:
@@ -166,7 +167,8 @@ def _add_tmpfiles(inventory: Inventory, lines: Iterable[str]) -> None:
     """Add the directories, links and copies that tmpfiles.d(5) lines create."""
     accounts = Accounts.parse(lambda path: inventory.content(path).decode())
     for line in lines:
-        kind, path, mode, user, group, _, argument = [*line.split(), *"-------"][:7]
+        kind, path, mode, user, group, _, argument, *_ = line.split() + ["-"] * 7
+        # L makes a link, C a copy, and the other letters a directory.
         if kind[0] not in "dDqQvLC" or "%" in path or path in inventory.nodes:
             continue
         _add_parents(inventory, path)

@@ -50,6 +50,8 @@ def _problems(code: str, setup: ProvisionedMachine) -> Iterator[tuple[str, str]]
         if not (setup.units.exists(unit) or is_written or setup.extension_may_have(unit)):
             yield name, f"{unit} does not exist on this system"
     # Only a Butane or Ignition config was written for Fedora's defaults.
-    for pattern, problem in _DIFFERENCES.items() if setup.intent.first_boot_only else ():
+    if not setup.intent.first_boot_only:
+        return
+    for pattern, problem in _DIFFERENCES.items():
         if found := re.search(pattern, code):
             yield found[0], f"`{found[0].strip()}` {problem}"

@@ -6,6 +6,7 @@ The rules come from the clients of the two services, and the programs apply the 
 from __future__ import annotations
 
 import ipaddress
+import os
 import re
 import shlex
 from collections.abc import Iterator, Mapping
@@ -43,23 +44,28 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
             yield Notice(f"{unit} does not start: {reason}", clues(name))
         for name, text in _ignored(values):
             yield Notice(text, clues(name))
-        for name, value in values.items():
-            is_file = re.search("(?:CA|CERT|KEY)_?FILE$", name) and value.startswith("/")
-            if is_file and setup.lacks(value):
-                text = f"{unit} needs {value}, which this config does not write"
-                yield Notice(text, clues(name))
-            elif (
-                is_file and prefix == "ETCD_" and (user := setup.machine.accounts.users.get("etcd"))
-            ):
-                runs_as = setup.units.values(unit, "Service", "User")[-1:]
-                obstacle = setup.machine.stat(value) and setup.machine.obstacle(user, value, 4)
-                if obstacle and runs_as in ([], ["etcd"]) and not setup.may_create("chown"):
-                    text = f"{unit} does not start: the user etcd may not read {obstacle}"
-                    yield Notice(text, clues(name))
+        yield from _tls_files(unit, values, setup)
         address = _example(values.get("FLEET_PUBLIC_IP", ""))
         if address and not _UNEXPANDED.search(address) and not _is_host(address):
             text = f"FLEET_PUBLIC_IP={address} is not an IP address, so `fleetctl ssh` fails"
             yield Notice(text, clues("FLEET_PUBLIC_IP"))
+
+
+def _tls_files(unit: str, values: Values, setup: ProvisionedMachine) -> Iterator[Notice]:
+    """Yield the certificates and keys that do not exist, or that etcd may not read."""
+    machine = setup.machine
+    for name, path in values.items():
+        if not (re.search("(?:CA|CERT|KEY)_?FILE$", name) and path.startswith("/")):
+            continue
+        if setup.lacks(path):
+            yield Notice(f"{unit} needs {path}, which this config does not write", clues(name))
+        elif unit == "etcd.service" and (user := machine.accounts.users.get("etcd")):
+            users = setup.units.values(unit, "Service", "User")
+            runs_as_etcd = not users or users[-1] == "etcd"
+            obstacle = machine.obstacle(user, path, os.R_OK) if machine.stat(path) else ""
+            if obstacle and runs_as_etcd and not setup.may_create("chown"):
+                text = f"{unit} does not start: the user etcd may not read {obstacle}"
+                yield Notice(text, clues(name))
 
 
 def problems(values: Values, *, has_flags: bool = False) -> Iterator[tuple[str, str]]:
@@ -117,7 +123,9 @@ def environment(unit: str, setup: ProvisionedMachine) -> dict[str, str]:
         values = fleet_conf.variables(setup.texts.get(str(fleet_conf.PATH), ""))
     for line in setup.units.values(unit, "Service", "Environment"):
         with suppress(ValueError):
-            values |= (word.partition("=")[::2] for word in shlex.split(line))
+            for word in shlex.split(line):
+                name, _, value = word.partition("=")
+                values[name] = value
     for path in setup.units.values(unit, "Service", "EnvironmentFile"):
         values |= _assignments(setup.machine.text(path.removeprefix("-")))
     return values

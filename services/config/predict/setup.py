@@ -79,7 +79,7 @@ class ProvisionedMachine:
 
     @cached_property
     def code(self) -> dict[str, str]:
-        """The units and scripts by path, without comments. That of `scripts` is empty."""
+        """The units and scripts by path, without comments. `scripts` has the path ""."""
         texts = {
             path: t for path, t in self.texts.items() if t.startswith("#!") or _CODE.search(path)
         }
@@ -91,6 +91,7 @@ class ProvisionedMachine:
 
     @cached_property
     def _actions(self) -> frozenset[str]:
+        """The words of the code that may name something that it creates, and their base names."""
         words = _words(_USE.sub("", self._code))
         return words | {word.rpartition("/")[2] for word in words}
 
@@ -104,6 +105,7 @@ class ProvisionedMachine:
     def may_create(self, name: str) -> bool:
         """Return whether a script or unit of the config may create this path, unit or account."""
         path = PurePosixPath(name)
+        # The parents down from the second level, such as /opt/app, but neither /opt nor /.
         parents = (str(parent) for parent in path.parents if len(parent.parts) > 2)
         if path.name in self._actions or any(parent in self._actions for parent in parents):
             return True
@@ -121,14 +123,16 @@ class ProvisionedMachine:
         on_disk = any(str(parent) in self._mount_points for parent in PurePosixPath(real).parents)
         if on_disk or self.may_create(path):
             return False
-        is_extensible = self.has_unknown_extension and real.startswith(("/var/opt/", "/var/local/"))
-        return not (is_extensible and self.extension_may_have(real.rpartition("/")[2]))
+        if self.has_unknown_extension and real.startswith(("/var/opt/", "/var/local/")):
+            return not self.extension_may_have(real.rpartition("/")[2])
+        return True
 
     @cached_property
     def _mount_points(self) -> set[str]:
         """The mount points of other file systems, which may come with data."""
         units = re.findall(r"^Where=(\S+)", self.everything, re.MULTILINE)
         table = re.findall(r"^[^#\s]\S*[ \t]+(/\S+)", self.machine.text("/etc/fstab"), re.MULTILINE)
+        # Only paths below /mnt and /media resolve into /var, so a dummy name is added.
         return {self.machine.resolve(f"{path}/x").removesuffix("/x") for path in (*units, *table)}
 
     @cached_property
@@ -138,7 +142,10 @@ class ProvisionedMachine:
         for path in extension_names.LISTS:
             for word in re.sub("#.*", "", self.machine.text(path)).split():
                 name = "docker" if word.lstrip("-") in _DOCKER_NAMES else word.lstrip("-")
-                (names.discard if word.startswith("-") else names.add)(name)
+                if word.startswith("-"):
+                    names.discard(name)
+                else:
+                    names.add(name)
         return names - _BUILT_IN
 
     @cached_property
@@ -151,7 +158,9 @@ class ProvisionedMachine:
     def has_docker(self) -> bool:
         """Whether Docker Engine runs the containers, and not podman."""
         names = (*self.extensions, *self._images)
-        return any(re.match("docker(?![-_](?:buildx|compose))", name) for name in names) or any(
+        if any(re.match("docker(?![-_](?:buildx|compose))", name) for name in names):
+            return True
+        return any(
             self.machine.stat(f"{directory}/dockerd")
             for directory in ("/usr/sbin", "/usr/bin", "/opt/bin", "/usr/local/bin")
         )

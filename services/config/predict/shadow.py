@@ -35,6 +35,8 @@ _FIELDS = {
 _RUNNING = frozenset({"root"})
 """The users that always own a process. usermod and userdel refuse to renumber or remove them."""
 _USERS_GID = 100
+_SYSTEM_IDS = range(100, 1000)
+_REGULAR_IDS = range(1000, 60001)
 
 
 def run(argv: Sequence[str], stdin: str, machine: Simulation) -> None:
@@ -104,9 +106,10 @@ def _new_id(text: str, kind: str, taken: Mapping[int, str]) -> int:
 def _free_id(taken: Collection[int], *, system: bool) -> int:
     """Allocate an ID: downwards from 999 for the system, else above the highest one in use."""
     used = set(taken)
-    highest = max((number for number in used if 1000 <= number <= 60000), default=999)
-    candidates = range(999, 99, -1) if system else range(highest + 1, 60001)
-    return next(n for n in chain(candidates, range(1000, MAX_ID)) if n not in used)
+    first = _REGULAR_IDS.start
+    highest = max((number for number in used if number in _REGULAR_IDS), default=first - 1)
+    candidates = _SYSTEM_IDS[::-1] if system else range(highest + 1, _REGULAR_IDS.stop)
+    return next(n for n in chain(candidates, range(first, MAX_ID)) if n not in used)
 
 
 def _group(text: str, machine: Simulation) -> str:
@@ -140,8 +143,10 @@ def _update(user: Account, options: Options, machine: Simulation) -> None:
     user.home = options.get("--home", user.home)
     user.shell = options.get("--shell", user.shell)
     user.password = options.get("--password", user.password)
-    if "--lock" in options or ("--unlock" in options and user.password != "!"):
-        user.password = ("!" if "--lock" in options else "") + user.password.removeprefix("!")
+    if "--lock" in options:
+        user.password = "!" + user.password.removeprefix("!")
+    elif "--unlock" in options and user.password != "!":  # that would leave it empty
+        user.password = user.password.removeprefix("!")
     if "--password" in options or "--expire" in options:
         user.must_change_password = "--expire" in options
     if "--groups" in options and "--append" not in options:
@@ -172,8 +177,10 @@ def _useradd(name: str, options: Options, machine: Simulation) -> None:
     _update(user, options, machine)
     if "--user-group" in options:
         gids = _gids(machine)
-        usable = user.uid not in gids and (user.uid < 1000 if system else 1000 <= user.uid <= 60000)
-        user.gid = accounts.groups[name] = user.uid if usable else _free_id(gids, system=system)
+        is_in_range = user.uid < _REGULAR_IDS.start if system else user.uid in _REGULAR_IDS
+        is_usable_as_gid = is_in_range and user.uid not in gids
+        user.gid = user.uid if is_usable_as_gid else _free_id(gids, system=system)
+        accounts.groups[name] = user.gid
     accounts.users[name] = user
     if "--create-home" in options and not machine.stat(user.home):
         _create_home(user, machine)
@@ -200,7 +207,7 @@ def _usermod(name: str, options: Options, machine: Simulation) -> None:
     moves = options.get("--home", user.home) != user.home
     if name in _RUNNING and (moves or "--uid" in options):
         raise ValueError("its UID and home directory cannot change while it runs processes")
-    before = user.uid
+    old_uid = user.uid
     old_home = machine.resolve(user.home)
     _update(user, options, machine)
     if moves and "--move-home" in options and (node := machine.stat(old_home)):
@@ -210,7 +217,7 @@ def _usermod(name: str, options: Options, machine: Simulation) -> None:
         machine.put(machine.resolve(user.home), node)
         machine.remove_tree(old_home)
     home = machine.stat(user.home)
-    if user.uid != before and home and home.uid == before and not machine.is_read_only(user.home):
+    if user.uid != old_uid and home and home.uid == old_uid and not machine.is_read_only(user.home):
         machine.put(machine.resolve(user.home), replace(home, uid=user.uid))
 
 
@@ -227,11 +234,8 @@ def _userdel(name: str, options: Options, machine: Simulation) -> None:
     for members in accounts.members.values():
         members.discard(name)
     in_use = any(other.gid == user.gid for other in accounts.users.values())
-    if (
-        accounts.groups.get(name) == user.gid
-        and not in_use
-        and not any(accounts.members.get(name, ()))
-    ):
+    has_members = any(accounts.members.get(name, ()))
+    if accounts.groups.get(name) == user.gid and not in_use and not has_members:
         del accounts.groups[name]
 
 
@@ -254,11 +258,12 @@ def _groupadd(name: str, options: Options, machine: Simulation) -> None:
 
 def _groupmod(name: str, options: Options, machine: Simulation) -> None:
     accounts = machine.accounts
-    before = accounts.groups[_group(name, machine)]
+    old_gid = accounts.groups[_group(name, machine)]
     if "--gid" in options:
         accounts.groups[name] = _new_id(options["--gid"], "GID", _gids(machine))
         for user in accounts.users.values():
-            user.gid = accounts.groups[name] if user.gid == before else user.gid
+            if user.gid == old_gid:
+                user.gid = accounts.groups[name]
 
 
 def _groupdel(name: str, options: Options, machine: Simulation) -> None:

@@ -24,13 +24,20 @@ _COMMAND = re.compile(
     (?:(?:/usr)?/s?bin/)?(?P<program>[a-z][\w.-]*+)(?=(?P<rest>[ \t][^;&|\n]{0,1000}|$|[;)"']))""",
     re.MULTILINE | re.VERBOSE,
 )
+"""A command, at the start of a line or after an operator or `sh -c`.
+
+In `ExecStart=/usr/bin/sudo wget -q URL`, `unit` is "ExecStart=", `prefixes` is "/usr/bin/sudo ",
+`program` is "wget", and `rest` is " -q URL".
+"""
 _IN_CONTAINER = re.compile(
     r"""\b(?:(?:docker|podman) (?:run|exec|create)|toolbox) (?:'[^']*+'|"[^"]*+"|[^;&|\n'"])*+"""
     r"|^(?:Exec|Health\w+|Environment)=.*",
     re.MULTILINE,
 )
+"""The commands that run in a container, which has programs of its own."""
 _QUOTED_WORD = re.compile(r"'([\w./-]+)'")
-_DIRECTORIES = ("/usr/bin", "/usr/sbin", "/usr/local/bin", "/usr/local/sbin", "/opt/bin")
+_WRITABLE_DIRECTORIES = ("/usr/local/bin", "/usr/local/sbin", "/opt/bin")
+_DIRECTORIES = ("/usr/bin", "/usr/sbin", *_WRITABLE_DIRECTORIES)
 _ELSEWHERE = "run it in a container or with `toolbox`, or put it in /opt/bin or in an extension"
 _PROGRAMS = {
     "apt apt-get bootc dnf ostree rpm yum": "there is no package manager",
@@ -60,6 +67,7 @@ _BASH_ONLY = re.compile(
     (?:(?:source|declare|function|let|mapfile|pushd|shopt|typeset)\ |\w++(?:=\(|\+=))""",
     re.MULTILINE | re.VERBOSE,
 )
+"""Syntax that bash has and dash lacks, such as `[[`, `<<<`, `{a,b}` and `source`."""
 _RUN_BY_BASH = re.compile(r"""\bbash -\w*c +(?:'[^']*+'|"[^"]*+")|\bexec \S*bash "?\$0[\s\S]*""")
 _GAWK_ONLY = re.compile(r"\b(?:gensub|asorti?|patsplit|strtonum)\(|\b(?:FPAT|IGNORECASE)\b")
 _FEDORA_BUNDLE = re.compile(
@@ -70,6 +78,7 @@ _SH_SCRIPT = re.compile(r"#! ?\S*/(?:env )?sh\b")
 _SH_COMMAND = re.compile(r"^Exec\w+=[-+!]*(?:\S*/)?sh -\w*c (.*)", re.MULTILINE)
 _SHELL_SCRIPT = re.compile(r"#! ?\S*/(?:env )?(?:ba)?sh\b")
 _NO_CODE = re.compile(r"""\\.|'[^']*+'|"(?:[^"\\]|\\.)*+"|\(\([^\n]*| \#[^\n]*""")
+"""Escapes, quoted text, arithmetic and comments."""
 _HERE_DOCUMENT = re.compile(
     r"""(?<!<)<<-? ?['"\\]?(\w+).*?(?:^\s*\1$|\Z)""", re.MULTILINE | re.DOTALL
 )
@@ -105,21 +114,28 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
         if unknown := _unknown_programs(path, code, setup):
             note = f"{where}: not checked: if these are commands, the image lacks them: "
             yield about_file(path, note + ", ".join(unknown[:20]), unknown[0], Level.INFO)
-        is_sh = _SH_SCRIPT.match(setup.texts.get(path, setup.scripts))
-        for_sh = code if is_sh else "\n".join(_SH_COMMAND.findall(code))
-        for_sh = _RUN_BY_BASH.sub("", _HERE_DOCUMENT.sub("", for_sh))
-        for found in _BASH_ONLY.finditer(for_sh):
-            syntax = "==" if found[0].endswith(" == ") else found[0].strip()
-            if syntax.startswith("$") and f"{syntax.lstrip('${')}=" in setup.everything:
-                continue  # The config sets this variable itself.
+        for syntax in _bash_syntax_in_sh(path, code, setup):
             yield about_file(path, f"{where} uses `{syntax}`, but sh is dash: use bash", syntax)
+
+
+def _bash_syntax_in_sh(path: str, code: str, setup: ProvisionedMachine) -> Iterator[str]:
+    """Yield the syntax of bash in a `#!/bin/sh` script, or in the `sh -c` commands of a unit."""
+    is_sh = _SH_SCRIPT.match(setup.texts.get(path, setup.scripts))
+    for_sh = code if is_sh else "\n".join(_SH_COMMAND.findall(code))
+    for_sh = _RUN_BY_BASH.sub("", _HERE_DOCUMENT.sub("", for_sh))
+    for found in _BASH_ONLY.finditer(for_sh):
+        syntax = "==" if found[0].endswith(" == ") else found[0].strip()
+        if syntax.startswith("$") and f"{syntax.lstrip('${')}=" in setup.everything:
+            continue  # The config sets this variable itself.
+        yield syntax
 
 
 def _unknown_programs(path: str, code: str, setup: ProvisionedMachine) -> list[str]:
     """Return the words that look like commands, and that are neither programs nor functions."""
     if path and not _SHELL_SCRIPT.match(setup.texts[path]):
         code = "\n".join(re.findall(r"""(?m)^Exec\w+=\S*sh -\w*c +["'](.*)["']""", code))
-    code = _HERE_DOCUMENT.sub("", code).replace("() {", "=;")  # the body of a function begins
+    # `name() {` becomes `name=;`, so that the name is no command, but the body begins with one.
+    code = _HERE_DOCUMENT.sub("", code).replace("() {", "=;")
     substitutions = re.findall(r"\$\(([a-z][\w.-]*+)[ )]", code)
     code = re.sub(r"(?m)^[^()\n]*\)|=\([^()]*\)", "", _NO_CODE.sub("_", code))  # cases and arrays
     words = {command["program"] for command in _COMMAND.finditer(code)}.union(substitutions)
@@ -135,7 +151,8 @@ def _unknown_programs(path: str, code: str, setup: ProvisionedMachine) -> list[s
 
 def _problem(command: re.Match[str], setup: ProvisionedMachine) -> str:
     program = command["program"]
-    words = (word.strip("\"')") for word in re.split(r"\d?>| #", command["rest"])[0].split())
+    arguments = re.split(r"\d?>| #", command["rest"])[0]  # up to a redirection or a comment
+    words = (word.strip("\"')") for word in arguments.split())
     verb, *operands = [word for word in words if word and not word.startswith("-")] or [""]
     if program == "rpm-ostree":
         return _rpm_ostree(verb, operands)
@@ -143,9 +160,10 @@ def _problem(command: re.Match[str], setup: ProvisionedMachine) -> str:
         return f"podman has no `docker {verb}`: {_DOCKER}"
     if program == "docker" and verb == "compose" and _lacks_compose(setup):
         return "`docker compose` needs the program docker-compose: install it in /opt/bin"
-    for helper, pattern in _TAR_HELPERS.items() if program == "tar" else ():
-        if re.search(pattern, command["rest"]) and _lacks(helper, setup):
-            return f"tar needs {helper}, which the image lacks: {_ELSEWHERE}"
+    if program == "tar":
+        for helper, pattern in _TAR_HELPERS.items():
+            if re.search(pattern, command["rest"]) and _lacks(helper, setup):
+                return f"tar needs {helper}, which the image lacks: {_ELSEWHERE}"
     # `commands` reports the program of an Exec line.
     is_main_program = command["unit"] and not command["prefixes"]
     if program in _ADVICE and not is_main_program and _lacks(program, setup):
@@ -156,7 +174,9 @@ def _problem(command: re.Match[str], setup: ProvisionedMachine) -> str:
 def _lacks(program: str, setup: ProvisionedMachine) -> bool:
     if any(setup.machine.stat(f"{directory}/{program}") for directory in _DIRECTORIES):
         return False
-    is_installed = any(f"{directory}/{program}" in setup.words for directory in _DIRECTORIES[2:])
+    is_installed = any(
+        f"{directory}/{program}" in setup.words for directory in _WRITABLE_DIRECTORIES
+    )
     return not (is_installed or setup.extension_may_have(program))
 
 

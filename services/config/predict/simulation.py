@@ -165,6 +165,7 @@ class Simulation:
         real = self.resolve(path)
         if self.stat(real) or real in self.denied:
             return False
+        # It may still exist if the inventory does not list the nearest directory above it.
         parent = next(str(p) for p in PurePosixPath(real).parents if self._node(str(p)))
         return self._node(f"{parent.rstrip('/')}/{UNLISTED}") is None
 
@@ -176,7 +177,8 @@ class Simulation:
         return self._walk(self._resolved[directory], last, follow=follow) or "/"
 
     def _walk(self, real: str, relative: str, *, follow: bool) -> str:
-        pending = relative.split("/")[::-1]
+        """Resolve `relative` from the directory `real`, which has no links. The root is ""."""
+        pending = relative.split("/")[::-1]  # a stack, with the next name on top
         links = 0
         while pending:
             name = pending.pop()
@@ -189,7 +191,7 @@ class Simulation:
                 if node and node.kind == "link" and links < _MAX_LINKS:
                     target = self._target(real)
                     real = "" if target.startswith("/") else parent
-                    links = links + 1
+                    links += 1
                     pending += target.split("/")[::-1]
             if len(real) > _PATH_MAX:
                 break
@@ -204,12 +206,19 @@ class Simulation:
     def obstacle(self, user: Account, path: str, bits: int) -> str:
         """Return the path whose mode denies `user` the access `bits` (r=4, x=1), or ""."""
         gids = {user.gid, *self.accounts.groups_of(user).values()}
-        needed = [(parent, node, 1) for parent, node in self.walk_up(path)][::-1]
+        needed = [(parent, node, os.X_OK) for parent, node in self.walk_up(path)][::-1]
         if target := self.stat(path):
             needed.append((self.resolve(path), target, bits))
-        for name, node, wanted in needed if user.uid else ():
-            shift = 6 if node.uid == user.uid else 3 if node.gid in gids else 0
-            if (node.mode >> shift) & wanted != wanted:
+        if user.uid == 0:
+            return ""
+        for name, node, wanted in needed:
+            if node.uid == user.uid:
+                granted = (node.mode & 0o700) >> 6
+            elif node.gid in gids:
+                granted = (node.mode & 0o070) >> 3
+            else:
+                granted = node.mode & 0o007
+            if wanted & ~granted:
                 return name
         return ""
 
@@ -225,7 +234,7 @@ class Simulation:
             raise failure(errno.ENAMETOOLONG)
         if self.is_read_only(real):
             raise failure(errno.EROFS)
-        if any(each and each.kind == "link" for each in (node, self._node(real))):
+        if any(version and version.kind == "link" for version in (node, self._node(real))):
             self._resolved.clear()
         self._nodes[real] = node
         self._children.setdefault(parent, set()).add(name)

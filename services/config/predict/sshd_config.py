@@ -18,7 +18,11 @@ _WORD = re.compile(r""""([^"]*)"|'([^']*)'|(#.*)|(\S+)""")
 
 @dataclass(frozen=True, slots=True)
 class Setting:
-    """A line of the configuration. `match` holds the criteria of the enclosing `Match` block."""
+    """A line of the configuration.
+
+    `match` holds the words of the enclosing `Match` line, in which kinds and patterns alternate:
+    ("User", "ann,bob", "Address", "10.*").
+    """
 
     path: str
     keyword: str
@@ -43,7 +47,7 @@ class SshdConfig:
     def __init__(self, machine: Simulation) -> None:
         self._machine = machine
         self._seen: set[str] = set()
-        self.settings = list(self._read(MAIN, (), 0))
+        self.settings = list(self._read(MAIN, match=(), depth=0))
         self._by_key: dict[str, list[Setting]] = {}
         for setting in self.settings:
             self._by_key.setdefault(setting.key, []).append(setting)
@@ -82,7 +86,9 @@ class SshdConfig:
             if not parts or parts[1].startswith("#"):
                 continue
             words = tuple(
-                a or b or c for a, b, comment, c in _WORD.findall(parts[2]) if not comment
+                double_quoted or single_quoted or bare
+                for double_quoted, single_quoted, comment, bare in _WORD.findall(parts[2])
+                if not comment
             )
             setting = Setting(path, parts[1], words, match)
             yield setting
@@ -90,7 +96,8 @@ class SshdConfig:
                 match = () if setting.value == "all" else words
             elif setting.key == "include" and depth < _MAX_DEPTH:
                 for word in words:
-                    for file in self._machine.glob(word if word[:1] == "/" else f"/etc/ssh/{word}"):
+                    pattern = word if word.startswith("/") else f"/etc/ssh/{word}"
+                    for file in self._machine.glob(pattern):
                         if file not in self._seen:
                             yield from self._read(file, match, depth + 1)
 

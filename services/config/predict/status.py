@@ -148,4 +148,5 @@ def _last_output(unit: str) -> str:
         argv = ("journalctl", *options, f"_SYSTEMD_UNIT={unit}")
         lines = proc.run(argv, check=False, timeout=_TIMEOUT_S).text.splitlines()
     words = "; ".join(redact(line.strip())[:200] for line in dict.fromkeys(lines))
-    return f"{words and f': {words}'}; see `journalctl -b -u {unit}`"
+    quoted = f": {words}" if words else ""
+    return f"{quoted}; see `journalctl -b -u {unit}`"

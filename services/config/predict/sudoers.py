@@ -17,14 +17,16 @@ DIRECTORY = "/etc/sudoers.d"
 _ITEM = r'(?:!\s*)*(?:"[^"]*"|(?:\\.|[^\s,=()"!\\])+)'
 _LIST = rf"{_ITEM}(?:\s*,\s*{_ITEM})*"
 _TAGS = r"(?:NO)?(?:PASSWD|EXEC|SETENV|FOLLOW|LOG_INPUT|LOG_OUTPUT|MAIL|INTERCEPT)"
-_RULE = re.compile(rf"({_LIST})\s+{_LIST}\s*=\s*(.+)")
+_RULE = re.compile(rf"(?P<users>{_LIST})\s+{_LIST}\s*=\s*(?P<commands>.+)")
+"""A rule such as `ann, %ops ALL = (ALL) NOPASSWD: ALL`."""
 _COMMAND = re.compile(
     rf"""(?:\([^()]*\)\s*)?(?:[A-Z_]+=\S+\s+)*(?:{_TAGS}\s*:\s*)*(?:sha\d+:\S+\s+)?(?:!\s*)*
     (?:(?:[/^]|sudoedit\b).*|list|(?!{_TAGS}$)[A-Z][A-Z0-9_]*)""",
     re.VERBOSE,
 )
 _COMMA = re.compile(r"(?<!\\),(?![^()]*\))")
-_DEFAULTS = re.compile(rf"Defaults(?:([:@!>])\s*({_LIST}))?\s+(\S.*)")
+_DEFAULTS = re.compile(rf"Defaults(?:(?P<scope>[:@!>])\s*(?P<names>{_LIST}))?\s+(?P<flags>\S.*)")
+"""A line such as `Defaults:ann !authenticate`, in which the scope `:` selects users."""
 _OTHER = re.compile(r"(?:User|Runas|Host|Cmnd|Cmd)_Alias\s+[A-Z][A-Z0-9_]*\s*=.+|[@#]include.*")
 
 
@@ -51,7 +53,8 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
             else:
                 shown = text[:80]
                 yield about_file(path, f'sudo rejects "{shown}" in {path}: syntax error', shown)
-    if not any(machine.content(path) and not machine.text(path) for path in paths):
+    has_unknown_text = any(machine.content(path) and not machine.text(path) for path in paths)
+    if not has_unknown_text:
         yield from _unknown_names(lines, setup)
         for name in dict.fromkeys((DEFAULT_USER, *setup.intent.users)):
             user = machine.accounts.users.get(name)
@@ -68,7 +71,8 @@ def is_valid(line: str) -> bool:
     rule = _RULE.fullmatch(line)
     if rule is None:
         return False
-    first_host = re.split(r"\s:\s*[\w., ]+=", rule[2])[0]
+    # A rule may go on with `: HOST = COMMANDS`. Only the commands before that are checked.
+    first_host = re.split(r"\s:\s*[\w., ]+=", rule["commands"])[0]
     return all(_COMMAND.fullmatch(command.strip()) for command in _COMMA.split(first_host))
 
 
@@ -81,7 +85,9 @@ def _why_ignored(path: str, setup: ProvisionedMachine) -> str:
         return 'its name contains "." or ends in "~"'
     if node.uid:
         return "it does not belong to root"
-    if node.mode & 0o002 or (node.mode & 0o020 and node.gid):
+    world_may_write = node.mode & 0o002
+    group_may_write = node.mode & 0o020
+    if world_may_write or (group_may_write and node.gid != 0):
         return f"others can write to it (mode {node.mode:04o}): use mode 0440"
     return ""
 
@@ -101,13 +107,10 @@ def _unknown_names(lines: list[_Line], setup: ProvisionedMachine) -> Iterator[No
     accounts = setup.machine.accounts
     for line in lines:
         rule = _RULE.fullmatch(line.text)
-        if (
-            not rule
-            or line.path not in setup.texts
-            or re.match("Defaults|[A-Z]\\w+_Alias", line.text)
-        ):
+        is_default_or_alias = re.match(r"Defaults|[A-Z]\w+_Alias", line.text)
+        if not rule or is_default_or_alias or line.path not in setup.texts:
             continue
-        for word in _names(rule[1]):
+        for word in _names(rule["users"]):
             name = word.lstrip("%")
             known = accounts.names("group" if word[:1] == "%" else "user")
             if name not in known and (suggestion := misspelling_of(name, known)) and name.islower():
@@ -118,18 +121,19 @@ def _unknown_names(lines: list[_Line], setup: ProvisionedMachine) -> Iterator[No
 def _why_denied(user: Account, lines: list[_Line], setup: ProvisionedMachine) -> str:
     """Return why a user has no usable rule, if the config means it to have one."""
     groups = setup.machine.accounts.groups_of(user)
-    own = {user.name, f"#{user.uid}", "ALL", *(f"%{group}" for group in groups)}
+    own = {user.name, f"#{user.uid}", "ALL", *(f"%{group}" for group in groups)}  # its names
     authenticate = True
     rules = []
     for line in lines:
         if line.text.startswith("User_Alias") and own & set(_names(line.text.partition("=")[2])):
             own.add(re.split(r"[\s=]+", line.text)[1])
         elif defaults := _DEFAULTS.fullmatch(line.text):
-            applies = not defaults[1] or (defaults[1] == ":" and own & set(_names(defaults[2])))
-            if applies and "authenticate" in defaults[3]:
-                authenticate = "!authenticate" not in defaults[3]
-        elif (rule := _RULE.fullmatch(line.text)) and own & set(_names(rule[1])):
-            rules.append((line.path, rule[2]))
+            is_for_all = not defaults["scope"]
+            is_for_user = defaults["scope"] == ":" and own & set(_names(defaults["names"]))
+            if (is_for_all or is_for_user) and "authenticate" in defaults["flags"]:
+                authenticate = "!authenticate" not in defaults["flags"]
+        elif (rule := _RULE.fullmatch(line.text)) and own & set(_names(rule["users"])):
+            rules.append((line.path, rule["commands"]))
     if not rules:
         return f"no rule in {MAIN} or {DIRECTORY} names it" if user.name == DEFAULT_USER else ""
     # The last rule that matches a command wins, and a rule for ALL matches every command.
