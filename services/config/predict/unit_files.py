@@ -14,6 +14,7 @@ _NAME = re.compile(rf"[\w:.\\-]+(?:@[\w:.\\@-]*)?\.(?:{'|'.join(TYPES)})", re.AS
 _IMPLICIT = (".device", ".scope", ".slice")
 """Units of these types need no unit file."""
 _MAX_NAME = 255
+_MAX_ALIAS_DEPTH = 8
 
 
 def is_valid_name(name: str) -> bool:
@@ -45,7 +46,7 @@ class UnitFiles:
 
     def real_name(self, name: str) -> str:
         """Return the name of the unit that `name` is an alias of, or else `name`."""
-        for _ in range(8):
+        for _ in range(_MAX_ALIAS_DEPTH):
             path = self.path(name)
             node = self.machine.node(path) if path else None
             if not node or node.kind != "link" or "@" in name:
@@ -59,8 +60,10 @@ class UnitFiles:
     def is_masked(self, name: str) -> bool:
         """Return whether the unit file is empty or a symlink to /dev/null."""
         path = self.path(self.real_name(name))
-        if not path or self.machine.resolve(path) == "/dev/null":
-            return bool(path)
+        if not path:
+            return False
+        if self.machine.resolve(path) == "/dev/null":
+            return True
         return self.machine.stat(path) is not None and not self.machine.content(path)
 
     def exists(self, name: str) -> bool:
@@ -72,6 +75,7 @@ class UnitFiles:
         if name.endswith((".mount", ".automount", ".swap")):
             stem = name.rpartition(".")[0]
             path = re.sub(r"\\x(\w\w)", _unescape, "/" + stem.replace("-", "/"))
+            # The unit of the root is -.mount, which gives "//".
             mounted = path in ("//", "/etc", "/run", "/state") or self.machine.is_read_only(path)
             return mounted or path in self.machine.text("/etc/fstab").split()
         return template_of(name) in self.quadlets or name.startswith("systemd-fsck@")
@@ -96,10 +100,10 @@ class UnitFiles:
         aliases = [n for n in self._aliases if self.real_name(n) == real]
         drop_ins: dict[str, str] = {}
         for directory in self.directories:
-            for each in dict.fromkeys((real, template_of(real), *aliases)):
-                for file in self.machine.listdir(f"{directory}/{each}.d"):
+            for unit in dict.fromkeys((real, template_of(real), *aliases)):
+                for file in self.machine.listdir(f"{directory}/{unit}.d"):
                     if file.endswith(".conf"):
-                        drop_ins.setdefault(file, f"{directory}/{each}.d/{file}")
+                        drop_ins.setdefault(file, f"{directory}/{unit}.d/{file}")
         return [*filter(None, [self.path(real)]), *(drop_ins[file] for file in sorted(drop_ins))]
 
     def values(self, name: str, section: str, key: str) -> list[str]:
@@ -118,7 +122,8 @@ class UnitFiles:
     @cached_property
     def _linked(self) -> set[str]:
         patterns = (f"{d}/*.{kind}/*" for d in self.directories for kind in ("wants", "requires"))
-        return {path.rpartition("/")[2] for each in patterns for path in self.machine.glob(each)}
+        links = (path for pattern in patterns for path in self.machine.glob(pattern))
+        return {link.rpartition("/")[2] for link in links}
 
     @cached_property
     def _aliases(self) -> list[str]:

@@ -86,6 +86,7 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
 
 
 def _is_absent(name: str, setup: ProvisionedMachine) -> bool:
+    # A specifier such as %i, or the prefix of a shared drop-in such as user-.slice.d.
     is_pattern = "%" in name or re.search(r"-\.\w+$", name)
     return not (is_pattern or setup.units.exists(name) or setup.extension_may_have(name))
 
@@ -131,10 +132,12 @@ def _missing(setup: ProvisionedMachine, own: list[OwnFile]) -> Iterator[Notice]:
 
 
 def _syntax(file: OwnFile, known: dict[str, set[str]]) -> Iterator[Notice]:
-    """Yield the lines that systemd ignores."""
+    """Yield the lines that systemd ignores. `known` has the keys of each section, if any."""
+    if not known:
+        return
     own_section = file.unit.rpartition(".")[2].capitalize()
     sections = dict.fromkeys(("Unit", "Install", own_section))
-    for entry in file.entries if known else ():
+    for entry in file.entries:
         ignored = f"{file.unit}: systemd ignores"
         if entry.section.startswith("X-") or entry.key.startswith("X-"):
             continue
@@ -167,7 +170,8 @@ def _syntax(file: OwnFile, known: dict[str, set[str]]) -> Iterator[Notice]:
 def _dependencies(file: OwnFile, setup: ProvisionedMachine) -> Iterator[Notice]:
     for entry in file.entries:
         is_install = entry.section == "Install" and entry.key in enable.DEPENDENCIES
-        if not (is_install or (entry.section == "Unit" and entry.key in (*_REQUIRED, *_OPTIONAL))):
+        is_dependency = entry.section == "Unit" and entry.key in (*_REQUIRED, *_OPTIONAL)
+        if not (is_install or is_dependency):
             continue
         for name in entry.value.split():
             if entry.key in _REQUIRED and setup.units.is_masked(name):
@@ -212,7 +216,8 @@ def _activation(file: OwnFile, setup: ProvisionedMachine) -> Iterator[Notice]:
         section = kind.capitalize()
         named = units.values(name, section, "Service" if kind == "socket" else "Unit")
         accepts = units.values(name, section, "Accept")[-1:] in (["yes"], ["true"], ["1"], ["on"])
-        target = named[-1] if named else f"{stem}@.service" if accepts else f"{stem}.service"
+        default_target = f"{stem}@.service" if accepts else f"{stem}.service"
+        target = named[-1] if named else default_target
         if _is_absent(target, setup):
             yield file.notice(f"{name} cannot start: it activates {target}, which does not exist")
     has_install = any(entry.section == "Install" and entry.key for entry in file.entries)
@@ -269,11 +274,12 @@ def _quadlet_references(path: str, text: str, setup: ProvisionedMachine) -> Iter
         pattern = _QUADLET_REFERENCES.get(entry.key)
         if not pattern or not (found := re.search(pattern, entry.value)):
             continue
-        places = (f"{d}/{depth}{found[1]}" for d in directories for depth in ("", "*/", "*/*/"))
-        is_own = any(other.endswith(f"/{found[1]}") for other in setup.intent.paths)
+        name = found[1]
+        places = (f"{d}/{depth}{name}" for d in directories for depth in ("", "*/", "*/*/"))
+        is_own = any(other.endswith(f"/{name}") for other in setup.intent.paths)
         if not is_own and not any(map(setup.machine.glob, places)):
-            reason = f"{entry.key}= names {found[1]}, which does not exist"
-            yield about_file(path, f"podman generates no unit from {path}: {reason}", found[1])
+            reason = f"{entry.key}= names {name}, which does not exist"
+            yield about_file(path, f"podman generates no unit from {path}: {reason}", name)
 
 
 def _preset(path: str, text: str, setup: ProvisionedMachine) -> Iterator[Notice]:

@@ -25,7 +25,9 @@ _MAX_CERTIFICATE_BYTES = 16 << 10
 @report_errors()
 def main(arguments: Sequence[str], root: Path = Path("/")) -> int:
     """Run a command, and return the exit status."""
-    words = list(arguments) if list(arguments) not in ([], ["--json"]) else ["status", *arguments]
+    words = list(arguments)
+    if words in ([], ["--json"]):
+        words.insert(0, "status")
     options = _parser().parse_args(words)
     if root == Path("/") and os.geteuid():
         raise ConfigError("this command requires root", "run it with sudo")
@@ -64,9 +66,9 @@ def _parser() -> argparse.ArgumentParser:
     )
     commands.add_parser("cancel", help="withdraw an enrollment that waits for the next boot")
     update = commands.add_parser("update", help="install the release's shim and boot loader")
-    for each in (enroll, update):
+    for command in (enroll, update):
         summary = "on an encrypted machine, let the TPM accept the change at the next boot"
-        each.add_argument("--confirm", action="store_true", help=summary)
+        command.add_argument("--confirm", action="store_true", help=summary)
     return parser
 
 
@@ -81,6 +83,7 @@ def _host(root: Path) -> Host:
 
 
 def _enroll(host: Host, options: argparse.Namespace, again: str) -> None:
+    """Prepare an enrollment. `again` is the command that repeats this one with `--confirm`."""
     certificate = _read_certificate(options.certificate) if options.certificate else None
     plan = enrollment.plan(host, certificate, with_microsoft=not options.without_microsoft)
     is_on = host.firmware.state == "on"
@@ -132,7 +135,7 @@ def _read_certificate(path: Path) -> bytes:
     if len(data) > _MAX_CERTIFICATE_BYTES:
         raise ConfigError(f"{path} is not a certificate: it has more than 16 KiB")
     try:
-        if data.startswith(b"\x30"):
+        if data.startswith(b"\x30"):  # DER begins with the tag of a SEQUENCE
             found = [x509.load_der_x509_certificate(data)]
         else:
             lines = (line.strip() for line in textfile.read(path, ConfigError).splitlines())

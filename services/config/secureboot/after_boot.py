@@ -16,7 +16,10 @@ from services.lib.secureboot.esp import is_on_trial
 
 @report_errors()
 def main(arguments: Sequence[str], root: Path = Path("/")) -> int:
-    """The one argument is the file that tells the unit that this release has nothing left to do."""
+    """Do the work, and then create the file that the one argument names.
+
+    That file tells the unit that this release has nothing left to do.
+    """
     (done,) = map(Path, arguments)
     with pcr7.locked(root):
         host = Host.running(root)

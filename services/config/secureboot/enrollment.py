@@ -80,12 +80,14 @@ def plan(host: Host, certificate: bytes | None = None, *, with_microsoft: bool =
     files = new.keys if certificate == new.certificate else {}
     if with_shim != had_shim:
         if with_shim and (obstacle := updates.shim_obstacle(host, new.loader)):
-            raise ConfigError(f"cannot install the shim: {obstacle[0]}", obstacle[1])
+            reason, hint = obstacle
+            raise ConfigError(f"cannot install the shim: {reason}", hint)
         files |= new.programs(esp.places, with_shim=with_shim)
     elif state != "on" and new.certificate not in signed.certificates(io.BytesIO(esp.loader)):
+        # The installed loader is not signed with the brand's key, so only it is replaced.
         programs = new.programs(esp.places, with_shim=with_shim)
         files |= {path: data for path, data in programs.items() if data == new.loader}
-    return Plan(method, certificate, lists, files, with_shim != had_shim)
+    return Plan(method, certificate, lists, files, changes_chain=with_shim != had_shim)
 
 
 def is_measured(host: Host, chosen: Plan) -> bool:
@@ -94,8 +96,10 @@ def is_measured(host: Host, chosen: Plan) -> bool:
     With Secure Boot on, a further machine owner key is measured only once a program uses it. An
     add-on that is ignored so far would use it at once.
     """
-    if chosen.changes_chain or not chosen.method:
-        return chosen.changes_chain
+    if chosen.changes_chain:
+        return True
+    if not chosen.method:
+        return False
     key = signature_lists.Database((chosen.certificate,))
     return host.firmware.state != "on" or any(
         signed.is_listed(io.BytesIO(addon.read_bytes()), key) for addon in host.esp.addons

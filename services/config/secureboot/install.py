@@ -40,7 +40,7 @@ def main(arguments: Sequence[str], root: Path = Path("/")) -> int:
 
 
 def _wants_shim(host: Host) -> bool:
-    """The shim is left out if this firmware does not need it, or might not start it."""
+    """Return False if this firmware does not need the shim, or might not start it."""
     if host.accepts(host.files.loader, by_shim=False):
         return False
     is_trusted = host.firmware.state != "setup" and host.accepts(host.files.shim, by_shim=False)

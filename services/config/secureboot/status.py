@@ -23,6 +23,8 @@ _STATES = {
 }
 _TRUST = {"db": "in the firmware's db", "mok": "a machine owner key", None: "not enrolled"}
 _COMMON_NAME = bytes.fromhex("550403")
+"""The object identifier 2.5.4.3, in DER."""
+_SUBJECT_FIELD = 4
 
 
 def collect(root: Path) -> dict[str, Any]:
@@ -117,8 +119,10 @@ def would_boot(host: Host) -> bool:
 
 def common_name(certificate: bytes) -> str:
     """Return the name of a DER certificate's subject."""
-    for _, part in der.elements(der.certificate_fields(certificate)[4]):
-        (_, kind), (_, value) = der.elements(der.split(part)[0])[:2]
+    subject = der.certificate_fields(certificate)[_SUBJECT_FIELD]
+    for _, attributes in der.elements(subject):
+        first_attribute = der.split(attributes)[0]
+        (_, kind), (_, value) = der.elements(first_attribute)[:2]
         if kind == _COMMON_NAME:
             return drop_unprintable(value.decode(errors="replace"))
     return "unnamed"

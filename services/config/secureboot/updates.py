@@ -104,6 +104,7 @@ def shim_obstacle(host: Host, loader: bytes) -> tuple[str, str] | None:
 def _admit(
     result: Plan, host: Host, name: str, obstacle: tuple[str, str] | None, is_measured: bool
 ) -> bool:
+    """Add a program to the plan as ready or as waiting. Return whether it is ready."""
     if is_on_trial(host.uki):
         result.hold(name, "this release is not marked good yet", "see: strakectl status")
     elif obstacle:
@@ -130,7 +131,7 @@ def _loader_obstacle(host: Host) -> tuple[str, str] | None:
 
 
 def _changes_signer(host: Host) -> bool:
-    """PCR 7 has the certificate that verified the loader, and not the loader itself."""
+    """Return whether the new loader changes PCR 7, which measures only its signer."""
     return host.firmware.state == "on" and _signers(host.esp.loader) != _signers(host.files.loader)
 
 

@@ -97,12 +97,10 @@ def _primary(interfaces: Sequence[object], macs: Sequence[str]) -> object:
 
 def _public_addresses(document: object, addresses: dict[str, str]) -> dict[str, str]:
     """Return the public addresses that are mapped to the private ones in `addresses`."""
-    public = {
-        get_str(item, "privateIpAddress").strip("[]"): get_str(item, "frontendIpAddress").strip(
-            "[]"
-        )
-        for item in get_list(document, "loadbalancer", "publicIpAddresses")
-    }
+    public = {}
+    for item in get_list(document, "loadbalancer", "publicIpAddresses"):
+        private = get_str(item, "privateIpAddress").strip("[]")
+        public[private] = get_str(item, "frontendIpAddress").strip("[]")
     return nonempty_addresses(
         public_ipv4=public.get(addresses.get("private_ipv4", "none")),
         public_ipv6=public.get(addresses.get("private_ipv6", "none")),

@@ -164,8 +164,8 @@ class Client:
         elif host.startswith("169.254.") and failures % 2:
             # An interface without a DHCP server gives itself an address in this network, and its
             # route then hides the service behind the default route.
-            for interface in self._system.default_interfaces()[:1]:
-                return _connect_through(interface, (host, port), self._timeout)
+            if interfaces := self._system.default_interfaces():
+                return _connect_through(interfaces[0], (host, port), self._timeout)
         return socket.create_connection((host, port), self._timeout)
 
 
@@ -195,7 +195,8 @@ def run_provider(provider: Provider, client: Client) -> Metadata:
         except SourceError as error:
             response = None
             notes.append(error.message)
-            is_complete &= request.is_optional
+            if not request.is_optional:
+                is_complete = False
     return replace(
         metadata,
         complete=metadata.complete and is_complete,

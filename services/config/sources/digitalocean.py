@@ -58,11 +58,12 @@ def _links(document: object) -> Iterator[Link]:
     """Yield the static configuration of each interface. Only public ones get a default route."""
     for kind in ("public", "private"):
         for index, interface in enumerate(get_list(document, "interfaces", kind)):
-            settings = [lookup(interface, name) for name in ("ipv4", "ipv6", "anchor_ipv4")]
-            configured = [item for item in settings if item]
-            gateways = [
-                get_str(item, "gateway") for item in settings[:2] if item and kind == "public"
-            ]
+            ipv4, ipv6, anchor = (
+                lookup(interface, name) for name in ("ipv4", "ipv6", "anchor_ipv4")
+            )
+            configured = [item for item in (ipv4, ipv6, anchor) if item]
+            routed = (ipv4, ipv6) if kind == "public" else ()
+            gateways = [get_str(item, "gateway") for item in routed if item]
             yield Link(
                 name=f"{kind}{index}",
                 mac=mac_address(get_str(interface, "mac")),

@@ -63,10 +63,12 @@ def no_cloud(read: Files, macs: list[str]) -> Metadata:
     metadata = parse_yaml(read("meta-data"), notes, "meta-data")
     keys, key_notes = valid_keys(public_keys(metadata))
     network = parse_yaml(read("network-config"), notes, "network-config")
-    old = get_str(metadata, "network-interfaces")
+    debian_interfaces = get_str(metadata, "network-interfaces")
 
     def links(notes: list[str]) -> Iterable[Link]:
-        return network_config.read(network, notes) if network else interfaces.read(old, notes)
+        if network:
+            return network_config.read(network, notes)
+        return interfaces.read(debian_interfaces, notes)
 
     return Metadata(
         platform="nocloud",

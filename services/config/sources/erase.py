@@ -23,11 +23,11 @@ def erase_applied_config(current: Platform, system: System) -> list[str]:
     """
     if current.name != "vmware" or system.is_masked(_OPT_OUT):
         return []
-    applied = get_str(parse_json(system.read(str(record.APPLIED)), []), "sha256")
+    applied_digest = get_str(parse_json(system.read(str(record.APPLIED)), []), "sha256")
     try:
-        variable = system.guestinfo() if applied else None
+        variable = system.guestinfo() if applied_digest else None
         if variable is not None:
-            _erase(system, variable, applied)
+            _erase(system, variable, applied_digest)
     except SourceError as error:
         return [f"every process can still read the config in guestinfo: {error.message}"]
     return []
@@ -39,7 +39,8 @@ def _erase(system: System, variable: guestinfo.Variable, digest: str) -> None:
         system.set_guestinfo(f"{name}.encoding", "base64")
     environment = variable("ovfEnv")
     values: dict[str, str] = {}
-    for name in _holders(ovf.variable(ovf.properties(environment.encode(), [])), digest):
+    ovf_variable = ovf.variable(ovf.properties(environment.encode(), []))
+    for name in _holders(ovf_variable, digest):
         for key in (f"guestinfo.{name}", "user-data" if name == "userdata" else name):
             values |= {key: guestinfo.ERASED_BASE64, f"{key}.encoding": "base64"}
     if values:

@@ -84,7 +84,8 @@ def _user_data(attributes: object, notes: list[str]) -> bytes | None:
 
 def _keys(document: object, notes: list[str]) -> Iterator[str]:
     instance, project = (lookup(document, level, "attributes") for level in ("instance", "project"))
-    if is_true(instance if lookup(instance, "enable-oslogin") else project, "enable-oslogin"):
+    decides_os_login = instance if lookup(instance, "enable-oslogin") else project
+    if is_true(decides_os_login, "enable-oslogin"):
         notes.append(
             "OS Login is enabled but not supported: set enable-oslogin=FALSE on the instance to"
             " use the SSH keys from the metadata"

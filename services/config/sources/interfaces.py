@@ -15,9 +15,10 @@ from services.config.sources.link_values import Entry
 from services.config.sources.links import Link, add_global_dns, address, plain_address, route
 
 _ROUTE = re.compile(
-    r"(?:route add (?:-net )?(\S+)(?: netmask (\S+))? gw|ip (?:-6 )?route add (\S+) via) (\S+)"
-    r"(?: dev \S+)?(?: \|\| true)?"
+    r"(?:route add (?:-net )?(?P<net>\S+)(?: netmask (?P<mask>\S+))? gw"
+    r"|ip (?:-6 )?route add (?P<prefix>\S+) via) (?P<gateway>\S+)(?: dev \S+)?(?: \|\| true)?"
 )
+"""`route add -net NET netmask MASK gw GATEWAY`, or `ip route add PREFIX via GATEWAY`."""
 _HOOKS = ("up", "post-up")
 _UNNEEDED = ("auto", "allow-hotplug", "down", "pre-down", "post-down", "network")
 """Keywords with nothing to do: all interfaces are brought up, and their routes end with them."""
@@ -27,12 +28,14 @@ def read(text: str, notes: list[str]) -> tuple[Link, ...]:
     """Return one link per interface name, with a note for each other line. Raises ValueError."""
     links: dict[str, Link] = {}
     for name, method, options in _stanzas(text):
-        link = links.setdefault(name.partition(":")[0], Link(name.partition(":")[0]))
+        interface = name.partition(":")[0]  # eth0:1 is a further address of eth0
+        link = links.setdefault(interface, Link(interface))
         entry = Entry({key: value for key, value in options if key not in _HOOKS}, name, notes)
         _add_stanza(link, method, entry)
         for command in (value for key, value in options if key in _HOOKS):
             if match := _ROUTE.fullmatch(command):
-                link.routes += (route(match[1] or match[3], match[4], mask=match[2] or ""),)
+                target = match["net"] or match["prefix"]
+                link.routes += (route(target, match["gateway"], mask=match["mask"] or ""),)
             else:
                 notes.append(f"{name}: the command {command!r} is ignored: it adds no route")
         entry.finish()
@@ -45,7 +48,7 @@ def read(text: str, notes: list[str]) -> tuple[Link, ...]:
 def _stanzas(text: str) -> Iterator[tuple[str, str, list[tuple[str, str]]]]:
     """Yield the name, the address family and method, and the options of each `iface` stanza."""
     options: list[tuple[str, str]] = []
-    current = ("lo", "inet loopback")
+    current = ("lo", "inet loopback")  # the options before the first stanza count as those of lo
     for line in text.splitlines():
         key, *words = line.split() or ["#"]
         if key == "iface" and words:

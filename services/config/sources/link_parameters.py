@@ -28,6 +28,7 @@ def _numbered(names: str) -> Converter:
 _MODES = "balance-rr active-backup balance-xor broadcast 802.3ad balance-tlb balance-alb"
 _MILLISECONDS = duration("ms")
 _SECONDS = duration("s")
+# Each key lists the names that the formats have for one parameter, separated by spaces.
 _BOND = {
     "mode": ("Bond.Mode", _numbered(_MODES)),
     "lacp-rate": ("Bond.LACPTransmitRate", _numbered("slow fast")),
