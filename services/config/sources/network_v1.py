@@ -102,7 +102,7 @@ def _link(entry: Entry, kind: str) -> Link:
         link.members = entry.words(_MEMBERS[kind], str)
         link_parameters.read(link, entry.child("params"))
     if kind == "vlan":
-        entry.require("vlan_link", str)
+        entry.require("vlan_link", str)  # it was read as the member, but must not be missing
         link.device_options["VLAN.Id"] = entry.require("vlan_id", link_values.vlan_id)
     controls = set()
     for subnet in entry.children("subnets"):
@@ -128,7 +128,8 @@ def _add_subnet(link: Link, subnet: Entry) -> None:
             link.options["DHCPv4.RouteMetric"] = metric
     elif kind in (*_DHCP6, "ipv6_slaac"):
         link.dhcp6 |= kind in _DHCP6
-        link.accept_ra = link.accept_ra is not False
+        if link.accept_ra is None:
+            link.accept_ra = True
         if metric:
             link.options["IPv6AcceptRA.RouteMetric"] = metric
     elif kind == "manual":
@@ -138,7 +139,8 @@ def _add_subnet(link: Link, subnet: Entry) -> None:
         return
     subnet.accept("ipv4", "ipv6")
     is_ipv6 = "6" in kind or (kind in _STATIC and ":" in subnet.text("address"))
-    if mtu := subnet.get("mtu", link_values.number(1280, 65535) if is_ipv6 else link_values.mtu):
+    convert_mtu = link_values.number(1280, 65535) if is_ipv6 else link_values.mtu
+    if mtu := subnet.get("mtu", convert_mtu):
         key = "Network.IPv6MTUBytes" if is_ipv6 else "Link.MTUBytes"
         if link.options.setdefault(key, mtu) != mtu:
             subnet.ignore("mtu", f"the interface has the MTU {link.options[key]}")

@@ -197,7 +197,8 @@ def _add_addresses(link: Link, entry: Entry) -> None:
     """Add the static addresses. An address with options is a mapping with one key."""
     items = entry.raw("addresses") or []
     for item in items if isinstance(items, list) else [items]:
-        for text, value in item.items() if isinstance(item, dict) else [(str(item), None)]:
+        options_by_address = item if isinstance(item, dict) else {str(item): None}
+        for text, value in options_by_address.items():
             try:
                 found = address(text)
             except ValueError as error:
@@ -232,8 +233,10 @@ def _route(entry: Entry) -> Route | None:
     if found.gateway and options.get("Route.Type", "unicast") != "unicast":
         entry.ignore("via", f"a route of the type {options['Route.Type']} has no gateway")
         found = replace(found, gateway="")
-    if found.gateway and options.pop("Route.Scope", "global") != "global":
-        entry.ignore("scope", "a route with a gateway has the scope global")
+    if found.gateway:
+        scope = options.pop("Route.Scope", "global")
+        if scope != "global":
+            entry.ignore("scope", "a route with a gateway has the scope global")
     source = options.get("Route.PreferredSource")
     if source and (":" in source) != (":" in found.target):
         entry.ignore("from", "it is not in the address family of the destination")

@@ -130,7 +130,8 @@ def _match(link: Link) -> Settings:
         "Match.Name": link.name_pattern,
         "Match.Driver": link.driver,
     }
-    return [item for item in rules.items() if item[1]] or [("Match.Name", glob(link.name))]
+    given = [(key, value) for key, value in rules.items() if value]
+    return given or [("Match.Name", glob(link.name))]
 
 
 def _hardware(link: Link) -> Settings:
@@ -173,10 +174,13 @@ def _network(
         options.setdefault("Link.RequiredForOnline", "no")
     if link.kind == "bridge":  # a bridge for guests has no carrier until one is attached
         options["Network.ConfigureWithoutCarrier"] = "yes"
-    options |= link.options | (master.member_options.get(link.name, {}) if master else {})
+    options |= link.options
+    if master:
+        options |= master.member_options.get(link.name, {})
+    link_section_first = sorted(options.items(), key=lambda item: not item[0].startswith("Link."))
     yield [
         *_match(link),
-        *sorted(options.items(), key=lambda item: not item[0].startswith("Link.")),
+        *link_section_first,
         *((f"Network.{_MEMBERSHIP[upper.kind]}", _device_name(upper)) for upper in upper_devices),
         *(("Network.Address", item) for item in link.addresses if item not in link.address_options),
         *(("Network.DNS", item) for item in link.nameservers),

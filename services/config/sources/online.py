@@ -48,14 +48,13 @@ def collect(
     The metadata service is queried first, because it has the SSH keys, but config URLs take
     precedence. Addresses that no datasource provides are read from the network interfaces.
     """
-    from_service = (
-        query_service(current.name, client, system) if _has_service(current, system) else None
-    )
+    from_service = None
+    if _has_service(current, system):
+        from_service = query_service(current.name, client, system)
+        progress = None  # endless retries of a config URL would hold up the service's SSH keys
     result = Metadata(current.name)
     for url, is_seed in _config_urls(current, system):
-        result = result.merge(
-            _seed(url, system) if is_seed else _file(url, None if from_service else progress)
-        )
+        result = result.merge(_seed(url, system) if is_seed else _file(url, progress))
     return result.merge(from_service).merge(Metadata(addresses=system.addresses()))
 
 

@@ -15,8 +15,9 @@ from services.config.sources.decoding import from_base64
 from services.config.sources.metadata import Metadata, valid_hostname, valid_keys
 
 FILE = "ovf-env.xml"
-_ATTRIBUTE = re.compile(r"""\s+(?:[\w.-]+:)?([\w.-]+)\s*=\s*("[^"]*"|'[^']*')""")
+_ATTRIBUTE = re.compile(r"""\s+(?:[\w.-]+:)?(?P<name>[\w.-]+)\s*=\s*(?P<quoted>"[^"]*"|'[^']*')""")
 _PROPERTY = re.compile(rf"<(?:[\w.-]+:)?Property(?:{_ATTRIBUTE.pattern})+")
+"""The start tag of a property: `<Property oe:key="guestinfo.hostname" oe:value="a"`."""
 
 
 def properties(environment: bytes | None, notes: list[str]) -> dict[str, str]:
@@ -25,8 +26,10 @@ def properties(environment: bytes | None, notes: list[str]) -> dict[str, str]:
     `Entity` sections describe other VMs of a vApp and are ignored.
     """
     root = _root(environment, notes)
+    if root is None:
+        return {}
     result = {}
-    for element in root.iterfind("{*}PropertySection/{*}Property") if root is not None else ():
+    for element in root.iterfind("{*}PropertySection/{*}Property"):
         values = {_name(name): value for name, value in element.items()}
         result[values.get("key", "")] = values.get("value", "")
     return result
@@ -49,13 +52,17 @@ def with_properties(environment: str, values: Mapping[str, str]) -> str:
     """Return the environment with new values for those of the properties that it has."""
 
     def replaced(element: re.Match[str]) -> str:
-        attributes = {match[1]: match for match in _ATTRIBUTE.finditer(element[0])}
+        tag = element[0]
+        attributes = {match["name"]: match for match in _ATTRIBUTE.finditer(tag)}
         key = attributes.get("key")
         value = attributes.get("value")
-        if not key or not value or key[2][1:-1] not in values:
-            return element[0]
-        start, end = value.span(2)
-        return f'{element[0][:start]}"{values[key[2][1:-1]]}"{element[0][end:]}'
+        if not key or not value:
+            return tag
+        name = key["quoted"][1:-1]
+        if name not in values:
+            return tag
+        start, end = value.span("quoted")
+        return f'{tag[:start]}"{values[name]}"{tag[end:]}'
 
     return _PROPERTY.sub(replaced, environment)
 

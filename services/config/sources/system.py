@@ -30,8 +30,15 @@ _SHARED = {
 """Filesystem types for host-shared directories, with the sysfs location of their tags."""
 _MOUNT_POINT = "/run/strake/config/private/drive"
 _READ_ONLY = 0xF  # MS_RDONLY, MS_NOSUID, MS_NODEV, MS_NOEXEC
-_DETACH = 2
+_DETACH = 2  # MNT_DETACH
 _GET_ADDRESS = 0x8915  # SIOCGIFADDR
+_IFREQ_BYTES = 40
+_IFREQ_ADDRESS = slice(20, 24)
+_ROUTE_INTERFACE = 0
+_ROUTE_DESTINATION = 1
+_ROUTE_METRIC = 6
+_ROUTE_MASK = 7
+"""Columns of /proc/net/route."""
 _PRIVATE = re.compile(
     r"(10|127|172\.(1[6-9]|2\d|3[01])|192\.168|100\.(6[4-9]|[7-9]\d|1[01]\d|12[0-7]))\."
 )
@@ -176,6 +183,7 @@ class System:
     @property
     def renamed_macs(self) -> tuple[str, ...]:
         """Like `macs`, but empty if the interfaces are known to keep names such as eth0."""
+        # An interface that udev has processed, and that is still called ethN, keeps that name.
         keeps_names = self.arguments.get("net.ifnames") == "0" or any(
             name.startswith("eth") and self.read(f"/run/udev/data/n{index}") is not None
             for name in self.interfaces
@@ -193,8 +201,9 @@ class System:
     def default_interfaces(self) -> list[str]:
         """Return the interfaces that have an IPv4 default route, the preferred one first."""
         rows = (line.split() for line in self.value("/proc/net/route").splitlines()[1:])
-        defaults = [row for row in rows if row[1] == row[7] == "00000000"]
-        return [row[0] for row in sorted(defaults, key=lambda row: int(row[6]))]
+        defaults = [row for row in rows if row[_ROUTE_DESTINATION] == row[_ROUTE_MASK] == "0" * 8]
+        defaults.sort(key=lambda row: int(row[_ROUTE_METRIC]))
+        return [row[_ROUTE_INTERFACE] for row in defaults]
 
     def macs_by_priority(self) -> list[str]:
         """Return `macs`, starting with those of `default_interfaces`."""
@@ -209,22 +218,25 @@ class System:
     def addresses(self) -> dict[str, str]:
         """Return `private_ipv4` and `public_ipv4`, if an interface currently has them.
 
-        A USB adapter without a default route may lead to the server's management controller. It
-        comes last, and like any interface beside the one with the route, has no public address.
+        A USB adapter without a default route may lead to the server's management controller, so it
+        comes last, and never gives the public address. If there is a default route, only an
+        interface that has one gives the public address.
         """
         result: dict[str, str] = {}
         routed = self.default_interfaces()
         internal = {name for name in self.interfaces if self._is_usb(name)}.difference(routed)
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
-            for name in self._with_upper_links(sorted(self.interfaces, key=internal.__contains__)):
+            internal_last = sorted(self.interfaces, key=lambda name: name in internal)
+            for name in self._with_upper_links(internal_last):
                 with suppress(OSError):  # the interface has no IPv4 address
-                    response = fcntl.ioctl(sock, _GET_ADDRESS, name.encode().ljust(40, b"\0"))
-                    address = socket.inet_ntoa(response[20:24])
+                    request = name.encode().ljust(_IFREQ_BYTES, b"\0")
+                    response = fcntl.ioctl(sock, _GET_ADDRESS, request)
+                    address = socket.inet_ntoa(response[_IFREQ_ADDRESS])
                     kind = "private_ipv4" if _PRIVATE.match(address) else "public_ipv4"
                     is_aside = name in internal or (routed and name not in routed)
                     if address.startswith(_LINK_LOCAL) or (is_aside and kind == "public_ipv4"):
                         continue
-                    if result.get(kind, _NAT_SUBNET).startswith(_NAT_SUBNET):
+                    if kind not in result or result[kind].startswith(_NAT_SUBNET):
                         result[kind] = address
         return result
 

@@ -29,6 +29,10 @@ _PROLOGUE = bytes.fromhex("5357 488b07 488b5f08 488b4f10 488b5718 488b7720 488b7
 _EPILOGUE = bytes.fromhex("48873c24 488907 48895f08 48894f10 48895718 48897720 58 48894728 5b c3")
 """The epilogue: restore rdi, store the registers in the array, pop rbx and return."""
 
+_RBX = 1
+_RCX = 2
+"""Indexes in the list of registers."""
+
 _HYPERVISOR_LEAF = 0x40000000
 _MAGIC = 0x564D5868
 _PORT = 0x5658
@@ -60,8 +64,8 @@ class Instruction:
 
 def is_vmware(cpuid: Call) -> bool:
     """Return whether CPUID reports VMware as the hypervisor vendor."""
-    response = cpuid([_HYPERVISOR_LEAF, 0, 0, 0, 0, 0])
-    return b"".join(value.to_bytes(4, "little") for value in response[1:4]) == b"VMwareVMware"
+    rbx, rcx, rdx = cpuid([_HYPERVISOR_LEAF, 0, 0, 0, 0, 0])[1:4]
+    return b"".join(value.to_bytes(4, "little") for value in (rbx, rcx, rdx)) == b"VMwareVMware"
 
 
 def port() -> Call | None:
@@ -103,8 +107,9 @@ def send_rpc(call: Call, message: bytes) -> bytes:
     """
     for _ in range(_TRIES):
         try:
-            with_cookie = _exchange(call, (_OPEN, _RPCI), (0, 0, 0))
-            channel = (with_cookie[3] >> 16, with_cookie[4], with_cookie[5])
+            _, _, _, rdx, cookie_high, cookie_low = _exchange(call, (_OPEN, _RPCI), (0, 0, 0))
+            channel_id = rdx >> 16
+            channel = (channel_id, cookie_high, cookie_low)
             try:
                 _send(call, channel, message)
                 return _receive(call, channel)
@@ -117,11 +122,14 @@ def send_rpc(call: Call, message: bytes) -> bytes:
 
 
 def _exchange(call: Call, request: tuple[int, int], channel: tuple[int, int, int]) -> list[int]:
+    """Make one call, and return the registers. The upper half of ecx has the status."""
     kind, value = request
-    channel_id, high, low = channel
-    command = [_MAGIC, value, _MESSAGE | kind << 16, _PORT | channel_id << 16, high, low]
+    channel_id, cookie_high, cookie_low = channel
+    rcx = _MESSAGE | (kind << 16)
+    rdx = _PORT | (channel_id << 16)
+    command = [_MAGIC, value, rcx, rdx, cookie_high, cookie_low]
     response = [register & 0xFFFFFFFF for register in call(command)]
-    status = response[2] >> 16
+    status = response[_RCX] >> 16
     if status & _SUCCESS:
         return response
     if status & _CHECKPOINT:
@@ -138,14 +146,16 @@ def _send(call: Call, channel: tuple[int, int, int], message: bytes) -> None:
 
 def _receive(call: Call, channel: tuple[int, int, int]) -> bytes:
     response = _exchange(call, (_RECEIVE_SIZE, 0), channel)
-    if not response[2] >> 16 & _WAITING or response[1] > LIMIT:
+    status = response[_RCX] >> 16
+    size = response[_RBX]
+    if not status & _WAITING or size > LIMIT:
         raise SourceError("VMware sent no valid response to a guestinfo request")
     parts = [
-        _exchange(call, (_RECEIVE, _SUCCESS), channel)[1].to_bytes(4, "little")
-        for _ in range(0, response[1], 4)
+        _exchange(call, (_RECEIVE, _SUCCESS), channel)[_RBX].to_bytes(4, "little")
+        for _ in range(0, size, 4)
     ]
     _exchange(call, (_RECEIVED, _SUCCESS), channel)
-    return b"".join(parts)[: response[1]]
+    return b"".join(parts)[:size]
 
 
 def _survives(action: Callable[[], object]) -> bool:

@@ -29,7 +29,7 @@ def provider() -> Provider:
     document = parse_json((yield Request("v1.json")), notes)
     user_data = yield Request("latest/user-data")
     keys, key_notes = valid_keys(get_strings(document, "public-keys"))
-    # Older documents have `networktype`, newer ones `network-type`.
+    # Older documents have `networktype`, newer ones `network-type`. The first of a type wins.
     interfaces = {
         get_str(interface, "network-type") or get_str(interface, "networktype"): interface
         for interface in reversed(get_list(document, "interfaces"))
@@ -55,23 +55,21 @@ def provider() -> Provider:
 
 def _links(document: object, notes: list[str]) -> Iterator[Link]:
     for index, entry in enumerate(Entry(document, "", notes).children("interfaces")):
-        if index and entry.flag("unconfigured"):
+        is_first = index == 0
+        if not is_first and entry.flag("unconfigured"):
             continue
         link = Link(
             name=f"eth{index}",
             mac=entry.require("mac", link_values.mac_address),
-            dhcp4=index == 0,
+            dhcp4=is_first,
             accept_ra=entry.flag("accept-ra"),
             routes=tuple(read_routes(entry)),
             options=entry.options({"mtu": ("Link.MTUBytes", link_values.mtu)}),
         )
         ipv4 = entry.child("ipv4")
         ipv6 = entry.child("ipv6")
-        for item in (
-            *([ipv4] if index else ()),
-            *ipv4.children("additional"),
-            *ipv6.children("additional"),
-        ):
+        static = [] if is_first else [ipv4]
+        for item in (*static, *ipv4.children("additional"), *ipv6.children("additional")):
             if host := item.text("address", "network"):
                 link.addresses += (address(host, item.text("netmask", "prefix")),)
                 link.routes += tuple(read_routes(item))
