@@ -278,7 +278,7 @@ def _check_disk(value: Object, path: Path, version: Version, report: Report) -> 
 
 def _duplicate_indexes(items: Sequence[Any]) -> Iterator[int]:
     """Yield the indexes of items that repeat an earlier item, ignoring empty values and 0."""
-    seen = set()
+    seen: set[Any] = set()
     for index, item in enumerate(items):
         if item and item in seen:
             yield index
